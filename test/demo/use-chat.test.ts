@@ -142,10 +142,11 @@ describeInBrowser('useChat', () => {
       path,
       CUTS,
       async () => {
-        await ask(page)
+        const begins = () => shows(page, WORDS[0] as string)
+        await path.withoutReset(() => ask(page).then(begins))
         await shows(page, WORDS.slice(0, HALF).join(''))
         if (++count % 2) {
-          await page.reload()
+          await path.withoutReset(() => page.reload().then(begins))
           await shows(page, WORDS.slice(0, HALF).join(''))
         }
         goOn()

@@ -26,7 +26,8 @@ const IN_THE_BODY: Place[] = ['behind the head', ...Array<Place>(10).fill('anywh
 // Few of them in the head: each attempt without a new byte is followed by a longer wait.
 const PLACES: Place[] = [...IN_THE_BODY, 'in the head']
 // After a silence, a client waits for 15 seconds: those tests have timers of their own.
-const WAYS: Way[] = ['reset', 'end', 'clean end', 'half-close', 'stall']
+const WITHOUT_RESET: Way[] = ['end', 'clean end', 'half-close', 'stall']
+const WAYS: Way[] = ['reset', ...WITHOUT_RESET]
 
 /** A path to a port that cuts each connection within `every` bytes of a body, as soon as `isCutting` is set. */
 export async function cuttingProxy(port: number, every: number, seed = 1) {
@@ -35,7 +36,7 @@ export async function cuttingProxy(port: number, every: number, seed = 1) {
     path.isCutting
       ? {
           place: path.places[draw(path.places.length)] as Place,
-          way: WAYS[draw(WAYS.length)] as Way,
+          way: path.ways[draw(path.ways.length)] as Way,
           from: draw(every),
           pieces: [1, 7, Infinity, Infinity][draw(4)] as number,
           holdMs: 0,
@@ -43,7 +44,7 @@ export async function cuttingProxy(port: number, every: number, seed = 1) {
           stallMs: 1,
         }
       : undefined
-  const path = { proxy: await chaosProxy(port, nextFate), isCutting: false, places: PLACES }
+  const path = { proxy: await chaosProxy(port, nextFate), isCutting: false, places: PLACES, ways: WAYS }
   return path
 }
 
@@ -68,6 +69,15 @@ export async function cutPath(handler: Handler, every: number, seed = 1, options
   return {
     url: proxy.url,
     proxy,
+    /**
+     * Runs what brings a page its first answer. A request to an endpoint that the page does not know yet is not repeated, and a
+     * reset within the body may take the head, too, from Chromium.
+     */
+    async withoutReset(callback: () => Promise<unknown>): Promise<void> {
+      way.ways = WITHOUT_RESET
+      await callback()
+      way.ways = WAYS
+    },
     /** Once it has had an answer, it may also lose the head of one. */
     client: async (...request: Parameters<typeof fetch>) => {
       const response = await client(...request)
