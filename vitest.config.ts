@@ -1,3 +1,4 @@
+import { readdirSync, readFileSync } from 'node:fs'
 import { defineConfig } from 'vitest/config'
 
 /** A script of Redis is imported as its text, as the build does it. */
@@ -10,6 +11,26 @@ const lua = {
 /** Real clients through hundreds of cuts, and processes that die: seconds each. */
 const LONG_FETCH_TESTS = 'test/fetch/{clients,processes}.test.ts'
 
+/** Folders with a project of their own. */
+const OTHER_FOLDERS = ['package', 'runtimes', 'demo', 'agents']
+
+const unitTests = readdirSync(new URL('test', import.meta.url), { withFileTypes: true })
+  .filter((entry) => entry.isDirectory() && !OTHER_FOLDERS.includes(entry.name))
+  .flatMap(({ name }) =>
+    readdirSync(new URL(`test/${name}`, import.meta.url)).map((file) => `test/${name}/${file}`),
+  )
+  .filter((path) => path.endsWith('.test.ts'))
+
+/**
+ * Tests that fake the clock or count timers get a process of their own. In a shared one, a heartbeat or a retry that an earlier
+ * file has left sets its next timer in the middle of such a test, and is counted.
+ */
+const clockTests = unitTests.filter((path) =>
+  /useFakeTimers|fakeClock|fakeTime|activeTimers|getActiveResourcesInfo/.test(
+    readFileSync(new URL(path, import.meta.url), 'utf8'),
+  ),
+)
+
 export default defineConfig({
   plugins: [lua],
   test: {
@@ -17,21 +38,18 @@ export default defineConfig({
     maxWorkers: '100%',
     // Files share their worker and its modules: a new process for each takes longer than most files.
     isolate: false,
+    // The limit is for tests that hang. On a busy machine, sound ones take more than the default of five seconds.
+    testTimeout: 30_000,
     projects: [
       {
         extends: true,
         test: {
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: [
-            'test/package/**',
-            'test/runtimes/**',
-            'test/demo/**',
-            'test/agents/**',
-            LONG_FETCH_TESTS,
-          ],
+          exclude: [`test/{${OTHER_FOLDERS}}/**`, LONG_FETCH_TESTS, ...clockTests],
         },
       },
+      { extends: true, test: { name: 'unit-clock', include: clockTests, isolate: true } },
       {
         extends: true,
         test: {

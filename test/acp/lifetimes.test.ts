@@ -497,7 +497,7 @@ describe('the bridge', () => {
     await (await initialize()).begin()
   })
 
-  it('leaves no timer after', async () => {
+  it('leaves no timer behind', async () => {
     const clock = fakeClock()
     const { own, stream, bridge } = await turn({ permissionTimeoutMs: 1000 })
     await bridge.close()

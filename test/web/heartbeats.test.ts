@@ -97,7 +97,7 @@ describe.each(surfaces)('a heartbeat ($name)', ({ open }) => {
     await gate.subscription.return()
   })
 
-  it('leaves no timer after when the stream is over', async () => {
+  it('leaves no timer behind when the stream is over', async () => {
     const clock = fakeClock()
     const bus = makeBus()
     const left = await open(bus, { heartbeatMs: 100 })
