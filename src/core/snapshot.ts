@@ -59,6 +59,8 @@ export interface RemoteStateKeeper {
   loadState(name: string): Promise<PlacedSnapshot | null>
   /** Does nothing where a newer state is stored already, or where the bus has begun anew since. */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void>
+  /** Has `close` wait for a state that is being saved elsewhere. */
+  stayOpenFor(saving: Promise<void>): void
 }
 
 /** Checks what a user's function returned. Throws `TypeError`. */

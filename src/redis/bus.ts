@@ -245,8 +245,17 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
       const stopTimer = after(timeoutMs, () => fail(undefined))
       this.#log.stream.saveState(name, snapshot, this.#log.window).finally(stopTimer).then(resolve, fail)
     })
-    this.#saving = Promise.allSettled([this.#saving, saving])
+    this.stayOpenFor(saving)
     return saving
+  }
+
+  /** For `createProjection`. `close` waits until a state is saved, but no longer than `timeoutMs` from now. */
+  stayOpenFor(saving: Promise<void>): void {
+    const over = new Promise<void>((resolve) => {
+      saving.finally(after(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
+    })
+    // Without a value, which would hold those of all earlier ones.
+    this.#saving = Promise.all([this.#saving, over]).then(() => {})
   }
 
   /** Figures of this node. `published` counts what was published here. */

@@ -21,12 +21,17 @@ export function storedOn<State>(
     }
   }
   if (!save || !bus.catchUp) return options
+  const checkAndSave = async (snapshot: PlacedSnapshot<State>) => {
+    await bus.catchUp?.()
+    // If events of this state are gone, the bus has noticed that now, and the projection restarts.
+    if (snapshot.epoch === bus.epoch) await save(snapshot)
+  }
   return {
     ...options,
-    async save(snapshot) {
-      await bus.catchUp?.()
-      // If events of this state are gone, the bus has noticed that now, and the projection restarts.
-      if (snapshot.epoch === bus.epoch) await save(snapshot)
+    save(snapshot) {
+      const saving = checkAndSave(snapshot)
+      bus.stayOpenFor?.(saving)
+      return saving
     },
   }
 }

@@ -5,6 +5,7 @@ import { createProjection, type Snapshot } from '../../src/state/index.ts'
 import type { SseStreamOptions } from '../../src/web/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
+import { Watched } from '../support/garbage.ts'
 import type { Stream } from '../support/http-client.ts'
 import { web } from '../support/http-surfaces.ts'
 import { KEY, lagging, node, pair, publish, publishTogether } from '../support/redis-bus.ts'
@@ -140,6 +141,24 @@ describeOnRedis('a projection on Redis', () => {
     }
   })
 
+  it.each(['the bus', 'the projection and then the bus'])('calls `save` when %s is closed', async (what) => {
+    const { bus } = await node(shared().url)
+    const save = vi.fn()
+    const projection = createProjection(bus, { ...ids, load: () => null, save })
+    await projection.ready
+    await publish(bus, 2)
+    if (what !== 'the bus') projection.close()
+    await bus.close()
+    expect(save).toHaveBeenLastCalledWith({ data: [1, 2], lastEventId: 2, epoch: bus.epoch })
+  })
+
+  it('does not keep a bus from closing while `save` hangs', async () => {
+    const { bus } = await node(shared().url, { timeoutMs: 1000 })
+    const load = () => ({ data: [0], lastEventId: 0 })
+    await createProjection(bus, { ...ids, load, save: () => new Promise(() => {}) }).ready
+    await expect(bus.close()).resolves.toBeUndefined()
+  })
+
   it('does not keep a bus from closing while Redis hangs', async () => {
     const server = await RedisServer.start()
     const { bus } = await node(server.url, { timeoutMs: 100 })
@@ -271,6 +290,16 @@ describeOnRedis('a projection on Redis', () => {
 })
 
 describeOnRedis('a stored state', () => {
+  it('leaves nothing in the bus of how its saving went', async () => {
+    const { bus } = await node(shared().url)
+    const watched = new Watched()
+    const toJSON = () => {
+      throw watched.payload()
+    }
+    await bus.saveState('ids', { data: { toJSON }, lastEventId: 0, epoch: bus.epoch }).catch(() => {})
+    expect(await watched.alive()).toEqual([])
+  })
+
   it('is never replaced by an older one, nor by one of another epoch', async () => {
     const server = shared()
     const [a, b] = await pair(server.url)
