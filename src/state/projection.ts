@@ -160,6 +160,7 @@ class BusProjection<State> implements Projection<State> {
   }
 
   close(): void {
+    this.#catchUp()
     this.#end(closedError('the projection was closed'))
   }
 

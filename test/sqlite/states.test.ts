@@ -135,6 +135,13 @@ test('a state has an event as soon as publish returns', () => {
   }
 })
 
+test('a state that is closed has the events of that turn', () => {
+  const { bus, projection } = openState(TestFile.forTest())
+  for (const data of [1, 2, 3]) bus.publish({ type: 'add', data })
+  projection.close()
+  expect(projection.value.count).toBe(3)
+})
+
 test('a name is for one projection of a bus at a time', () => {
   const file = TestFile.forTest()
   const { bus, projection } = openState(file)
