@@ -227,7 +227,9 @@ class BusProjection<State> implements Projection<State> {
       (loaded) => {
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()
-        this.#goOnFrom(snapshot)
+        // An `EventBus` begins anew with each process, so all its events come after a state of the last one.
+        const isOfLastProcess = this.#bus.inheritedId === undefined && snapshot.epoch !== epoch
+        this.#goOnFrom(isOfLastProcess ? { data: snapshot.data, lastEventId: 0, epoch } : snapshot)
       },
       (error) => this.#retryAfter(error),
     )

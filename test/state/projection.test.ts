@@ -383,6 +383,16 @@ describe('`save`', () => {
     await projection.ready
     expect(projection).toMatchObject({ value, lastEventId, epoch: 'e1' })
   })
+
+  it('of an earlier process needs no place among the subscribers, where its pages wait already', async () => {
+    const bus = makeBus({ maxSubscribers: 1 })
+    const load = () => ({ data: [1, 2], lastEventId: 2, epoch: 'e0' })
+    const projection = createProjection(bus, { ...ids, load })
+    const page = bus.subscribe()
+    await projection.ready.finally(() => page.return())
+    expect(projection).toMatchObject({ value: [1, 2], lastEventId: 0, epoch: 'e1' })
+    expect(bus.diagnostics).toEqual([])
+  })
 })
 
 it('a projection may be made inside of a callback of its bus, and misses nothing', () => {
