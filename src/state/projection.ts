@@ -282,17 +282,16 @@ class BusProjection<State> implements Projection<State> {
   }
 
   /**
-   * The state to go on from, after one of an earlier epoch.
+   * The state to go on from, after one of an earlier epoch on Redis or in a file.
    *
-   * - An `EventBus` begins anew with each process, so what `load` has brought is all that is left of the last one.
-   * - On Redis and in a file, the events make the state anew if the bus still has every one of them. If not, it has taken over those
-   *   of the earlier epoch, as after a failover, and the state goes on after them.
+   * It goes on after the events that the bus has taken over, as in a failover. If the bus still has every event, they make the state
+   * anew; but not one of `load` whose events were all taken over, since that may be more than the events make.
    */
   #inherited(): PlacedSnapshot<State> {
-    const { epoch, earliestAvailableId, inheritedId } = this.#bus
-    const isLoaded = inheritedId === undefined && this.#options.load !== undefined
-    if (earliestAvailableId === 1 && !isLoaded) return { data: this.#options.initial, lastEventId: 0, epoch }
-    return { data: this.#value, lastEventId: Math.min(this.#lastEventId, inheritedId ?? 0), epoch }
+    const { epoch, earliestAvailableId, inheritedId = 0 } = this.#bus
+    const isKept = this.#options.load !== undefined && inheritedId > 0 && this.#lastEventId <= inheritedId
+    if (earliestAvailableId === 1 && !isKept) return { data: this.#options.initial, lastEventId: 0, epoch }
+    return { data: this.#value, lastEventId: Math.min(this.#lastEventId, inheritedId), epoch }
   }
 
   #follow(): void {

@@ -222,6 +222,22 @@ describeOnRedis('a projection on Redis', () => {
     expect(projection).toMatchObject({ value: range(1, head + 1), epoch: bus.epoch })
   })
 
+  it('keeps what `load` has brought over a failover, also where the stream has its first event', async () => {
+    const server = shared()
+    const { bus } = await node(server.url)
+    const { epoch } = bus
+    const load = () => ({ data: [0], lastEventId: 0 })
+    const projection = createProjection(bus, { ...ids, storeAs: 'ids', load })
+    await projection.ready
+    await publish(bus, 2)
+    while ((await bus.loadState('ids'))?.lastEventId !== 2);
+    await server.call('XGROUP', 'DESTROY', KEY, `epoch:${epoch}`)
+    await until(() => bus.epoch !== epoch)
+    await projection.ready
+    await publish(bus, 1)
+    expect(projection.value).toEqual([0, 1, 2, 3])
+  })
+
   it('says which key it cannot read, and goes on when that is gone', async () => {
     const server = shared()
     const { bus } = await node(server.url)
