@@ -93,6 +93,8 @@ export class WriteQueue {
   #cancelRetry = () => {}
   /** Logs that were ended. The end is stored after what was published. */
   readonly #ending = new Set<OpenLog>()
+  /** Logs with new events. Which ones those push out is known when the rings have them. */
+  readonly #grown = new Set<OpenLog>()
 
   constructor(tables: Tables, lastEvent: LastEvent | undefined, fileName: string) {
     this.#tables = tables
@@ -174,6 +176,7 @@ export class WriteQueue {
       if (this.#unstored.length > 0) this.#try(() => this.#store())
       this.#deliver()
     } while (this.#unstored.length > 0 && !this.#isFailing)
+    for (const log of this.#grown) this.#trim(log)
     if (this.#unstored.length === 0 && this.#ending.size > 0) this.#try(() => this.#endLogs())
   }
 
@@ -214,18 +217,23 @@ export class WriteQueue {
     for (const { log, event } of entries) {
       for (const reader of log.readers) this.#deliveries.push({ reader, event })
     }
-    for (const row of rows) this.#trim(row)
+    for (const row of rows) this.#grown.add(row.log)
     this.#recover()
   }
 
   /** Deletes what has left every ring, once that is worth a statement. */
-  #trim({ log, lastId }: Row): void {
-    let earliestId = Infinity
+  #trim(log: OpenLog): void {
+    // The last event stays in the file, so it must be there.
+    if (this.#unstored.length > 0) return
+    this.#grown.delete(log)
+    const { lastId } = log
+    let earliestId = lastId
     for (const reader of log.readers) earliestId = Math.min(earliestId, reader.earliestId)
     // Without a reader, as after the last `close`, nobody says what is needed.
-    if (earliestId === Infinity) return
+    if (log.readers.size === 0) return
     if (earliestId - log.firstId <= (lastId - earliestId) * SPARE_SHARE) return
     try {
+      this.#checkTransaction()
       let firstId = earliestId
       for (const state of log.states) firstId = Math.min(firstId, this.#firstAfter(state, log, earliestId))
       if (firstId <= log.firstId) return

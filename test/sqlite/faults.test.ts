@@ -325,6 +325,21 @@ describe('in a transaction of the user', () => {
     expect(file.open().lastEventId).toBe(2)
   })
 
+  test('no event is deleted, since a rollback would bring it back before a gap', async () => {
+    const file = TestFile.forTest()
+    const { database } = new TestDatabase(file.path)
+    const bus = file.open({ database, ringSize: 1 })
+    await publish(bus, 1)
+    publish(bus, 1)
+    database.exec('BEGIN')
+    expect(bus.lastEventId).toBe(2)
+    database.exec('ROLLBACK')
+    for (let n = 0; n < 3; n++) await publish(bus, 1)
+    expect(file.open({ database }).lastEventId).toBe(5)
+    file.close()
+    database.close()
+  })
+
   test('an end waits for the end of the turn, as an event does', async () => {
     const file = TestFile.forTest()
     const { database } = new TestDatabase(file.path)

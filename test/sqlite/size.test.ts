@@ -33,6 +33,18 @@ test('with a byte cap, large events do not stay either', async () => {
   expect(statSync(file.path).size).toBeLessThan(2_500_000)
 })
 
+test('a burst does not stay either, though no event follows it', async () => {
+  const file = TestFile.forTest()
+  for (let key = 0; key < 20; key++) {
+    const bus = file.open({ ringSize: 10 }, `job ${key}`)
+    for (let n = 0; n < 1000; n++) bus.publish({ type: 'line', data: 'x'.repeat(1000) })
+    await undefined
+  }
+  file.close()
+  // One burst, and two rows for each key.
+  expect(statSync(file.path).size).toBeLessThan(1_200_000 + 20 * 2 * 70_000)
+})
+
 test('10,000 keys in one file are found again, and an idle one costs the others nothing', async () => {
   const file = TestFile.forTest()
   const keys = Array.from({ length: 10_000 }, (_, n) => `room ${n}`)
