@@ -28,24 +28,32 @@ function Chat({ id, saved }) {
     messages: saved,
     transport,
   })
+  // Once the user has asked or stopped, the page knows more than what is saved.
+  const hasActed = useRef(false)
+  const onSend = (text) => {
+    hasActed.current = true
+    sendMessage({ text })
+  }
+  const onStop = () => {
+    hasActed.current = true
+    stop()
+  }
   // The answer may have ended after the messages were loaded, and before the stream was asked for.
   useEffect(() => {
-    resumeStream().then(async () => setMessages(await load(id)))
+    resumeStream()
+      .then(() => load(id))
+      .then((latest) => hasActed.current || setMessages(latest), console.warn)
   }, [id, resumeStream, setMessages])
   const isAnswering = status === 'submitted' || status === 'streaming'
   return (
     <main className="chat">
       <section className="panel talk" aria-label="The chat">
-        <Messages
-          messages={messages}
-          isWaiting={status === 'submitted'}
-          onSuggestion={(text) => sendMessage({ text })}
-        />
+        <Messages messages={messages} isWaiting={status === 'submitted'} onSuggestion={onSend} />
         {error && <p className="failure">{FAILURES[error.code] ?? error.message}</p>}
-        <Composer isAnswering={isAnswering} onSend={(text) => sendMessage({ text })} onStop={stop} />
+        <Composer isAnswering={isAnswering} onSend={onSend} onStop={onStop} />
       </section>
       <aside>
-        <Buttons isAnswering={isAnswering} onStop={stop} />
+        <Buttons isAnswering={isAnswering} onStop={onStop} />
         <Connections />
       </aside>
     </main>
