@@ -23,23 +23,47 @@ export function isGone(req: NodeRequest, res: NodeResponse): boolean {
 }
 
 /**
- * Settles when a response gets its socket, or will not get it any more; undefined if it has one. A client may send its
- * next requests before it has an answer (pipelining). Node hands them over at once, but sends one response at a time.
+ * The response has no socket yet. A client may send its next requests before it has an answer (pipelining). Node hands them
+ * over at once, but sends one response at a time.
  */
-export function untilItsTurn(req: NodeRequest, res: NodeResponse): Promise<void> | undefined {
+function isPipelined(req: NodeRequest, res: NodeResponse): boolean {
   const served = (req.socket as (Socket & { _httpMessage?: ServerResponse }) | undefined)?._httpMessage
-  if (res.socket !== null || !served || served === res) return undefined
+  return res.socket === null && !!served && served !== res
+}
+
+/** Settles when a response gets its socket, or will not get it any more; undefined if it has one. */
+export function untilItsTurn(req: NodeRequest, res: NodeResponse): Promise<void> | undefined {
+  if (!isPipelined(req, res)) return undefined
   return new Promise((resolve) => {
-    // A request that was read to its end says nothing when its connection closes.
-    const connection = req.destroyed ? req.socket : req
     const settle = () => {
       res.removeListener('socket', settle)
-      connection.removeListener('close', settle)
+      forgetSocket()
       resolve()
     }
     res.on('socket', settle)
-    connection.on('close', settle)
+    const forgetSocket = onSocketClose(req.socket, settle)
   })
+}
+
+const closeCallbacks = /* @__PURE__ */ new WeakMap<Socket, Set<() => void>>()
+
+/**
+ * Only the socket tells a pipelined response that its client has gone: the request closes as soon as its body was read. All
+ * callbacks share one listener, since Node warns of a leak at the eleventh. The returned function withdraws the callback.
+ */
+function onSocketClose(socket: Socket, callback: () => void): () => void {
+  const callbacks = closeCallbacks.get(socket) ?? new Set()
+  closeCallbacks.set(socket, callbacks)
+  if (callbacks.size === 0) socket.on('close', callCloseCallbacks)
+  callbacks.add(callback)
+  return () => {
+    callbacks.delete(callback)
+    if (callbacks.size === 0) socket.removeListener('close', callCloseCallbacks)
+  }
+}
+
+function callCloseCallbacks(this: Socket): void {
+  for (const callback of closeCallbacks.get(this) ?? []) callback()
 }
 
 /** Calls back when the client has gone, perhaps more than once. The returned function removes every listener. */
@@ -57,7 +81,9 @@ export function onDisconnect(req: NodeRequest, res: NodeResponse, callback: () =
   req.on('aborted', callback)
   req.on('close', onRequestClose)
   socket?.on('end', callback)
+  const forgetSocket = isPipelined(req, res) ? onSocketClose(req.socket, callback) : undefined
   return () => {
+    forgetSocket?.()
     res.removeListener('close', callback)
     res.removeListener('error', callback)
     req.removeListener('error', callback)

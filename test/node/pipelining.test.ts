@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { connect } from 'node:net'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { serveSse, toNodeHandler } from '../../src/node/index.ts'
+import { serveSse, sseTransport, toNodeHandler } from '../../src/node/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { serve } from '../support/http-server.ts'
 import { type AnyBus, makeBus, publishNotes } from '../support/http-surfaces.ts'
@@ -28,9 +28,19 @@ function pipeline(port: number, paths: readonly string[]) {
 
 type Handler = (req: IncomingMessage, res: ServerResponse) => Promise<void>
 
+/** Calls the handler as a body parser does: at the end of the request, which closes right after that. */
+function afterBody(handler: Handler): Handler {
+  return (req, res) => new Promise((resolve) => req.resume().once('end', () => resolve(handler(req, res))))
+}
+
 const handlers: [string, (bus: AnyBus) => Handler][] = [
   ['serveSse', (bus) => (req, res) => serveSse(bus, req, res)],
   ['toNodeHandler', (bus) => toNodeHandler((request) => sseResponse(bus, request))],
+  ['serveSse after a body parser', (bus) => afterBody((req, res) => serveSse(bus, req, res))],
+  [
+    'toNodeHandler after a body parser',
+    (bus) => afterBody(toNodeHandler((request) => sseResponse(bus, request))),
+  ],
 ]
 
 describe.each(handlers)(
@@ -75,3 +85,13 @@ describe.each(handlers)(
     })
   },
 )
+
+it('closes a transport whose client leaves before its turn, also after a body parser', async () => {
+  const server = await serve(afterBody((req, res) => sseTransport(req, res).closed))
+  const { socket } = pipeline(server.port, ['/', '/'])
+  const second = await server.exchange(1)
+  await until(() => second.req.closed)
+  expect(second.settled).toBe(false)
+  socket.destroy()
+  await until(() => second.settled, 'the second transport to close')
+})
