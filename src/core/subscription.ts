@@ -4,7 +4,7 @@
  * A resumed subscription hands out its replay first. States after that:
  *
  * - *Live*: an event that passes the filter goes into the queue, or straight to a read that waits.
- * - *After*: the queue was full, and `onEvicted` says to go on. New events stay in the ring. Once the queue was read to its
+ * - *Behind*: the queue was full, and `onEvicted` says to go on. New events stay in the ring. Once the queue was read to its
  *   end, a replay brings them, and the subscription is live again.
  * - *Closed*: no event comes any more. What is queued may still be read, unless it was dropped. `evicted` says that a full
  *   queue was the reason.

@@ -13,7 +13,7 @@ interface NodeRedisClient {
   on(event: string, listener: (...args: any[]) => void): unknown
 }
 
-/** The methods that we use of a client of `ioredis` 5, made by `new Redis()`. */
+/** The methods that we use of a client of `ioredis` 5 or 6, made by `new Redis()`. */
 interface IoRedisClient {
   readonly options?: object | undefined
   duplicate(overrides?: object): RedisClient
@@ -24,7 +24,7 @@ interface IoRedisClient {
   on(event: string, listener: (...args: any[]) => void): unknown
 }
 
-/** A client of `redis` 5 or later, or of `ioredis` 5. */
+/** A client of `redis` 5 or later, or of `ioredis` 5 or 6. */
 export type RedisClient = NodeRedisClient | IoRedisClient
 
 /** One connection to a server. Once it is lost, it does not come back. */
@@ -34,7 +34,7 @@ export interface ServerConnection {
   close(): void
 }
 
-const NEEDED = 'a client of redis 5 or later (createClient) or of ioredis 5 (new Redis)'
+const NEEDED = 'a client of redis 5 or later (createClient) or of ioredis 5 or 6 (new Redis)'
 
 const IOREDIS_OPTIONS = {
   lazyConnect: true,

@@ -1,6 +1,6 @@
 /**
  * The bus of `resumable-bus`, shared by several processes on a Redis Stream. Needs Redis 7 or later, one server with or without
- * replicas (not Redis Cluster), and a client of `redis` 5 or later or of `ioredis` 5.
+ * replicas (not Redis Cluster), and a client of `redis` 5 or later or of `ioredis` 5 or 6.
  */
 
 import type { AnyEvents, EventMap } from '../core/event.ts'

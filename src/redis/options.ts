@@ -17,7 +17,7 @@ export interface RedisBusOptions extends Omit<EventBusOptions, 'epoch' | 'startA
   /** As for `EventBus`. Also called when Redis is lost or back. */
   onDiagnostic?: DiagnosticCallback['call'] | undefined
   /**
-   * A client of `redis` 5 or later, or of `ioredis` 5; not one of a cluster. It is the model for the two connections that all
+   * A client of `redis` 5 or later, or of `ioredis` 5 or 6; not one of a cluster. It is the model for the two connections that all
    * buses of a process and server share. It is never written to itself, so it may be closed or busy.
    */
   client: RedisClient
