@@ -26,7 +26,7 @@ export function isGone(req: NodeRequest, res: NodeResponse): boolean {
  * The response has no socket yet. A client may send its next requests before it has an answer (pipelining). Node hands them
  * over at once, but sends one response at a time.
  */
-function isPipelined(req: NodeRequest, res: NodeResponse): boolean {
+export function isPipelined(req: NodeRequest, res: NodeResponse): boolean {
   const served = (req.socket as (Socket & { _httpMessage?: ServerResponse }) | undefined)?._httpMessage
   return res.socket === null && !!served && served !== res
 }

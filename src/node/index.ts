@@ -15,6 +15,7 @@ import {
   discardUnreadBody,
   endWithConnection,
   isGone,
+  isPipelined,
   type NodeRequest,
   type NodeResponse,
   untilItsTurn,
@@ -93,6 +94,9 @@ export function serveSse<Events = AnyEvents>(
   })
 }
 
+/** Connections that carry the stream of a transport. */
+const transportSockets = /* @__PURE__ */ new WeakSet<NodeRequest['socket']>()
+
 /**
  * An SSE response that a session sends its messages to. `Last-Event-ID` is the session's business: parse it with
  * `parseCursor` and give it to `session.attach`. HEAD and OPTIONS get no body, and a transport that is over. Once it is
@@ -105,8 +109,14 @@ export function sseTransport(
 ): TransportStream {
   checkPair(req, res)
   const open = openTransport(options, nodeBytes, CLOSE_TIMEOUT_MS)
+  // A stream ends with its connection, so one that waits for it never begins, and would only hold the slot of its session.
+  if (isPipelined(req, res) && transportSockets.has(req.socket)) res.destroy()
   if (isGone(req, res)) open.stream.onClosed()
-  else begin(req, res, answerTransport(req, open))
+  else {
+    const answer = answerTransport(req, open)
+    if (answer.stream && req.socket) transportSockets.add(req.socket)
+    begin(req, res, answer)
+  }
   return open.transport
 }
 

@@ -87,11 +87,23 @@ describe.each(handlers)(
 )
 
 it('closes a transport whose client leaves before its turn, also after a body parser', async () => {
-  const server = await serve(afterBody((req, res) => sseTransport(req, res).closed))
-  const { socket } = pipeline(server.port, ['/', '/'])
+  const server = await serve(
+    afterBody(async (req, res) => {
+      if (req.url === '/events') await sseTransport(req, res).closed
+    }),
+  )
+  const { socket } = pipeline(server.port, ['/unanswered', '/events'])
   const second = await server.exchange(1)
   await until(() => second.req.closed)
   expect(second.settled).toBe(false)
   socket.destroy()
   await until(() => second.settled, 'the second transport to close')
+})
+
+it('keeps one transport open for each connection: the others would never get their turn', async () => {
+  const server = await serve((req, res) => sseTransport(req, res).closed)
+  pipeline(server.port, ['/', '/', '/'])
+  const last = await server.exchange(2)
+  await until(() => last.settled, 'the last transport to close')
+  expect(server.exchanges.map(({ settled }) => settled)).toEqual([false, true, true])
 })
