@@ -78,6 +78,11 @@ class Answers<Rest extends unknown[]> {
   readonly #nameOf: ResumableOptions['nameOf']
   readonly #isShared: boolean
   readonly #runs: Runs
+  /**
+   * Keeps the request of a handler while it can be stopped: in Node, the signal of a request that was collected no longer aborts.
+   * Not by the signal of the controller, which Node keeps as long as the request, so that neither would ever go.
+   */
+  readonly #requests = new WeakMap<AbortController, Request>()
 
   constructor(
     handler: (request: Request, ...rest: Rest) => Response | Promise<Response>,
@@ -206,7 +211,9 @@ class Answers<Rest extends unknown[]> {
     let response: Response
     try {
       if (name !== undefined) await this.#name(run, name, owner)
-      response = await this.#handler(copyOf(request, body, stopped.signal), ...rest)
+      const copy = copyOf(request, body, stopped.signal)
+      this.#requests.set(stopped, copy)
+      response = await this.#handler(copy, ...rest)
     } catch (error) {
       // A handler that fails because its run was stopped is no error.
       if (run.end) return refusal(run.end as RunErrorCode)

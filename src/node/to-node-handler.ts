@@ -50,14 +50,19 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
     const forgetClient = onDisconnect(req, res, () => {
       if (!isComplete) gone.abort()
     })
+    let forgetRequest: (() => void) | undefined
     try {
-      const response = await responseTo(handler, requestOf(req, gone.signal))
+      const request = requestOf(req, gone.signal)
+      // Keeps the request, of which a handler may keep only the signal: that no longer aborts once the request was collected.
+      forgetRequest = onAbort(gone.signal, () => request)
+      const response = await responseTo(handler, request)
       if (gone.signal.aborted) await response.body?.cancel()
       else await sendResponse(response, req, res as ServerResponse, gone.signal)
     } catch {
       await fail(res as ServerResponse, gone.signal)
     } finally {
       forgetClient()
+      forgetRequest?.()
       res.removeListener('finish', onFinish)
       // The client has gone, so the response is ended here.
       if (gone.signal.aborted) res.destroy()

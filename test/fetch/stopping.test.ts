@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type ResumableOptions, resumable, resumingFetch } from '../../src/fetch/index.ts'
 import { codeOf, type HandlerCall, scripted, textReader } from '../support/fetch-answers.ts'
 import { fetchWire, type RequestFate } from '../support/fetch-wire.ts'
+import { collect } from '../support/garbage.ts'
 
 const URL = 'http://host/chat'
 const POST = { method: 'POST', body: 'question' }
@@ -46,6 +47,18 @@ describe('a run is stopped', () => {
     await reader.next()
     await reader.cancel()
     await vi.waitFor(() => expect(isStopped(calls[0])).toBe(true))
+  })
+
+  test('for a handler that has kept nothing of its request but the signal', async () => {
+    const signals: AbortSignal[] = []
+    const wrapped = resumable(({ signal }) => {
+      signals.push(signal)
+      return new Response(new ReadableStream())
+    })
+    const response = await resumingFetch({ fetch: fetchWire(wrapped).fetch })(URL, POST)
+    await collect()
+    await response.body?.cancel()
+    await vi.waitFor(() => expect(signals[0]?.aborted).toBe(true))
   })
 
   test('before its head is there', async () => {

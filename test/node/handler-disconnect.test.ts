@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { collect } from '../support/garbage.ts'
 import { heard, type RawClient } from '../support/http-client.ts'
 import { encode, type FetchHandler, handle, textOf } from '../support/http-fetch-handler.ts'
 import { http2Open } from '../support/http-surfaces.ts'
@@ -22,6 +23,17 @@ describe('a client that goes', () => {
     }
     return { seen, handler }
   }
+
+  it('aborts the signal of a request that the handler has not kept', async () => {
+    const { seen, handler } = endless()
+    const server = await handle(handler, { http2: true })
+    const client = await http2Open(server.port)
+    await heard(client, (t) => t.ids.length > 0)
+    await collect()
+    client.stream.close(0)
+    await until(() => seen.cancelled > 0, 'the body to be cancelled')
+    expect(seen.aborted).toBe(1)
+  })
 
   it('resets its stuck HTTP/2 stream without an error, and is gone at once', async () => {
     const seen = { cancelled: 0 }
