@@ -61,8 +61,8 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
     const method = (init?.method ?? request?.method ?? 'GET').toUpperCase()
     const signal = init?.signal ?? request?.signal ?? null
     if (!/^(GET|POST)$/.test(method)) return send(input, init)
-    // Read only once, since a later attempt may have to send it again.
-    const body = init?.body ?? (request && method === 'POST' ? await request.arrayBuffer() : null)
+    // Read only once, since a later attempt may have to send it again. A blob, since Node cannot follow a redirect with a buffer.
+    const body = init?.body ?? (request && method === 'POST' ? await request.blob() : null)
     signal?.throwIfAborted()
     const headers = new Headers(init?.headers ?? request?.headers)
     const name = `${method} ${request?.url ?? input}`
@@ -153,7 +153,8 @@ class Call {
         const said = headers.get(RUN_HEADER) ?? SIGN.exec(headers.get('content-type') ?? '')?.[1]
         if (said && !ok) throw Object.assign(new Error(`the answer cannot go on: ${said}`), { code: said })
         if (said || !isResume) {
-          this.#endpoint.isOurs ||= !!said
+          // An error status passes `resumable` untouched, so it tells nothing about the endpoint.
+          if (ok) this.#endpoint.isOurs ||= !!said
           // `none` is a response without a body. Chromium gives a 204 one, but throws if a script makes such a response.
           if (body && said && said !== 'none') {
             this.#runId = said
@@ -227,9 +228,11 @@ class Call {
   }
 
   /** Drops the connection, so that the answer is read on over another one, at once. */
-  #renew(reason?: unknown): void {
+  #renew(): void {
     this.#failures = 0
-    this.#connection.abort(reason)
+    this.#connection.abort()
+    // The first connection has the caller's signal.
+    this.#reader?.cancel().catch(() => {})
     this.#goOn?.()
   }
 
@@ -270,19 +273,21 @@ class Call {
     const { headers: given, body } = this.#init
     const headers = new Headers(given)
     headers.set(RUN_HEADER, `${verb} ${this.#digits} ${this.#runId}`)
-    if (this.#runId) headers.set('range', `bytes=${this.#offset}-${Number.MAX_SAFE_INTEGER}`)
+    if (this.#runId) headers.set('range', `bytes=${this.#offset}-${2 ** 53 - 1}`)
     const change: RequestInit = {}
+    this.#connection = new AbortController()
+    // A start keeps the caller's signal, which must also end a response that is returned as it is.
     if (verb !== 'start') {
+      change.signal = this.#connection.signal
       // Some servers refuse an empty body that says that it is JSON.
       headers.delete('content-type')
+      headers.delete('content-length')
       // Not null, which would mean the body of a `Request` that was given.
       change.body = body && new Uint8Array()
       // A stop is sent even if the page is closed at the same time.
       change.keepalive = verb === 'stop'
     }
-    this.#connection = new AbortController()
     change.headers = Object.fromEntries(headers)
-    change.signal = this.#connection.signal
     return this.#fetch(change)
   }
 
@@ -296,10 +301,14 @@ class Call {
   #stop(): void {
     this.#end()
     this.#controller?.error(this.#over.signal.reason)
-    this.#renew(this.#over.signal.reason)
+    this.#renew()
     // The openai SDK cancels the body when it has read `[DONE]`. That answer is complete.
     if (/data: ?\[DONE\]\r?\n/.test(this.#lastText) || this.#endpoint.isOurs === false) return
-    const send = () => void this.#send('stop').catch(() => {})
+    // Another server takes the stop for a request, and may answer with a stream that never ends.
+    const send = () =>
+      this.#send('stop')
+        .then(() => this.#renew())
+        .catch(() => {})
     if (this.#init.method === 'POST') send()
     else setTimeout(() => this.#endpoint.calls || send(), REJOIN_MS)
   }
