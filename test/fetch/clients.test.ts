@@ -125,7 +125,7 @@ test('@tanstack/ai-client', async () => {
   )
   const connection = fetchServerSentEvents(`${path.url}chat`, { fetchClient: path.client })
   const ask = async () => {
-    const chat = new ChatClient({ connection })
+    const chat = new ChatClient({ connection, threadId: 'chat-1' })
     await chat.sendMessage('hello')
     expect(chat.getMessages().at(-1)).toMatchObject({
       role: 'assistant',
