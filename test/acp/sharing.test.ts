@@ -70,6 +70,14 @@ describe('which agent a connection gets', () => {
     expect(found.agents).toHaveLength(agents)
   })
 
+  it('is found though the client sends objects that cannot be made a text', async () => {
+    const found = scene(BY_NAME)
+    const odd = { toString: 0 }
+    await found.initialize(ADA, { protocolVersion: odd })
+    const line = await found.initialize(ADA, { _meta: { 'resumable-bus': { connection: odd } } })
+    expect([await line.post({ method: odd }), found.agents.length]).toEqual([202, 1])
+  })
+
   it('is another one at another path', async () => {
     const found = scene(BY_NAME)
     const body = JSON.stringify(INITIALIZE)

@@ -143,6 +143,11 @@ describe('a client', () => {
 
   it.each([
     ['something else than `initialize` first', { jsonrpc: '2.0', id: 1, method: 'session/new' }, 1002],
+    [
+      'an object for its secret',
+      { method: '_resumable_bus/resume', params: { resume: { toString: 0 } } },
+      1002,
+    ],
     ['more than `maxBodyBytes`', { ...INITIALIZE, params: { text: 'x'.repeat(2000) } }, 1009],
     ['as much in binary', { ...INITIALIZE, params: { text: 'x'.repeat(2000) } }, 1009, Buffer.from],
   ])(

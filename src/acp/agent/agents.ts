@@ -45,12 +45,12 @@ export class Agents {
     const { connectionId, request, owner } = context
     const { pathname, search } = new URL(request.url)
     const isShared = !needsOwnAgent(params)
-    const last = `${termsIn(params)?.connection}`
+    const last = termsIn(params)?.connection
     const joinable = [...this.#places].filter(
       ([, place]) => isShared && place.isShared && place.owner === owner && place.pathname === pathname,
     )
     // A client that comes back may have a new token in its query.
-    const had = joinable.find(([, place]) => place.connectionIds.has(last))
+    const had = joinable.find(([, place]) => typeof last === 'string' && place.connectionIds.has(last))
     const found = had ?? joinable.find(([, place]) => owner !== undefined && place.search === search)
     if (!found) {
       return this.#create(context, { owner, pathname, search, isShared, connectionIds: new RecentIds() })
@@ -95,5 +95,6 @@ function needsOwnAgent(params: unknown): boolean {
     clientCapabilities?: { fs?: object | null; terminal?: unknown } | null
   }
   const { fs, terminal } = clientCapabilities ?? {}
-  return Number(protocolVersion) >= 2 || Boolean(terminal) || Object.values(fs ?? {}).includes(true)
+  const isVersion2 = typeof protocolVersion !== 'object' && Number(protocolVersion) >= 2
+  return isVersion2 || Boolean(terminal) || Object.values(fs ?? {}).includes(true)
 }

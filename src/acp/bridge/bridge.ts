@@ -30,7 +30,7 @@ import { type SocketHost, serveSocket, TOO_MANY_CONNECTIONS } from './first-mess
 import { accepted, jsonResponse, readJson, textResponse } from './http.ts'
 import { type ConnectionHost, HttpConnection, unknownConnection } from './http-connection.ts'
 import { type AcpBridgeOptions, type BridgeSettings, checkBridgeOptions } from './options.ts'
-import type { ServerWebSocket } from './socket.ts'
+import { CLOSE, type ServerWebSocket } from './socket.ts'
 import { SocketConnection } from './socket-connection.ts'
 
 export interface AcpBridgeStats {
@@ -128,7 +128,7 @@ class HttpBridge {
         return isFound && connection.owner === owner ? connection : undefined
       },
     }
-    return (socket) => void serveSocket(socket, host)
+    return (socket) => void serveSocket(socket, host).catch(() => socket.close(CLOSE.protocolError))
   }
 
   close(): void {

@@ -26,7 +26,7 @@ export interface SocketHost {
 export const TOO_MANY_CONNECTIONS = 'Too many connections'
 const NO_INITIALIZE = 'First message must be initialize'
 
-/** Never rejects. */
+/** Rejects if the first message has values that cannot be used, like an object that cannot be made a text. */
 export async function serveSocket(webSocket: ServerWebSocket, host: SocketHost): Promise<void> {
   const { limits, connectionGraceMs } = host.settings
   const socket = new ServerSocket(webSocket, limits)

@@ -127,7 +127,8 @@ export class HttpConnection implements ClientConnection {
   /** Returns the response if the call is not for the agent. */
   #checkCall(call: Message, sessionId: string | undefined): Response | undefined {
     const named = sessionOf(call)
-    const isMissing = named === undefined && sessionId === undefined && NEEDS_SESSION.test(`${call.method}`)
+    const needsSession = typeof call.method === 'string' && NEEDS_SESSION.test(call.method)
+    const isMissing = named === undefined && sessionId === undefined && needsSession
     if (isMissing || (named !== undefined && named !== sessionId)) return otherSession()
     if (this.#isTooLong(sessionId) || this.#isTooLong(call.id)) return idTooLong()
     if (!isRequest(call)) return undefined
