@@ -92,6 +92,28 @@ describe.each(WIRES)('over %s', (_, connect) => {
       expect(params).toEqual({ requestId: 'p' })
     })
 
+    it('gives the new agent no answer that was meant for the old one, though their questions have the same id', async () => {
+      const [before, after] = [keeping(), keeping({ authorize: () => 'ada' })]
+      const server = { bridge: before.bridge }
+      const { user, network } = connect(server)
+      const sessionId = await user.begin()
+      before.agents[0]?.ask(sessionId, 0)
+      await user.reads(isPermission)
+      const { user: other } = connect(after)
+      await other.begin()
+      const agent = after.agents[0] as HandAgent
+      agent.say({ id: 0, method: 'session/request_permission', params: { sessionId, toolCall: {} } })
+      await other.reads(isPermission)
+      server.bridge = after.bridge
+      network.cut()
+      await user.say({ id: 0, result: 'for the old one' })
+      await user.reads(isOwn('state_resync_required'))
+      expect(agent.of(0)).toEqual([])
+      await user.reads(isPermission, 2)
+      await user.say({ id: 0, result: 'for the new one' })
+      expect((await agent.hears(0)).result).toBe('for the new one')
+    })
+
     it('sends what the user writes meanwhile, in order, when the agent has opened the session', async () => {
       const agent = new HandAgent({ answers: false })
       const { client, session, restart } = await restartedHere(

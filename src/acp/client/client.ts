@@ -59,7 +59,10 @@ export class AcpClient {
   /** Aborts when the client ends, and with it every request. */
   readonly #life = new AbortController()
   readonly #requests = new UnansweredRequests((answer) => this.#user.deliver(answer))
-  readonly #questions = new AskedQuestions((message) => this.#user.deliver(message))
+  readonly #questions = new AskedQuestions(
+    (message) => this.#user.deliver(message),
+    (answer) => void this.#postAnswer(answer).catch((error) => this.#end(error)),
+  )
   readonly #forgetSignal: () => void
   readonly #sessions: ClientSessions
   /** Tells the bridge whose prompts are whose. The next page has another one. */
@@ -156,6 +159,7 @@ export class AcpClient {
       onMessage: (message, session) => this.#receive(message, session),
       onSessionEnd: (session, error) => this.#sessionEnded(session, error),
       onLost: (cause, unconfirmed) => {
+        this.#questions.lose(unconfirmed)
         this.#reconnection = this.#reconnect(cause)
         this.#sendAgain(unconfirmed)
       },
@@ -167,7 +171,6 @@ export class AcpClient {
   async #reconnect(cause: unknown): Promise<void> {
     this.#lostCount = now() - this.#connectedAt < WORKING_MS ? this.#lostCount + 1 : 0
     this.#requests.lose()
-    this.#questions.lose()
     const { signal } = this.#life
     const { retryMs, maxRetryMs } = this.#settings
     try {
@@ -223,17 +226,19 @@ export class AcpClient {
     try {
       await connection.post(message, session, this.#life.signal)
     } catch (error) {
-      if (connection.isLost) return this.#send(message, session)
+      // An answer waits until its question comes again: the next agent may ask another one with the same id.
+      if (connection.isLost) return isResponse(message) ? undefined : this.#send(message, session)
       // The session is over, and the message with it.
       const isOfSession = isHttpError(error) && error.status === 409 && session !== undefined
       if (!isOfSession) throw explainRefusal(error)
     }
   }
 
-  /** Sends what the last connection may have lost. Not the requests, which must not run twice. */
+  /** Sends the notifications that the last connection may have lost. Requests must not run twice, and answers wait for their questions. */
   #sendAgain(messages: readonly Message[]): void {
     for (const message of messages) {
-      if (!isRequest(message)) this.#send(message, sessionOf(message)).catch((error) => this.#end(error))
+      if (isRequest(message) || isResponse(message)) continue
+      this.#send(message, sessionOf(message)).catch((error) => this.#end(error))
     }
   }
 

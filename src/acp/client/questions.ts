@@ -9,17 +9,26 @@ interface AskedQuestion {
   isInDoubt: boolean
   /** Another page has answered, or the agent does not want to know any more. */
   isOver: boolean
+  /** What the user has answered. While the question is in doubt, that waits here. */
+  answer?: Message
 }
 
-/** The questions of the agent that the user has not answered. */
+/** The questions of the agent whose answers have not been sent. */
 export class AskedQuestions {
   readonly #questions = new Map<string, AskedQuestion>()
   /** Questions that were withdrawn. The user may answer them all the same. */
   readonly #withdrawn = new Set<string>()
+  /** The question of each answer, for as long as a connection keeps the answer. */
+  readonly #byAnswer = new WeakMap<Message, AskedQuestion>()
   readonly #deliver: (message: Message) => void
+  readonly #sendAnswer: (answer: Message) => void
 
-  /** `deliver` gets a notification for each question that needs no answer any more. */
-  constructor(deliver: (message: Message) => void) {
+  /**
+   * `deliver` gets a notification for each question that needs no answer any more. `sendAnswer` gets an answer that has waited, when
+   * its question has come again.
+   */
+  constructor(deliver: (message: Message) => void, sendAnswer: (answer: Message) => void) {
+    this.#sendAnswer = sendAnswer
     this.#deliver = deliver
   }
 
@@ -30,7 +39,9 @@ export class AskedQuestions {
     const asked = this.#questions.get(key)
     const known = asked?.isOver ? undefined : asked
     if (known && (known.text === text || !known.isInDoubt)) {
+      const waiting = known.isInDoubt ? known.answer : undefined
       known.isInDoubt = false
+      if (waiting) this.#sendAnswer(waiting)
       return false
     }
     if (known) this.#withdraw(known)
@@ -51,17 +62,27 @@ export class AskedQuestions {
     return this.#questions.get(keyOf(answer.id))?.session
   }
 
-  /** To be called with each answer of the user. False if nobody wants it any more. */
+  /** To be called with each answer of the user. False if nobody wants it any more, or if that is not known yet. */
   isWanted(answer: Message): boolean {
-    return !this.#withdrawn.delete(keyOf(answer.id))
+    if (this.#withdrawn.delete(keyOf(answer.id))) return false
+    const question = this.#questions.get(keyOf(answer.id))
+    if (!question) return true
+    question.answer = answer
+    this.#byAnswer.set(answer, question)
+    return !question.isInDoubt
   }
 
-  answered({ id }: Message): void {
-    this.#questions.delete(keyOf(id))
+  answered(answer: Message): void {
+    const question = this.#questions.get(keyOf(answer.id))
+    if (question?.answer === answer && !question.isInDoubt) this.#questions.delete(keyOf(answer.id))
   }
 
-  /** The connection is lost. Questions that are still open come again. */
-  lose(): void {
+  /** The connection is lost, and perhaps these messages with it. Questions that are still open come again. */
+  lose(unconfirmed: readonly Message[]): void {
+    for (const message of unconfirmed) {
+      const question = this.#byAnswer.get(message)
+      if (question) this.#questions.set(keyOf(question.id), question)
+    }
     for (const question of this.#questions.values()) question.isInDoubt = true
   }
 
@@ -72,8 +93,9 @@ export class AskedQuestions {
     }
   }
 
-  #withdraw({ id }: AskedQuestion): void {
+  #withdraw({ id, answer }: AskedQuestion): void {
     this.#questions.delete(keyOf(id))
+    if (answer) return
     this.#withdrawn.add(keyOf(id))
     this.#deliver(notification('$/cancel_request', { requestId: id }))
   }

@@ -178,7 +178,7 @@ class SocketBridgeConnection implements BridgeConnection {
     await this.#resumption
     if (this.#state !== 'open') throw new Error('the connection is lost')
     const frame = JSON.stringify(message)
-    if (this.id !== undefined) this.#unconfirmed.add(frame)
+    if (this.id !== undefined) this.#unconfirmed.add({ message, frame })
     this.#socket.send(frame)
   }
 
@@ -200,7 +200,7 @@ class SocketBridgeConnection implements BridgeConnection {
   #lose(cause?: unknown): void {
     this.#leave('lost')
     void this.#socket.close(CLOSE_MS)
-    const unconfirmed = this.#unconfirmed.all().map((frame) => JSON.parse(frame) as Message)
+    const unconfirmed = this.#unconfirmed.all().map(({ message }) => message)
     this.#listener.onLost(cause, unconfirmed)
   }
 
@@ -214,7 +214,7 @@ class SocketBridgeConnection implements BridgeConnection {
   /** The socket takes messages from now on, and first of all those that the bridge does not have. */
   #use(socket: ClientSocket): void {
     this.#socket = socket
-    for (const frame of this.#unconfirmed.all()) socket.send(frame)
+    for (const { frame } of this.#unconfirmed.all()) socket.send(frame)
     if (this.id !== undefined) {
       // It may be one large message that takes so long. No heartbeat passes it, so each try has twice the time.
       const patience = 2 ** this.#silentSockets

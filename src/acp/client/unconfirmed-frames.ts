@@ -1,10 +1,17 @@
-/** The messages of a client that the bridge may not have, as text. They are sent again on the next socket. */
+import type { Message } from '../messages.ts'
+
+interface SentMessage {
+  readonly message: Message
+  readonly frame: string
+}
+
+/** The messages of a client that the bridge may not have, with their text. They are sent again on the next socket. */
 export class UnconfirmedFrames {
-  readonly #frames: string[] = []
+  readonly #frames: SentMessage[] = []
   #confirmedCount = 0
 
-  add(frame: string): void {
-    this.#frames.push(frame)
+  add(sent: SentMessage): void {
+    this.#frames.push(sent)
   }
 
   /** The bridge has received so many messages in all. False for a number that cannot be. */
@@ -16,7 +23,7 @@ export class UnconfirmedFrames {
     return true
   }
 
-  all(): readonly string[] {
+  all(): readonly SentMessage[] {
     return this.#frames
   }
 }
