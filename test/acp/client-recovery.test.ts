@@ -167,6 +167,25 @@ describe.each(WIRES)('over %s', (_, connect) => {
     })
   })
 
+  describe('a session that was closed', () => {
+    it.each([0, 1100])('is loaded again after %i ms, and nothing from before comes twice', async (ms) => {
+      const clock = fakeClock()
+      const found = keeping({ sessionGraceMs: 1000 })
+      const { user } = connect(found)
+      const sessionId = await user.begin()
+      const agent = found.agents[0] as HandAgent
+      agent.chunk(sessionId, 'before')
+      await user.say({ id: 1, method: 'session/close', params: { sessionId } })
+      agent.answer(await agent.hears('session/close'))
+      await user.reads(isAnswer(1))
+      await until(() => found.bridge.stats().streams === 1)
+      await clock.pass(ms)
+      await user.say({ id: 2, method: 'session/load', params: { sessionId } })
+      expect(await user.reads(isAnswer(2))).toMatchObject({ result: {} })
+      expect(texts(user.read)).toEqual(['before', 'old', 'news'])
+    })
+  })
+
   describe('an agent that refuses `initialize`', () => {
     it('has its error passed on, and nothing else', async () => {
       const agent = new HandAgent({ answers: false })

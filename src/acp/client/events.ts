@@ -27,20 +27,22 @@ export interface EventsOptions {
   readonly session: string | undefined
   readonly headers: Record<string, string>
   readonly signal: AbortSignal
+  /** How far the stream was read before. */
+  readonly cursor: string | undefined
   /** Called each time that the server has begun to answer. */
   readonly onOpen?: () => void
 }
 
-/** Reads the stream from its first message on. */
+/** Reads the stream after the cursor, or from its first message on. */
 export function openEvents(
   settings: ClientSettings,
-  { session, headers: own, signal, onOpen }: EventsOptions,
+  { session, headers: own, signal, cursor = START, onOpen }: EventsOptions,
 ): SseStream<Message> {
   let reader: MessageBlockReader | undefined
   const options = {
     ...settings,
     headers: async () => settings.headersWith({ ...own, Accept: EVENT_STREAM }),
-    lastEventId: START,
+    lastEventId: cursor,
     signal,
     onOpen(response: { url: string; headers: Headers }) {
       settings.keepCookies(response)

@@ -66,6 +66,8 @@ class HttpBridgeConnection implements BridgeConnection {
   readonly #settings: ClientSettings
   #listener!: ConnectionListener
   readonly #sessions = new Map<string, SessionEvents>()
+  /** How far the streams of closed sessions were read. The bridge keeps them for a while. */
+  readonly #closedAt = new Map<string, string | undefined>()
   /** Aborts when the connection is lost or over, and with it every event stream. */
   readonly #streamsEnd = new AbortController()
   #state: 'open' | 'lost' | 'over' = 'open'
@@ -127,14 +129,20 @@ class HttpBridgeConnection implements BridgeConnection {
         resolve()
       }
     })
-    const events = this.#openEvents(session, onOpen)
+    const events = this.#openEvents(session, onOpen, this.#closedAt.get(session))
+    const wasClosed = this.#closedAt.delete(session)
     const whenRead = this.#read(events, session).then((error) => {
       this.#sessions.delete(session)
       // Otherwise this is for those who wait for `whenOpen`.
       if (hasOpened && this.#state === 'open') this.#listener.onSessionEnd(session, error)
       return error
     })
-    const hasFailed = whenRead.then((error) => (error === undefined ? undefined : Promise.reject(error)))
+    const hasFailed = whenRead.then((error) => {
+      // The bridge has not kept the stream, so a new one begins.
+      if (wasClosed && !hasOpened && isHttpError(error) && error.status === 409)
+        return this.openSession(session)
+      return error === undefined ? undefined : Promise.reject(error)
+    })
     const whenOpen = Promise.race([isOpen, hasFailed])
     whenOpen.catch(() => {})
     this.#sessions.set(session, { events, whenOpen, whenRead })
@@ -143,7 +151,9 @@ class HttpBridgeConnection implements BridgeConnection {
 
   /** Reads no more about a session. */
   closeSession(session: string): void {
-    this.#sessions.get(session)?.events.close()
+    const events = this.#sessions.get(session)?.events
+    this.#closedAt.set(session, events?.cursor)
+    events?.close()
   }
 
   /** Ends all streams, and tells the bridge. */
@@ -170,9 +180,9 @@ class HttpBridgeConnection implements BridgeConnection {
     return { [CONNECTION_HEADER]: this.id, ...(session !== undefined && { [SESSION_HEADER]: session }) }
   }
 
-  #openEvents(session: string | undefined, onOpen = () => {}): SseStream<Message> {
+  #openEvents(session: string | undefined, onOpen = () => {}, cursor?: string): SseStream<Message> {
     const headers = this.#headersFor(session)
-    return openEvents(this.#settings, { session, headers, signal: this.#streamsEnd.signal, onOpen })
+    return openEvents(this.#settings, { session, headers, signal: this.#streamsEnd.signal, cursor, onOpen })
   }
 
   /** Reads a stream to its end. Resolves with the error that ended it. */
