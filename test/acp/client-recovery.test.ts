@@ -82,6 +82,17 @@ describe.each(WIRES)('over %s', (_, connect) => {
       expect(texts(client.read)).toEqual(['new'])
     })
 
+    it('opens its session as it was created, also after an answer that repeats its id', async () => {
+      const [before, after] = [keeping(), keeping()]
+      const { client, session: sessionId, restart } = await restartedHere(before, after)
+      await client.say({ id: 1, method: '_status', params: { sessionId } })
+      before.agents[0]?.answer(await before.agents[0].hears('_status'), { sessionId })
+      await client.reads(isAnswer(1))
+      await restart()
+      await client.reads(isOwn('state_resync_required'))
+      expect(after.agents[0]?.of('session/load')[0].params).toEqual({ sessionId, cwd: '/', mcpServers: [] })
+    })
+
     it('withdraws the questions of the agent that is gone', async () => {
       const before = keeping()
       const { client, session, restart } = await restartedHere(before, keeping())

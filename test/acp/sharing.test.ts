@@ -170,6 +170,16 @@ describe('a page that loads a live session', () => {
     await stream.until(({ chunks }) => chunks.join('') === 'helloold and new')
   })
 
+  it('gets it whole after an answer of the agent that repeats its id', async () => {
+    const { agent, first, second } = await twoPages()
+    const status = await first.send('_status')
+    agent.answer(await agent.hears('_status'), { sessionId: first.session, tokens: 7 })
+    await until(() => first.answerTo(status) !== undefined)
+    const load = await second.load(first.session)
+    await until(() => second.answerTo(load) !== undefined)
+    expect([second.text, second.answerTo(load).result]).toEqual(['[hello]', {}])
+  })
+
   it('gets no history with `session/resume`', async () => {
     const { agent, first, second } = await twoPages()
     agent.chunk(first.session, 'old')

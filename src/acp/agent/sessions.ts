@@ -302,7 +302,9 @@ export class AgentSessions {
     }
     const wasSent = client.reply(given, sessionId)
     const created = sessionInResult(given)
-    if (created !== undefined && wasSent) this.#created(request, this.#sessionFor(created), given.result)
+    // An answer may also repeat the session that was asked about.
+    const isNew = created !== undefined && created !== sessionOf(message)
+    if (isNew && wasSent) this.#created(request, this.#sessionFor(created), given.result)
     if (!session) return
     const change = changeBy(message, given.result)
     if (method === 'session/prompt') this.#endTurn(session, client, given.result)

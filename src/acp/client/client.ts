@@ -339,7 +339,7 @@ export class AcpClient {
   #succeeded({ method, params, session }: UnansweredRequest, answer: Message): void {
     if (method === 'authenticate') this.#sessions.authenticated(params)
     const newSession = sessionInResult(answer)
-    if (newSession !== undefined && this.#connection?.canCarry(newSession)) {
+    if (newSession !== undefined && newSession !== session && this.#connection?.canCarry(newSession)) {
       this.#sessions.opened(newSession, params)
       this.#state.use(newSession)
       void this.#connection.openSession(newSession)
