@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { HandAgent, type Message } from '../support/acp-agent.ts'
 import { INITIALIZE, JSON_HEADERS, Reader, type Scene, scene } from '../support/acp-bridge.ts'
-import { isAnswer } from '../support/acp-client.ts'
+import { isAnswer, texts } from '../support/acp-client.ts'
 import { Tab } from '../support/acp-tab.ts'
 import { WIRES } from '../support/acp-wires.ts'
 import { fakeClock } from '../support/http-surfaces.ts'
@@ -439,6 +439,36 @@ describe('a session that is not live', () => {
     await first.line.remove()
     await second.send('session/load', { sessionId: first.session })
     await second.line.agent.hears('session/load')
+  })
+})
+
+describe('a history that is still on its way', () => {
+  it.each(['load', 'prompt'])('is not overtaken by the answer to an earlier %s', async (earlier) => {
+    const { found, agent, first, prompt } = await twoPages()
+    first.cut()
+    await until(() => found.diagnostics.some(({ type }) => type === 'stream_detached'))
+    const load = await first.send('session/load')
+    const last = earlier === 'load' ? await first.send('session/load') : load
+    agent.chunk(first.session, 'last words')
+    agent.answer({ id: prompt }, { stopReason: 'end_turn' })
+    await settle()
+    await first.comeBack()
+    await until(() => [prompt, last].every((id) => first.answerTo(id) !== undefined))
+    const at = first.messages.findIndex(isAnswer(earlier === 'load' ? load : prompt))
+    expect(texts(first.messages.slice(0, at))).toEqual(['hello', 'last words'])
+  })
+
+  it('comes whole to a client with an agent of its own, which says more after its answer', async () => {
+    const { agent, post, get } = await scene().initialize({}, { clientCapabilities: { terminal: true } })
+    const own = await get()
+    await post({ id: 1, method: 'session/load', params: { sessionId: 'old' } })
+    agent.chunk('old', 'history, ')
+    agent.answer({ id: 1 })
+    agent.chunk('old', 'news')
+    agent.say({ method: '_done' })
+    await own.until(({ messages }) => messages.some(({ method }) => method === '_done'))
+    const stream = await get('old')
+    await stream.until(({ chunks }) => chunks.join('') === 'history, news')
   })
 })
 

@@ -63,6 +63,11 @@ export class LiveSession {
     return this.#isOpening
   }
 
+  /** A client has not read the transcript to its end. */
+  get isBeingJoined(): boolean {
+    return this.#joining.size > 0
+  }
+
   get members(): ClientConnection[] {
     return [...this.#members]
   }
@@ -114,8 +119,11 @@ export class LiveSession {
 
   /** Sends a client the transcript, or nothing of it, and makes it a member. */
   join(client: ClientConnection, wantsHistory: boolean): void {
+    // If it still reads the transcript, what waits for the end of that goes on waiting.
+    const { position = this.#transcript.end, callbacks = [] } = this.#joining.get(client) ?? {}
+    this.#joining.delete(client)
     this.leave(client)
-    const joining = { position: wantsHistory ? 0 : this.#transcript.end, callbacks: [] }
+    const joining = { position: wantsHistory ? 0 : position, callbacks }
     this.#joining.set(client, joining)
     if (!wantsHistory) this.#sendCommands(client)
     void this.#bringHistory(client, joining)

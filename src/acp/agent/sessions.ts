@@ -300,6 +300,11 @@ export class AgentSessions {
       this.#opened(request, session, given)
       return
     }
+    if (session && method === 'session/prompt') {
+      session.onceJoined(client, () => client.reply(given, sessionId))
+      this.#endTurn(session, client, given.result)
+      return
+    }
     const wasSent = client.reply(given, sessionId)
     const created = sessionInResult(given)
     // An answer may also repeat the session that was asked about.
@@ -307,8 +312,7 @@ export class AgentSessions {
     if (isNew && wasSent) this.#created(request, this.#sessionFor(created), given.result)
     if (!session) return
     const change = changeBy(message, given.result)
-    if (method === 'session/prompt') this.#endTurn(session, client, given.result)
-    else if ('result' in given && ENDS_SESSION.test(method)) this.#endSession(session.id)
+    if ('result' in given && ENDS_SESSION.test(method)) this.#endSession(session.id)
     else if (change) tellOthers(session, client, change)
   }
 
@@ -364,16 +368,17 @@ export class AgentSessions {
     // The agent may speak of a session before any client does.
     if (!session.state && this.#clients.size === 1)
       for (const client of this.#clients) session.include(client)
+    const bringsHistory = session.isOpening || session.isBeingJoined
     if (isRequest(call)) {
       this.questions.add(call)
       this.questions.ask(session.members, sessionId)
-    } else if (call.method === 'session/update' && (this.#areLive || session.isOpening)) {
+    } else if (call.method === 'session/update' && (this.#areLive || bringsHistory)) {
       session.note(updateIn(call))
     }
     const wasSent = isRequest(call) ? this.questions.wasAsked(call) : session.tell(call)
     if (wasSent) return this.#pauses.after(session.members, sessionId, this.#clients)
     // Clients that join the session later get it then.
-    const isAwaited = session.state || session.isOpening || this.#requests.mayCreateSession
+    const isAwaited = session.state || bringsHistory || this.#requests.mayCreateSession
     const isForLater = session.members.length === 0 && isAwaited
     if (!isForLater) this.#drop(call, session)
     return undefined
