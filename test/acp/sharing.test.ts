@@ -768,6 +768,13 @@ describe('a page that leaves', () => {
     expect(found.agents).toHaveLength(1)
   })
 
+  it('leaves no agent behind whose output ends while nobody is there', async () => {
+    const { agent, remove } = await scene(BY_NAME).initialize(ADA)
+    await remove()
+    agent.exit()
+    await until(() => agent.closed)
+  })
+
   it('ends the agent at once without `agentGraceMs`, but not before it has come', async () => {
     const found = scene({ ...BY_NAME, agentGraceMs: 0 })
     const line = await found.initialize(ADA)

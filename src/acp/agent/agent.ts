@@ -167,6 +167,8 @@ export class Agent {
     this.#refuseClients()
     this.#sessions.refuseAll()
     for (const client of [...this.#clients]) client.agentGone()
+    // Otherwise the last one that leaves closes it.
+    if (this.#clients.size === 0) this.close()
   }
 
   #refuseClients(): void {
