@@ -708,6 +708,15 @@ describe('a question', () => {
     },
   )
 
+  it('is withdrawn when another page deletes the session', async () => {
+    const { agent, first, second } = await together()
+    agent.ask(first.session, 'q')
+    await until(() => first.questions.length === 1)
+    await second.send('session/delete')
+    agent.answer(await agent.hears('session/delete'))
+    await until(() => first.questions.length === 0)
+  })
+
   it('is refused only when nobody is left who could answer', async () => {
     const { agent, first, second } = await together()
     agent.ask(first.session, 'q')

@@ -128,10 +128,7 @@ export class Questions {
   /** Answers the questions about a session that is over, or all of them. */
   cancelAll(sessionId?: string): void {
     const questions = sessionId === undefined ? [...this.#open.values()] : this.#about(sessionId)
-    for (const { message } of questions) {
-      this.#remove(message.id)
-      this.#host.answer(cancelledAnswer(message))
-    }
+    for (const { message } of questions) this.cancel(message.id)
   }
 
   #about(sessionId: string | undefined): OpenQuestion[] {
