@@ -71,7 +71,9 @@ export interface AcpBridgeOptions {
   allowedHosts?: readonly string[] | undefined
   /**
    * The origins from whose pages an agent may be started, as `https://app.example.com`. The origin of the bridge itself is one of
-   * them. Default: those of this machine with any port; any at all if there is `authorize`. Any other is answered 403. A browser
+   * them, unless there is `authorize` without `allowedHosts`.
+   *
+   * Default: those of this machine with any port; any at all if there is `authorize`. Any other is answered 403. A browser
    * sends cookies with a WebSocket to another origin: name the origins if `authorize` looks at cookies.
    */
   allowedOrigins?: readonly string[] | undefined
