@@ -21,6 +21,8 @@ type CallInit = Omit<RequestInit, 'body' | 'headers' | 'signal'> & {
   body: BodyInit | null
 }
 
+type BodyReader = ReadableStreamDefaultReader<Uint8Array>
+
 /** Facts about a URL that all calls of one `resumingFetch` share. */
 interface Endpoint {
   /** Whether it answers as `resumable` does; undefined while that is not known. */
@@ -38,6 +40,7 @@ const MAX_DELAY_MS = 5000
  * sent.
  */
 const REJOIN_MS = 100
+const STOP_RETRY_MS = 1000
 /** Bounds the memory for URLs that are requested once. */
 const MAX_ENDPOINTS = 1000
 
@@ -70,13 +73,13 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
     if (endpoints.size > MAX_ENDPOINTS) endpoints.clear()
     endpoints.set(name, endpoint)
     const whole = { ...init, method, headers, body, signal }
-    return new Call((change) => send(input, { ...whole, ...change }), whole, endpoint, giveUpMs).start()
+    return new Call((attempt) => send(input, attempt), whole, endpoint, giveUpMs).start()
   }
 }
 
 /** One call of the `fetch`, and the connections that it takes. */
 class Call {
-  readonly #fetch: (change: RequestInit) => Promise<Response>
+  readonly #fetch: (attempt: RequestInit) => Promise<Response>
   readonly #init: CallInit
   readonly #endpoint: Endpoint
   /** 128 random bits. Not `randomUUID`, which pages on plain http do not have. */
@@ -87,7 +90,7 @@ class Call {
   readonly #over = new AbortController()
   #runId = ''
   #connection!: AbortController
-  #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
+  #reader: BodyReader | undefined
   /** Bytes that were handed out. */
   #offset = 0
   /** How many bytes of this connection are still to be skipped: those that were handed out before, or the mark of a part. */
@@ -105,7 +108,7 @@ class Call {
   #controller: ReadableStreamDefaultController<Uint8Array> | undefined
 
   constructor(
-    fetch: (change: RequestInit) => Promise<Response>,
+    fetch: (attempt: RequestInit) => Promise<Response>,
     init: CallInit,
     endpoint: Endpoint,
     giveUpMs: number,
@@ -117,19 +120,15 @@ class Call {
     endpoint.calls++
     if (init.method === 'POST' && !init.headers.has(KEY_HEADER)) init.headers.set(KEY_HEADER, this.#digits)
     // One listener for the whole call: a signal may live long, and Node warns of a leak at the eleventh.
-    const { signal } = this.#over
-    init.signal?.addEventListener('abort', () => this.#stop(), { signal })
+    init.signal?.addEventListener('abort', () => this.#stop(), { signal: this.#over.signal })
   }
 
   async start(): Promise<Response> {
     try {
       const response = await this.#connect()
-      if (this.#reader) return this.#answerWith(response)
-      this.#end()
-      return response
-    } catch (error) {
-      this.#end()
-      throw error
+      return this.#reader ? this.#answerWith(response) : response
+    } finally {
+      if (!this.#reader) this.#end()
     }
   }
 
@@ -148,23 +147,24 @@ class Call {
       })
       clearTimeout(timer)
       if (response) {
-        const { ok, headers, status, body } = response
         // The id of the run, or the code of a refusal. Undefined if the answer is not ours.
-        const said = headers.get(RUN_HEADER) ?? SIGN.exec(headers.get('content-type') ?? '')?.[1]
-        if (said && !ok) throw Object.assign(new Error(`the answer cannot go on: ${said}`), { code: said })
+        const said =
+          response.headers.get(RUN_HEADER) ?? SIGN.exec(response.headers.get('content-type') ?? '')?.[1]
+        if (said && !response.ok)
+          throw Object.assign(new Error(`the answer cannot go on: ${said}`), { code: said })
         if (said || !isResume) {
           // An error status passes `resumable` untouched, so it tells nothing about the endpoint.
-          if (ok) this.#endpoint.isOurs ||= !!said
+          if (response.ok) this.#endpoint.isOurs ||= !!said
           // `none` is a response without a body. Chromium gives a 204 one, but throws if a script makes such a response.
-          if (body && said && said !== 'none') {
+          if (response.body && said && said !== 'none') {
             this.#runId = said
             this.#held = []
-            this.#repeated = isResume && status === 206 ? this.#mark.length : this.#offset
-            this.#reader = body.getReader()
+            this.#repeated = isResume && response.status === 206 ? this.#mark.length : this.#offset
+            this.#reader = response.body.getReader()
           }
           return response
         }
-        failure = new TypeError(`status ${status}`)
+        failure = new TypeError(`status ${response.status}`)
       }
       if (!isResume && !this.#endpoint.isOurs) throw failure
       await this.#pause(failure)
@@ -173,7 +173,6 @@ class Call {
 
   /** The first response, with a body that goes on. */
   #answerWith(first: Response): Response {
-    const { signal } = this.#over
     const body = new ReadableStream<Uint8Array>(
       {
         start: (controller) => {
@@ -196,10 +195,10 @@ class Call {
     )
     // While a device sleeps or is offline, its connections may die without an event.
     const wake = () => globalThis.document?.hidden || this.#renew()
-    for (const event of ['online', 'visibilitychange']) globalThis.addEventListener?.(event, wake, { signal })
+    for (const event of ['online', 'visibilitychange'])
+      globalThis.addEventListener?.(event, wake, { signal: this.#over.signal })
     const answer = new Response(body, first)
-    const type = answer.headers.get('content-type') ?? ''
-    answer.headers.set('content-type', type.replace(SIGN, ''))
+    answer.headers.set('content-type', (first.headers.get('content-type') ?? '').replace(SIGN, ''))
     return Object.defineProperty(answer, 'url', { value: first.url })
   }
 
@@ -209,8 +208,7 @@ class Call {
       const timer = setTimeout(() => this.#renew(), IDLE_TIMEOUT_MS)
       const since = Date.now()
       try {
-        const reader = this.#reader as ReadableStreamDefaultReader<Uint8Array>
-        const { done, value } = await reader.read().finally(() => clearTimeout(timer))
+        const { done, value } = await (this.#reader as BodyReader).read().finally(() => clearTimeout(timer))
         if (done) throw new TypeError('the answer was cut')
         const bytes = this.#take(value)
         if (bytes.length) {
@@ -262,7 +260,7 @@ class Call {
       return
     }
     if (this.#failingMs > this.#giveUpMs) throw error
-    const delay = Math.min(MAX_DELAY_MS, 100 * 2 ** this.#failures) * (0.5 + Math.random() / 2)
+    const delay = Math.min(MAX_DELAY_MS, 100 * 2 ** this.#failures) / (1 + Math.random())
     await new Promise<void>((resolve) => {
       this.#goOn = resolve
       setTimeout(resolve, delay)
@@ -270,25 +268,24 @@ class Call {
   }
 
   #send(verb: Verb): Promise<Response> {
-    const { headers: given, body } = this.#init
-    const headers = new Headers(given)
+    const headers = new Headers(this.#init.headers)
     headers.set(RUN_HEADER, `${verb} ${this.#digits} ${this.#runId}`)
     if (this.#runId) headers.set('range', `bytes=${this.#offset}-${2 ** 53 - 1}`)
-    const change: RequestInit = {}
+    const attempt: RequestInit = { ...this.#init }
     this.#connection = new AbortController()
     // A start keeps the caller's signal, which must also end a response that is returned as it is.
     if (verb !== 'start') {
-      change.signal = this.#connection.signal
+      attempt.signal = this.#connection.signal
       // Some servers refuse an empty body that says that it is JSON.
       headers.delete('content-type')
       headers.delete('content-length')
       // Not null, which would mean the body of a `Request` that was given.
-      change.body = body && new Uint8Array()
+      attempt.body &&= new Uint8Array()
       // A stop is sent even if the page is closed at the same time.
-      change.keepalive = verb === 'stop'
+      attempt.keepalive = verb === 'stop'
     }
-    change.headers = Object.fromEntries(headers)
-    return this.#fetch(change)
+    attempt.headers = Object.fromEntries(headers)
+    return this.#fetch(attempt)
   }
 
   #end(): void {
@@ -304,12 +301,18 @@ class Call {
     this.#renew()
     // The openai SDK cancels the body when it has read `[DONE]`. That answer is complete.
     if (/data: ?\[DONE\]\r?\n/.test(this.#lastText) || this.#endpoint.isOurs === false) return
+    if (this.#init.method === 'POST') void this.#sendStop()
+    else setTimeout(() => this.#endpoint.calls || this.#sendStop(), REJOIN_MS)
+  }
+
+  /** Repeats a stop that does not arrive: people press the button just when an answer hangs. */
+  async #sendStop(leftMs = this.#giveUpMs): Promise<void> {
+    const response = await this.#send('stop').catch(() => {})
     // Another server takes the stop for a request, and may answer with a stream that never ends.
-    const send = () =>
-      this.#send('stop')
-        .then(() => this.#renew())
-        .catch(() => {})
-    if (this.#init.method === 'POST') send()
-    else setTimeout(() => this.#endpoint.calls || send(), REJOIN_MS)
+    this.#renew()
+    // Without the id of its run, a late stop might go to a server that is not ours, or end a newer answer of the same name.
+    if (this.#runId && leftMs > 0 && (!response || response.status > 500)) {
+      setTimeout(() => this.#sendStop(leftMs - STOP_RETRY_MS), STOP_RETRY_MS).unref?.()
+    }
   }
 }

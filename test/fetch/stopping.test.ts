@@ -28,6 +28,32 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
+describe('a stop that does not arrive', () => {
+  test.each<RequestFate>([{ loses: 'request' }, { gatewayStatus: 502 }])(
+    'is repeated until it does: %j',
+    async (fate) => {
+      const { calls, client, fates, requests } = scene()
+      const reader = textReader(await client(URL, POST))
+      fates.push(fate, fate, fate)
+      await reader.cancel()
+      await vi.advanceTimersByTimeAsync(60_000)
+      expect(isStopped(calls[0])).toBe(true)
+      expect(requests).toHaveLength(5)
+    },
+  )
+
+  test('is given up after two minutes', async () => {
+    const { client, fates, requests } = scene()
+    const reader = textReader(await client(URL, POST))
+    fates.push(...Array<RequestFate>(1000).fill({ loses: 'request' }))
+    await reader.cancel()
+    await vi.advanceTimersByTimeAsync(120_000)
+    const count = requests.length
+    await vi.advanceTimersByTimeAsync(120_000)
+    expect(requests).toHaveLength(count)
+  })
+})
+
 describe('a run is stopped', () => {
   test('by an abort, also while nobody reads', async () => {
     const { calls, client } = scene()

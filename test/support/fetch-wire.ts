@@ -4,6 +4,8 @@
 export interface RequestFate {
   /** `request`: it never arrives. `head`: it arrives, and the answer does not. */
   readonly loses?: 'request' | 'head' | undefined
+  /** It never arrives, and a gateway answers with this status. */
+  readonly gatewayStatus?: number | undefined
   /** The body of the answer breaks after so many bytes. */
   readonly cutAt?: number | undefined
   /** The body breaks after so many milliseconds. */
@@ -59,6 +61,7 @@ export function fetchWire(handler: Handler, nextFate: () => RequestFate = () => 
       const sent = new Request(input, { duplex: 'half', ...init } as RequestInit)
       requests.push(sent)
       if (fate.loses === 'request') throw new TypeError('fetch failed')
+      if (fate.gatewayStatus) return new Response(null, { status: fate.gatewayStatus })
       sent.signal.throwIfAborted()
       const connection = new AbortController()
       const headers = new Headers(sent.headers)
