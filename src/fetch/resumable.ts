@@ -234,8 +234,7 @@ class Answers<Rest extends unknown[]> {
       onAbort(request.signal, () => stopped.abort())
       return response
     }
-    const letGo = this.#runs.use(run)
-    void writeAnswer(this.#runs, run, response, stopped).finally(letGo)
+    void this.#runs.whileWriting(run, () => writeAnswer(this.#runs, run, response, stopped))
     await run.until(() => run.head || run.end)
     return answerOf(this.#runs, run, order)
   }

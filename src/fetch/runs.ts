@@ -21,8 +21,10 @@ export interface RunsOptions {
   readonly open: ((id: string) => BusLike | Promise<BusLike>) | undefined
 }
 
-/** Bytes that a run costs beside its body: 5,900 were measured for a finished one, and 9,400 while its handler is writing. */
+/** Bytes that a run costs beside its body: 5,900 were measured for a finished one. */
 const RUN_COST = 8192
+/** Bytes that come on top while its handler is writing, for the request, its signal and the stream. */
+const WRITER_COST = 8192
 /** How far the handler may be ahead of its readers while memory is short. */
 const SHORT_WINDOW = 65_536
 /** How long the end of the process waits for a shared log that may be away. Other processes notice by themselves that this one is gone. */
@@ -106,6 +108,18 @@ export class Runs {
       if (isReleased) return
       isReleased = true
       if (--run.uses === 0) this.#rest(run)
+    }
+  }
+
+  /** Keeps a run, and counts the memory of its handler, until `write` settles. */
+  async whileWriting(run: Run, write: () => Promise<void>): Promise<void> {
+    const release = this.use(run)
+    this.#grow(WRITER_COST)
+    try {
+      await write()
+    } finally {
+      this.#grow(-WRITER_COST)
+      release()
     }
   }
 

@@ -185,6 +185,17 @@ describe('maxTotalBytes', () => {
     expect(taken).toEqual([400, 400, 400])
   })
 
+  test('counts 16 KiB for an answer under way that has no byte yet', async () => {
+    const wrapped = resumable(() => new Response(new ReadableStream()), { maxTotalBytes: 10 * 16_384 })
+    let runs = 0
+    for (let key = 0; key < 30; key++) {
+      const headers = { 'idempotency-key': `${key}`, 'resumable-run': 'start 0123456789abcdef' }
+      const answer = await wrapped(new Request(URL, { method: 'POST', headers }))
+      if (answer.headers.has('resumable-run')) runs++
+    }
+    expect(runs).toBe(10)
+  })
+
   test('holds back answers that nobody reads, and lets new ones pass unwrapped', async () => {
     const { taken, signals, wrapped, ask } = pieces(1000, { maxTotalBytes: 50_000 })
     for (let key = 0; key < 30; key++) await ask(`${key}`)
