@@ -15,6 +15,8 @@ const library = {
 const fanOut = { fixture: 'fan-out', samples: 10, processes: 3, warm: 8 }
 const publish = { fixture: 'publish', samples: 10, processes: 3, warm: 8 }
 const subscribers = { fixture: 'subscribers', samples: 5, processes: 2, warm: 3, execArgv: ['--expose-gc'] }
+const answers = { resumable: { isResumable: true }, 'the handler alone': { isResumable: false } }
+const firstByte = { fixture: 'first-byte', samples: 8, processes: 2, warm: 6, contenders: answers }
 const http = { fixture: 'http', samples: 8, processes: 2, warm: 3 }
 const redis = { fixture: 'redis', samples: 8, processes: 2, warm: 3 }
 const commands = { module: '../limits/redis-commands.mjs' }
@@ -114,8 +116,10 @@ export const contests = {
   'http, answers': {
     ...http,
     options: { module: library.answers, burst: 1, bursts: 150 },
-    contenders: { resumable: { isResumable: true }, 'the handler alone': { isResumable: false } },
+    contenders: answers,
   },
+  'first byte, at once': { ...firstByte, options: { thinkMs: 0, requests: 200 } },
+  'first byte, after 50 ms': { ...firstByte, options: { thinkMs: 50, requests: 4 } },
   'http, heap': {
     fixture: 'http-heap',
     samples: 3,

@@ -240,6 +240,16 @@ export const rows = [
     other: 'the handler alone',
     atMost: 1.15,
   },
+  ...['at once', 'after 50 ms'].map((when) => ({
+    what: `time to the first byte through resumable, of a handler that answers ${when}`,
+    unit: 'ms',
+    metric: 'ms',
+    contest: `first byte, ${when}`,
+    against: 'the same handler without it',
+    ours: 'resumable',
+    other: 'the handler alone',
+    atMost: 1,
+  })),
 
   {
     what: 'the state, 10 kB, for 10,000 clients after a restart: CPU',
