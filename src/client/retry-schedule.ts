@@ -13,6 +13,8 @@ import { now } from '../internal/timer.ts'
 import { backoff } from './backoff.ts'
 
 const QUICK_RETRY_MS = 500
+/** After a silence, a browser may send the request over another dead connection. The probe that finds out takes 700 ms more. */
+const QUICK_RETRY_IN_DOUBT_MS = 200
 const QUICK_RETRY_EVERY_MS = 10_000
 const RESTART_RETRY_MS = 900
 const RESTART_MS = 30_000
@@ -82,8 +84,9 @@ export class RetrySchedule {
     if (this.#mayBeQuick && now() - this.#lastQuickRetryAt >= QUICK_RETRY_EVERY_MS) {
       this.#mayBeQuick = false
       this.#lastQuickRetryAt = now()
+      const withinMs = this.isPathInDoubt ? QUICK_RETRY_IN_DOUBT_MS : QUICK_RETRY_MS
       // At random, so that the clients of a server that restarts do not come back all at once.
-      return Math.max(retryAfterMs, Math.min(delayMs, Math.round(Math.random() * QUICK_RETRY_MS)))
+      return Math.max(retryAfterMs, Math.min(delayMs, Math.round(Math.random() * withinMs)))
     }
     const mayBeRestarting = GATEWAY_ERRORS.includes(status) && now() - this.#lostAt < RESTART_MS
     const isUnanswered = this.isPathInDoubt && status === 0

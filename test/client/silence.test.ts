@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus, connectSse, type SseOptions } from '../../src/client/index.ts'
 import { reading } from '../support/client-reader.ts'
 import { fakeServer, pass } from '../support/client-server.ts'
@@ -50,6 +50,17 @@ describe('a silence', () => {
     expect(first.cancelled || first.aborted).toBe(true)
     expect(retries).toMatchObject([{ error: { message: expect.stringContaining('idleTimeoutMs') } }])
     expect((await untilNext()).exchange.lastEventId).toBe('1')
+    stream.close()
+  })
+
+  test('is followed by a request within 200 ms, so that a probe after it still comes within a second', async () => {
+    const random = vi.spyOn(Math, 'random').mockReturnValue(0.999)
+    onTestFinished(() => random.mockRestore())
+    const { server, retries, stream } = reading({ idleTimeoutMs: 1000 })
+    const first = await server.latest()
+    first.answer('id: 1\ndata: a\n\n')
+    await pass(1000)
+    expect(retries).toMatchObject([{ delayMs: 200 }])
     stream.close()
   })
 
