@@ -18,7 +18,7 @@ export interface Order {
 
 const NULL_BODY = [204, 205]
 
-export function keyOf(request: Request): string | null {
+export function idempotencyKeyOf(request: Request): string | null {
   return request.headers.get(KEY_HEADER)
 }
 

@@ -3,7 +3,7 @@
 import type { BusLike } from '../core/bus-like.ts'
 import { check, option } from '../internal/check.ts'
 import { onAbort } from '../internal/on-abort.ts'
-import { answerOf, keyOf, nothing, type Order, orderOf, refusal } from './answer.ts'
+import { answerOf, idempotencyKeyOf, nothing, type Order, orderOf, refusal } from './answer.ts'
 import type { Claim, Run } from './run.ts'
 import { Runs } from './runs.ts'
 import { RUN_HEADER, type RunErrorCode } from './wire.ts'
@@ -101,7 +101,7 @@ class Answers<Rest extends unknown[]> {
   }
 
   async handle(request: Request, rest: Rest): Promise<Response> {
-    const key = keyOf(request)
+    const key = idempotencyKeyOf(request)
     if (!key) return this.#handler(request, ...rest)
     const order = orderOf(request)
     const owner = await this.#ownerIn(request)
@@ -168,7 +168,7 @@ class Answers<Rest extends unknown[]> {
   async #start(request: Request, rest: Rest, id: string, owner: string, order: Order): Promise<Response> {
     // The whole body first: a request that is cut on its way must not start a run.
     const body = request.bodyUsed ? new ArrayBuffer() : await request.arrayBuffer()
-    const name = textFrom('nameOf', await this.#nameOf?.(copyOf(request, body)))
+    const name = textFrom('nameOf', await this.#nameOf?.(copyRequest(request, body)))
     return this.#runs.with(id, async (run) => {
       if (!run) return refusal('bytes_gone')
       while (!run.claim && !run.end) {
@@ -211,7 +211,7 @@ class Answers<Rest extends unknown[]> {
     let response: Response
     try {
       if (name !== undefined) await this.#name(run, name, owner)
-      const copy = copyOf(request, body, stopped.signal)
+      const copy = copyRequest(request, body, stopped.signal)
       this.#requests.set(stopped, copy)
       response = await this.#handler(copy, ...rest)
     } catch (error) {
@@ -309,7 +309,7 @@ function isEncoded({ headers, url }: Response): boolean {
  * The copy does not ask for an end mark. If the handler passes its headers on to another endpoint of ours, that one would add a
  * second mark.
  */
-function copyOf(request: Request, body: ArrayBuffer, signal?: AbortSignal): Request {
+function copyRequest(request: Request, body: ArrayBuffer, signal?: AbortSignal): Request {
   const init: RequestInit = signal ? { signal } : {}
   if (!/^(GET|HEAD)$/.test(request.method)) init.body = body
   let copy: Request

@@ -44,7 +44,7 @@ export async function writeAnswer(
       if (!runs.hasRoom(run, outbox.written)) await runs.room(run, outbox.written)
       const { done, value } = await reader.read()
       if (done) break
-      outbox.add(bytesOf(value))
+      outbox.add(asBytes(value))
       if (outbox.isFull) await outbox.flushing
     }
     await outbox.flushing
@@ -91,7 +91,7 @@ function headOf({ status, statusText, headers: given, url }: Response): Head {
 }
 
 /** A body must consist of bytes by the standard. But servers for Node send strings as well, so many handlers write them. */
-function bytesOf(chunk: unknown): Uint8Array<ArrayBuffer> {
+function asBytes(chunk: unknown): Uint8Array<ArrayBuffer> {
   if (typeof chunk === 'string') return new TextEncoder().encode(chunk)
   // Not `instanceof`, which is false for bytes of another realm, as in some test runners.
   if ((chunk as Uint8Array | null)?.BYTES_PER_ELEMENT === 1) return chunk as Uint8Array<ArrayBuffer>

@@ -1,5 +1,5 @@
 /** The longest delay of `setTimeout`. A longer one fires after a millisecond. */
-const MAX_DELAY_MS = 2 ** 31 - 1
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** Milliseconds on a clock that never runs backwards. */
 export const now = () => performance.now()
@@ -12,8 +12,8 @@ export const now = () => performance.now()
  */
 export function after(ms: number, callback: () => void, awaited?: 'awaited'): () => void {
   if (ms === Infinity) return () => {}
-  if (ms > MAX_DELAY_MS) {
-    let cancel = after(MAX_DELAY_MS, () => (cancel = after(ms - MAX_DELAY_MS, callback, awaited)), awaited)
+  if (ms > MAX_TIMER_MS) {
+    let cancel = after(MAX_TIMER_MS, () => (cancel = after(ms - MAX_TIMER_MS, callback, awaited)), awaited)
     return () => cancel()
   }
   const timer = setTimeout(callback, ms) as ReturnType<typeof setTimeout> & { unref?: () => void }

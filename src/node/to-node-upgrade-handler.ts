@@ -46,11 +46,11 @@ export function toNodeUpgradeHandler<Socket>(
     if (typeof answer === 'function') {
       socket.off('error', onError)
       server.handleUpgrade(req, socket, head, answer)
-    } else refuse(req, socket, answer)
+    } else refuseUpgrade(req, socket, answer)
   }
 }
 
-interface Refusal {
+interface UpgradeRefusal {
   readonly status: number
   readonly headers: Headers
   readonly text: string
@@ -59,7 +59,7 @@ interface Refusal {
 async function decide<Socket>(
   handler: UpgradeHandler<Socket>,
   request: Request | undefined,
-): Promise<Refusal | ((socket: Socket) => void)> {
+): Promise<UpgradeRefusal | ((socket: Socket) => void)> {
   if (!request) return { status: 400, headers: new Headers(), text: '' }
   try {
     const answer = await handler(request)
@@ -73,7 +73,11 @@ async function decide<Socket>(
   }
 }
 
-function refuse(req: IncomingMessage, socket: Duplex, { status, headers, text }: Refusal): void {
+function refuseUpgrade(
+  req: IncomingMessage,
+  socket: Duplex,
+  { status, headers, text }: UpgradeRefusal,
+): void {
   const res = new ServerResponse(req)
   res.shouldKeepAlive = false
   res.assignSocket(socket as import('node:net').Socket)

@@ -41,10 +41,10 @@ export class SessionRegistry {
    */
   create<Bus extends BusLike>(options: SessionOptions<Bus>): ResumableSession {
     if (this.#sessions.has(check('options', options, 'object').id)) {
-      throw refusal('session_exists', 'a session with this id exists')
+      throw codedError('session_exists', 'a session with this id exists')
     }
     if (this.size >= this.#maxSessions) {
-      throw refusal('session_limit_exceeded', `maxSessions reached: ${this.#maxSessions}`)
+      throw codedError('session_limit_exceeded', `maxSessions reached: ${this.#maxSessions}`)
     }
     const session = new ResumableSession(options)
     if (session.state === 'closed') return session
@@ -74,6 +74,6 @@ export class SessionRegistry {
   }
 }
 
-function refusal(code: string, message: string): Error {
+function codedError(code: string, message: string): Error {
   return Object.assign(new Error(message), { code })
 }

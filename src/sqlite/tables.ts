@@ -69,15 +69,15 @@ function placeOf(log: number, id: number): number {
   return log * PLACES + (id % PLACES)
 }
 
-const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /**
  * Text is read as bytes: where it is damaged, `libsql` would end the process, and the others would change it. Throws `SyntaxError`
  * there.
  */
-function textOf(bytes: Uint8Array): string {
+function decodeText(bytes: Uint8Array): string {
   try {
-    return utf8.decode(bytes)
+    return strictDecoder.decode(bytes)
   } catch {
     throw new SyntaxError('a text is no UTF-8')
   }
@@ -222,7 +222,7 @@ export class Tables {
     const sql =
       'SELECT version, unsynced, CAST(boot AS BLOB) AS boot, uptime_ms, age_ms FROM resumable_bus_file'
     const [row] = this.#all<FileRow & { boot: Uint8Array | null }>(sql)
-    return row && { ...row, boot: row.boot && textOf(row.boot) }
+    return row && { ...row, boot: row.boot && decodeText(row.boot) }
   }
 
   writeFile({ unsynced, boot, uptime_ms, age_ms }: Omit<FileRow, 'version'>): void {
@@ -272,7 +272,7 @@ export class Tables {
     if (row.ttl_ms !== ttlMs || row.expires_at !== null) {
       this.#run('UPDATE resumable_bus_logs SET ttl_ms = ?, expires_at = NULL WHERE log = ?', ttlMs, row.log)
     }
-    return { ...row, epoch: textOf(row.epoch) }
+    return { ...row, epoch: decodeText(row.epoch) }
   }
 
   endLog(log: number): void {
@@ -329,7 +329,7 @@ export class Tables {
       placeOf(log, 0),
       placeOf(log, PLACES - 1),
     )
-    return rows.map(({ json }) => textOf(json))
+    return rows.map(({ json }) => decodeText(json))
   }
 
   /**
@@ -356,7 +356,7 @@ export class Tables {
       log,
       name,
     )
-    return row && { json: textOf(row.json), lastEventId: row.last_id }
+    return row && { json: decodeText(row.json), lastEventId: row.last_id }
   }
 
   writeState(log: number, name: string, state: { json: string; lastEventId: number }): void {

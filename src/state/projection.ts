@@ -50,7 +50,7 @@ export interface ProjectionOptions<State, Event = BusEvent> {
    * `initial`. Called when the projection is created, again if the bus has lost events, and, after a while, if it failed or took
    * longer than a minute.
    */
-  load?: (() => Loaded<State> | PromiseLike<Loaded<State>>) | undefined
+  load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**
    * Stores what `load` is to return, in this process or the next. Called a second after an event, with all that came meanwhile,
    * not before the last call has settled, and at the end for what is not saved yet. One that fails is repeated. Needs `load`.
@@ -64,7 +64,7 @@ export interface ProjectionOptions<State, Event = BusEvent> {
   storeAs?: string | undefined
 }
 
-type Loaded<State> = Snapshot<State> | null | undefined
+type LoadedSnapshot<State> = Snapshot<State> | null | undefined
 
 /** A state that follows a bus. `value` and `lastEventId` belong together whenever they are read. */
 export interface Projection<State> extends ProjectedState<State> {
@@ -223,7 +223,7 @@ class BusProjection<State> implements Projection<State> {
       return
     }
     this.#cancelLoad = whenSettled(
-      new Promise<Loaded<State>>((resolve) => resolve(this.#options.load?.())),
+      new Promise<LoadedSnapshot<State>>((resolve) => resolve(this.#options.load?.())),
       (loaded) => {
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()

@@ -37,7 +37,7 @@ export interface Bytes {
 type Encodings = Record<string, EncodedFrame | null>
 
 /** Kept with each event. */
-interface Wire {
+interface KeptEncodings {
   /** Encodings in the formats of this module, by settings and epoch. */
   readonly own: Encodings
   /** Encodings by the `format` functions of users. Held weakly: a handler may make a new `format` for each request. */
@@ -141,7 +141,7 @@ export class FrameEncoder {
 
   #encodingsOf(kept: Kept): Encodings {
     kept.wire ??= { own: {} }
-    const wire = kept.wire as Wire
+    const wire = kept.wire as KeptEncodings
     const { format } = this.#settings
     if (!format) return wire.own
     wire.custom ??= new WeakMap()

@@ -87,7 +87,7 @@ export class Transcript {
 
   /** Undefined if the update was dropped. */
   at(position: number): Update | undefined {
-    if (this.#openText && position === this.#end - 1) return joined(this.#openText)
+    if (this.#openText && position === this.#end - 1) return joinedUpdate(this.#openText)
     const json = this.#updates.get(position)
     return json === undefined ? undefined : JSON.parse(json)
   }
@@ -129,7 +129,7 @@ export class Transcript {
   #closeText(): void {
     const text = this.#openText
     if (!text) return
-    const json = JSON.stringify(joined(text))
+    const json = JSON.stringify(joinedUpdate(text))
     this.#updates.set(this.#end - 1, json)
     this.#bytes += json.length - text.length
     this.#openText = undefined
@@ -143,7 +143,7 @@ export class Transcript {
   }
 }
 
-function joined({ first, pieces }: OpenText): Update {
+function joinedUpdate({ first, pieces }: OpenText): Update {
   return { ...first, content: { type: 'text', text: pieces.join('') } }
 }
 

@@ -22,7 +22,7 @@ import { REPLAY_COMPLETE, streamError } from './sse-transport.ts'
  */
 const MAX_UNSENT_BYTES = 16_384
 
-const HEARTBEAT = JSON.stringify(notification(HEARTBEAT_METHOD, {}))
+const HEARTBEAT_FRAME = JSON.stringify(notification(HEARTBEAT_METHOD, {}))
 
 export class SocketTransport implements TransportStream {
   readonly closed: Promise<void>
@@ -94,7 +94,7 @@ export class SocketTransport implements TransportStream {
     this.#stopHeartbeat = after(ms, () => {
       if (this.isClosed) return
       if (!this.#socket.bufferedAmount) {
-        if (this.#received) void this.#write(HEARTBEAT)
+        if (this.#received) void this.#write(HEARTBEAT_FRAME)
         else (this.#socket as { ping?: () => void }).ping?.()
       }
       this.#beatEvery(ms)

@@ -88,7 +88,7 @@ export class ServerSocket {
       this.close(CLOSE.tooLarge, 'maxBodyBytes')
       return
     }
-    const message = parse(data)
+    const message = parseClientFrame(data)
     if ('refusal' in message) this.send(message.refusal)
     else if (this.#listener) this.#listener(message.value)
     else if (this.#waiting.push(message.value) > maxPendingRequests) {
@@ -98,7 +98,7 @@ export class ServerSocket {
 }
 
 /** The message in a frame, or the error that answers the frame. */
-function parse(data: unknown): { value: Message } | { refusal: Message } {
+function parseClientFrame(data: unknown): { value: Message } | { refusal: Message } {
   let value: unknown
   try {
     value = JSON.parse(data as string)

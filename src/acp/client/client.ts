@@ -38,7 +38,7 @@ import { ClientState } from './saved-state.ts'
 import { ClientSessions, wantsAuthentication } from './sessions.ts'
 
 /** A connection that was lost earlier than this did not work. After so many in a row, the next one would not work either. */
-const WORKING_MS = 10_000
+const STABLE_CONNECTION_MS = 10_000
 const MAX_LOST = 4
 
 /** The two message streams of a client, and its sessions. */
@@ -169,7 +169,7 @@ export class AcpClient {
 
   /** The connection is lost: opens another one, and every session there again. Never rejects. */
   async #reconnect(cause: unknown): Promise<void> {
-    this.#lostCount = now() - this.#connectedAt < WORKING_MS ? this.#lostCount + 1 : 0
+    this.#lostCount = now() - this.#connectedAt < STABLE_CONNECTION_MS ? this.#lostCount + 1 : 0
     this.#requests.lose()
     const { signal } = this.#life
     const { retryMs, maxRetryMs } = this.#settings

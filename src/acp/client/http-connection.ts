@@ -26,16 +26,16 @@ export function httpWire(settings: ClientSettings): Wire {
   return {
     async connect(greeting, signal) {
       try {
-        return await initialize(settings, greeting, signal, repeatIfNeverSent)
+        return await postInitialize(settings, greeting, signal, repeatIfNeverSent)
       } catch (error) {
         throw explainFailure(error, isCrossOrigin(settings.url))
       }
     },
-    reconnect: (greeting, signal) => initialize(settings, greeting, signal, repeatAlways),
+    reconnect: (greeting, signal) => postInitialize(settings, greeting, signal, repeatAlways),
   }
 }
 
-async function initialize(
+async function postInitialize(
   settings: ClientSettings,
   greeting: Message,
   signal: AbortSignal,

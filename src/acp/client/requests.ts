@@ -19,7 +19,7 @@ export interface UnansweredRequest {
 /** Why a request that the bridge had accepted gets an error from the client. */
 export type LossCode = 'gone' | 'session_expired' | 'connection_lost'
 
-const REASONS: Record<LossCode, string> = {
+const LOSS_MESSAGES: Record<LossCode, string> = {
   gone: 'the session is over',
   session_expired: 'the session is expired',
   connection_lost: 'the connection was lost, and the answer with it. The agent may have done what was asked',
@@ -74,7 +74,7 @@ export class UnansweredRequests {
   fail(request: UnansweredRequest, code: LossCode): void {
     const { id, session } = request
     const data = { code, ...(session !== undefined && { sessionId: session }) }
-    this.settle(request, errorResponse(id, REASONS[code], data))
+    this.settle(request, errorResponse(id, LOSS_MESSAGES[code], data))
   }
 
   /** The session is over: the requests that the bridge had accepted get an error. */

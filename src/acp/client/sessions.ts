@@ -5,7 +5,7 @@ import type { UnansweredRequests } from './requests.ts'
 
 const RPC_AUTHENTICATION_REQUIRED = -32_000
 
-export interface SessionsHost {
+export interface ClientSessionsHost {
   readonly requests: UnansweredRequests
   readonly questions: AskedQuestions
   /** Sends a request to the agent that the user does not see. Resolves with the answer, or undefined if there will be none. */
@@ -27,7 +27,7 @@ interface SessionParams {
  * the session, because something may be missing.
  */
 export class ClientSessions {
-  readonly #host: SessionsHost
+  readonly #host: ClientSessionsHost
   readonly #opened = new Map<string, SessionParams>()
   readonly #reopenings = new Map<string, Promise<void>>()
   /** Sessions whose user knows that a message was too large. */
@@ -39,7 +39,7 @@ export class ClientSessions {
   /** The method that opens a session which the agent has kept. Undefined if it keeps none. */
   #reopensWith: string | undefined
 
-  constructor(host: SessionsHost) {
+  constructor(host: ClientSessionsHost) {
     this.#host = host
   }
 

@@ -82,7 +82,7 @@ export class ClientSocket {
     socket.addEventListener('message', ({ data }) => {
       this.#lastFrameAt = Date.now()
       if (this.#isOver) return
-      const message = parse(data)
+      const message = parseBridgeFrame(data)
       if (message instanceof Error) onUnreadable(message)
       else this.#listener(message)
     })
@@ -201,7 +201,7 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
 }
 
 /** The message in a frame, or why there is none. */
-function parse(data: unknown): BridgeFrame | Error {
+function parseBridgeFrame(data: unknown): BridgeFrame | Error {
   try {
     const message: unknown = JSON.parse(`${data}`)
     return isMessage(message) ? message : new TypeError('no JSON-RPC message')
