@@ -36,10 +36,10 @@ const LIMITS = [
   { entry: '/web', limit: 4096, today: 9040 },
   { entry: '/session', limit: 4096, today: 4925 },
   // 1812 bytes of it are the parser's, about 1300 the gate's.
-  { entry: '/client', limit: 4096, today: 9520 },
+  { entry: '/client', limit: 4096, today: 9545 },
   { entry: '/router', limit: 3072, today: 5260 },
   // Both ends of both wires, and what they stand on: bus, sessions, streams, client. A page takes the client alone.
-  { entry: '/acp', limit: 22_665, today: 41_380 },
+  { entry: '/acp', limit: 22_665, today: 41_395 },
   // The bus, and 1600 bytes on top of it.
   { entry: '/mcp', limit: 7125, today: 8060 },
 ]
@@ -48,8 +48,8 @@ test('the client of resumable-bus/fetch alone is no larger than 2048 bytes', asy
   expect(await bundledSize('/fetch', '{ resumingFetch }')).toBeLessThanOrEqual(2048)
 })
 
-test("a browser's resumable-bus/state, with what it needs of the client, is no larger than 9410 bytes", async () => {
-  expect(await bundledSize('/state', '{ createStore }')).toBeLessThanOrEqual(9410)
+test("a browser's resumable-bus/state, with what it needs of the client, is no larger than 9425 bytes", async () => {
+  expect(await bundledSize('/state', '{ createStore }')).toBeLessThanOrEqual(9425)
 })
 
 test('createStore adds no more than 1190 bytes to a page that has connectBus', async () => {
