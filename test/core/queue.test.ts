@@ -8,7 +8,16 @@ const queueOf = (maxSize = 4, maxBytes?: number) =>
 
 const valuesOf = async (queue: BoundedAsyncQueue<string>) => (await drained(queue)).values
 
+it('forcePushAll names its argument also if that is missing', () => {
+  expect(() => queueOf().forcePushAll(undefined as never)).toThrow('values must be iterable')
+})
+
 describe('push', () => {
+  it('counts a single byte', () => {
+    const queue = queueOf(9, 1)
+    expect([queue.push('a', 1), queue.push('b', 1)]).toEqual([true, false])
+  })
+
   it('counts negative bytes as 0: they make no room', async () => {
     const queue = queueOf(9, 100)
     expect([queue.push('a', 60), queue.push('b', -50), queue.bytes]).toEqual([true, true, 60])

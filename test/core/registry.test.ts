@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { BusRegistry, EventBus } from '../../src/index.ts'
+import { createProjection } from '../../src/state/index.ts'
 import { publish } from '../support/bus.ts'
 import { complete, DONE } from '../support/frames.ts'
 import { framesOf, settled } from '../support/reading.ts'
@@ -16,7 +17,26 @@ class BackedBus extends EventBus {}
 
 const idleMs = 1000
 
+it('events keep a bus that only a projection follows', () => {
+  const rooms = new BusRegistry({ idleMs, create: () => new BackedBus() })
+  const bus = rooms.get('a')
+  createProjection(bus, { initial: 0, reduce: (count: number) => count + 1 })
+  for (let count = 0; count < 4; count++) {
+    vi.advanceTimersByTime(idleMs / 2)
+    bus.publish({ type: 'tick' })
+  }
+  expect(bus.closed).toBe(false)
+})
+
 describe('get', () => {
+  it('does not keep a bus that was closed when it was made', () => {
+    const closed = new EventBus()
+    closed.close()
+    const rooms = new BusRegistry({ create: () => closed })
+    rooms.get('a')
+    expect(rooms.size).toBe(0)
+  })
+
   it('makes a bus for a name and returns that one from then on', () => {
     const rooms = new BusRegistry()
     const bus = rooms.get('a')
