@@ -9,7 +9,7 @@ interface AskedQuestion {
   isInDoubt: boolean
   /** Another page has answered, or the agent does not want to know any more. */
   isOver: boolean
-  /** What the user has answered. While the question is in doubt, that waits here. */
+  /** The user's answer. It is held back while the question is in doubt, and sent if the question comes again. */
   answer?: Message
 }
 
