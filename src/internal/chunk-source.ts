@@ -7,7 +7,7 @@ export interface ChunkSource {
   onReady: (() => void) | undefined
   /** The next chunk, undefined if there is none yet, or null at the end. Throws if the body failed. */
   next(): Uint8Array<ArrayBuffer> | undefined | null
-  /** The client has gone. The body ends where it is. */
+  /** The client has gone. */
   cancel(): void
 }
 

@@ -210,31 +210,22 @@ async function sendBody(
 
 /** Sends a body without a promise for each chunk. */
 async function sendSource(source: ChunkSource, res: ServerResponse, gone: AbortSignal): Promise<void> {
-  onAbort(gone, () => source.cancel())
-  while ((await writeChunks(source, res)) === 'full') await untilDrained(res, gone)
-}
-
-/** Writes chunks as they come, until the socket is full or the source has ended. Rejects if the source fails. */
-function writeChunks(source: ChunkSource, res: ServerResponse): Promise<'full' | 'ended'> {
   const flush = addedFlush(res)
-  return new Promise((resolve, reject) => {
-    // With the next tick, so that what comes until then leaves as one chunk.
-    const onReady = () => process.nextTick(write)
-    const write = () => {
-      try {
-        for (let chunk = source.next(); chunk !== undefined; chunk = source.next()) {
-          if (chunk === null) return resolve('ended')
-          const isReady = res.write(chunk)
-          flush?.()
-          if (!isReady) return resolve('full')
-        }
-        source.onReady = onReady
-      } catch (error) {
-        reject(error)
-      }
+  onAbort(gone, () => source.cancel())
+  while (!gone.aborted) {
+    const chunk = source.next()
+    if (chunk === null) return
+    if (chunk === undefined) {
+      // With the next tick, so that what comes until then leaves as one chunk.
+      await new Promise<void>((resolve) => {
+        source.onReady = () => process.nextTick(resolve)
+      })
+      continue
     }
-    write()
-  })
+    const isReady = res.write(chunk)
+    flush?.()
+    if (!isReady) await untilDrained(res, gone)
+  }
 }
 
 /** Settles when there is room for more, and time. */
