@@ -1,0 +1,51 @@
+/** Finds what `JSON.stringify` would silently change in a state, such as a `Set`, which becomes `{}`. */
+
+import { MAX_STATE_DEPTH } from './json-depth.ts'
+
+interface Loss {
+  readonly what: string
+  readonly path: (string | number)[]
+}
+
+/**
+ * Returns a `TypeError` with `code: 'state_not_json'` that names the first value that does not survive a JSON round trip, or
+ * undefined if all do. A property whose value is undefined survives, since it reads the same afterwards.
+ *
+ * Report the error rather than throw it: a program may well expect its `Date` back as a string. Throws what a getter throws.
+ */
+export function findJsonLoss(state: unknown): TypeError | undefined {
+  const loss = lossIn(state, 0)
+  if (!loss) return undefined
+  // Keys may be user input.
+  const path = JSON.stringify(['state', ...loss.path].join('.').slice(0, 200))
+  const message = `JSON cannot represent ${loss.what} at ${path}. Use plain objects, arrays, strings, finite numbers, booleans and null`
+  return Object.assign(new TypeError(message), { code: 'state_not_json' })
+}
+
+function lossIn(value: unknown, depth: number): Loss | undefined {
+  const what = describeUnlessJson(value)
+  if (what) return { what, path: [] }
+  if (typeof value !== 'object' || value === null) return undefined
+  if (depth === MAX_STATE_DEPTH) return { what: `a cycle or more than ${depth} levels of nesting`, path: [] }
+  const isArray = Array.isArray(value)
+  for (const key of isArray ? value.keys() : Object.keys(value)) {
+    const child = (value as Record<string, unknown>)[key]
+    if (child === undefined && !isArray) continue
+    const loss = lossIn(child, depth + 1)
+    if (loss) {
+      loss.path.unshift(key)
+      return loss
+    }
+  }
+  return undefined
+}
+
+function describeUnlessJson(value: unknown): string | undefined {
+  if (typeof value === 'string' || typeof value === 'boolean' || value === null) return undefined
+  if (typeof value === 'number' || value === undefined) return Number.isFinite(value) ? undefined : `${value}`
+  if (typeof value !== 'object') return `a ${typeof value}`
+  const prototype = Object.getPrototypeOf(value)
+  // Not compared with `Object.prototype`: the object may come from another realm.
+  const isPlain = Array.isArray(value) || prototype === null || Object.getPrototypeOf(prototype) === null
+  return isPlain ? undefined : `an instance of ${prototype.constructor?.name || 'a class'}`
+}
