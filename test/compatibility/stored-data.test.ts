@@ -1,0 +1,126 @@
+/** Data that commit 5110485 wrote, by `fixtures/write.mjs`, is read by the current source. */
+
+import { cpSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createClient } from 'redis'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { resumable } from '../../src/fetch/index.ts'
+import type { BusLike, Frame } from '../../src/index.ts'
+import { createRedisBus } from '../../src/redis/index.ts'
+import { createSqliteBus } from '../../src/sqlite/index.ts'
+import { createProjection } from '../../src/state/index.ts'
+import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
+import { TestDatabase } from '../support/sqlite-database.ts'
+import written from './fixtures/v1/written.json'
+
+type Open = (key: string, options?: { ringSize: number }) => Promise<BusLike>
+
+const MARK = '98765432109876543210'
+
+function copyFixtures(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-v1-'))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  cpSync(join(import.meta.dirname, 'fixtures/v1'), folder, { recursive: true })
+  return folder
+}
+
+function closedAfterTest(bus: BusLike): BusLike {
+  onTestFinished(async () => void (await bus.close()))
+  return bus
+}
+
+async function replayOf(bus: BusLike, epoch: string): Promise<Frame[]> {
+  const frames: Frame[] = []
+  for await (const frame of bus.subscribe({ lastEventId: 0, epoch })) {
+    if (frame.type === 'replay_complete') break
+    frames.push(frame)
+  }
+  return frames
+}
+
+function testStoredData(
+  stored: typeof written.sqlite | typeof written.redis,
+  load: () => Promise<Open>,
+): void {
+  test.each(['open', 'ended'] as const)('an %s stream keeps its epoch and every event', async (key) => {
+    const bus = await (await load())(key)
+    expect(bus.epoch).toBe(stored[key].epoch)
+    // Missing data is stored as null.
+    const events = stored[key].events.map((event) => ({ ...event, data: event.data ?? null }))
+    expect(await replayOf(bus, stored[key].epoch)).toEqual(events)
+    expect(bus.ended).toBe(key === 'ended')
+  })
+
+  test('a stream continues with the next id', async () => {
+    const bus = await (await load())('open')
+    expect(await bus.publish({ type: 'new', data: 1 })).toMatchObject({ id: stored.open.events.length + 1 })
+  })
+
+  test('a state includes the events that the ring has dropped, and is stored again', async () => {
+    const open = await load()
+    for (const expected of [45_150, 45_151]) {
+      const bus = await open('counter', { ringSize: 8 })
+      const sum = createProjection(bus, {
+        initial: 0,
+        reduce: (sum, { data }) => sum + Number(data),
+        storeAs: 'sum',
+      })
+      await sum.ready
+      expect(sum.value).toBe(expected)
+      await bus.publish({ type: 'add', data: 1 })
+      await bus.close()
+    }
+  })
+
+  async function resume(kind: 'owned' | 'unowned', offset: number, cookie: string) {
+    const open = await load()
+    const handler = vi.fn(() => new Response('a second run'))
+    const route = resumable(handler, {
+      open: (id) => open(`run:${id}`),
+      ...(kind === 'owned' && { ownerOf: (request: Request) => request.headers.get('cookie') ?? '' }),
+    })
+    const headers = {
+      cookie,
+      'idempotency-key': stored[kind].key,
+      'resumable-run': `resume ${MARK} ${stored[kind].runId}`,
+      range: `bytes=${offset}-${Number.MAX_SAFE_INTEGER}`,
+    }
+    const call: (request: Request) => Promise<Response> = route
+    const response = await call(new Request('http://localhost/chat', { method: 'POST', headers }))
+    const hex = Buffer.from(await response.arrayBuffer()).toString('hex')
+    await route.drain()
+    expect(handler).not.toHaveBeenCalled()
+    return { status: response.status, hex }
+  }
+
+  describe.each(['owned', 'unowned'] as const)('a finished, %s run', (kind) => {
+    test.each([0, 9])('resumes by its run id from byte %i', async (offset) => {
+      const mark = Buffer.from(`\0${MARK}`).toString('hex')
+      expect(await resume(kind, offset, 'user=1')).toEqual({
+        status: 206,
+        hex: mark + stored[kind].hex.slice(offset * 2) + mark,
+      })
+    })
+  })
+
+  test('an owned run stays hidden from other users', async () => {
+    expect(await resume('owned', 9, 'user=2')).toMatchObject({ status: 404 })
+  })
+}
+
+describe('a SQLite file of format 1', () => {
+  testStoredData(written.sqlite, async () => {
+    const database = new TestDatabase(join(copyFixtures(), 'bus.sqlite'))
+    onTestFinished(() => database.close())
+    return async (key, options) => closedAfterTest(createSqliteBus({ ...database.source, key, ...options }))
+  })
+})
+
+describeOnRedis('Redis data of format 1', () => {
+  testStoredData(written.redis, async () => {
+    const { url } = await RedisServer.start('--dir', copyFixtures())
+    const client = createClient({ url })
+    return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
+  })
+})
