@@ -20,3 +20,7 @@ export function abortError({ reason }: AbortSignal): Error {
   const error = new Error('the wait was aborted', { cause: reason })
   return Object.assign(error, { name: 'AbortError', code: 'aborted' })
 }
+
+export function invalidPattern(message: string): TypeError {
+  return Object.assign(new TypeError(message), { code: 'invalid_pattern' })
+}

@@ -115,6 +115,12 @@ export function handleEvents<Bus extends BusLike, const Type extends string = st
   }
 }
 
+/** @deprecated Use {@link handleEvents}, which is the same function. */
+export const subscribe: typeof handleEvents = handleEvents
+
+/** @deprecated Use {@link HandleEventsOptions}. */
+export type SubscribeHandlerOptions<Type extends string = string> = HandleEventsOptions<Type>
+
 type SubscriberOptions = Omit<HandleEventsOptions, keyof EventPattern>
 
 /**

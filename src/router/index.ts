@@ -15,6 +15,8 @@ export {
   type Handler,
   type HandlerSubscription,
   handleEvents,
+  type SubscribeHandlerOptions,
+  subscribe,
 } from './handle-events.ts'
 export type { HandlerContext } from './handler-group.ts'
 export { type EventPattern, matchEvents } from './match-events.ts'

@@ -4,6 +4,7 @@
  */
 
 import { check } from '../internal/check.ts'
+import { invalidPattern } from './errors.ts'
 
 // These have a dot in them, so that no segment of an input is equal to one.
 /** `*` in a parsed pattern. */
@@ -12,6 +13,9 @@ export const ONE_SEGMENT = '.*'
 export const ANY_SEGMENTS = '.**'
 /** Separates system, type and path, in patterns and in events alike. No wildcard matches it. */
 export const SEPARATOR = '.'
+
+/** Matching can take as many steps as the segments of the pattern times those of the input. */
+const MAX_SEGMENTS = 1024
 
 /** A wildcard, the separator, a literal, or the literals of a group. */
 export type PatternSegment = string | readonly string[]
@@ -22,7 +26,7 @@ export interface CompiledPattern {
   readonly source: string
 }
 
-/** Throws `TypeError` for the empty pattern, and for a bad segment, which it names. */
+/** Throws a `TypeError` with `code: 'invalid_pattern'` for an empty pattern, a bad segment, or more than 1,024 segments. */
 export function compilePattern(pattern: string): CompiledPattern {
   const segments = parsePattern('pattern', check('pattern', pattern, 'string'))
   return { match: (input) => matchSegments(segments, splitInput(input)), source: pattern }
@@ -31,12 +35,13 @@ export function compilePattern(pattern: string): CompiledPattern {
 /** Parses the pattern in the option `name`. One that is left out is `**`. */
 export function parsePattern(name: string, pattern: string | undefined): PatternSegment[] {
   if (pattern === undefined) return [ANY_SEGMENTS]
-  if (check(name, pattern, 'string') === '') throw new TypeError(`${name} must not be empty`)
+  if (check(name, pattern, 'string') === '') throw invalidPattern(`${name} must not be empty`)
   const segments: PatternSegment[] = []
   for (const text of pattern.split('.')) {
     const segment = parseSegment(name, text)
     // `**.**` matches what `**` does.
     if (segment !== ANY_SEGMENTS || segments.at(-1) !== ANY_SEGMENTS) segments.push(segment)
+    if (segments.length > MAX_SEGMENTS) throw invalidPattern(`${name} has more than ${MAX_SEGMENTS} segments`)
   }
   return segments
 }
@@ -84,7 +89,8 @@ function parseSegment(name: string, text: string): PatternSegment {
   if (text === '**') return ANY_SEGMENTS
   if (!/[*()|]/.test(text)) return text
   const literals = /^\(([^*()]+)\)$/.exec(text)?.[1]?.split('|') ?? ['']
-  if (literals.includes('')) throw new TypeError(`${name} has a bad segment: ${JSON.stringify(text)}`)
+  if (literals.includes(''))
+    throw invalidPattern(`${name} has a bad segment: ${JSON.stringify(text.slice(0, 200))}`)
   const [first, ...others] = new Set(literals)
   // A group of one is that literal.
   return others.length > 0 ? [first as string, ...others] : (first as string)

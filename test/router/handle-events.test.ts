@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { type BusEvent, EventBus } from '../../src/index.ts'
-import { handleEvents } from '../../src/router/index.ts'
+import { handleEvents, subscribe } from '../../src/router/index.ts'
 import { abortListeners, busWith, observedBus, publish } from '../support/bus.ts'
 import { flush } from '../support/reading.ts'
 import { isSettled, SlowHandler } from '../support/router.ts'
@@ -303,4 +303,8 @@ it('4096 subscribers are the usual limit, and each close frees a slot', async ()
   handleEvents(bus, {}, () => {})
   await Promise.all(handles.map((handle) => handle.close()))
   expect(bus.subscriberCount).toBe(1)
+})
+
+it('`subscribe` is an alias of `handleEvents`', () => {
+  expect(subscribe).toBe(handleEvents)
 })
