@@ -7,7 +7,6 @@
  * queue is full is evicted, or goes on out of the ring (`onEvicted`); nobody else waits for it.
  */
 
-import { drains } from '../internal/check.ts'
 import { dispose } from '../internal/dispose.ts'
 import { sizeOf } from '../internal/kept.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from './bus-like.ts'
@@ -27,6 +26,7 @@ import {
   type CheckedBusOptions,
   type CheckedSubscribeOptions,
   checkBusOptions,
+  checkCloseOptions,
   checkSubscribeOptions,
   type EventBusOptions,
 } from './options.ts'
@@ -151,7 +151,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
 
   /** Ends everything, also on a bus that has ended. What is queued may still be read; `drain: false` drops it. */
   close(options: CloseOptions = {}): void {
-    const drain = drains(options)
+    const drain = checkCloseOptions(options)
     // Nothing is left to close, and nothing is to be dropped.
     if (drain && this.#closed) return
     const hadEnded = drain && this.#ended

@@ -1,7 +1,8 @@
 /** The options of a bus and of its subscribers, checked, with every default filled in. */
 
-import { check, checkSignal, option, wrongType } from '../internal/check.ts'
-import type { SubscribeOptions } from './bus-like.ts'
+import { check, checkSignal, drains, option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { Filter } from './filter-index.ts'
 
@@ -23,6 +24,32 @@ export interface EventBusOptions {
   /** Called with what happened, after the fan-out that caused it. What it throws is swallowed. */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }
+
+const BUS_OPTIONS: OptionNames<EventBusOptions> = {
+  ringSize: true,
+  maxRingBytes: true,
+  maxSubscribers: true,
+  maxQueued: true,
+  maxQueuedBytes: true,
+  onDiagnostic: true,
+  epoch: true,
+  startAfterId: true,
+}
+
+const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
+  lastEventId: true,
+  epoch: true,
+  from: true,
+  signal: true,
+  maxQueued: true,
+  maxQueuedBytes: true,
+  onEvicted: true,
+  label: true,
+  filter: true,
+  warnings: true,
+}
+
+const CLOSE_OPTIONS: OptionNames<CloseOptions> = { drain: true }
 
 /** The settings of a bus for its subscribers. The options of a subscriber may replace all but `measured`. */
 export interface SubscriberDefaults {
@@ -47,6 +74,7 @@ export function checkStoredBusOptions(options: object) {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkBusOptions(options: EventBusOptions) {
+  warnOfMisspelledOptions(options, BUS_OPTIONS)
   const epoch = option(options, 'epoch', 'string') ?? freshEpoch()
   if (!VALID_EPOCH.test(epoch)) throw new RangeError(`epoch must match ${VALID_EPOCH}`)
   const maxRingBytes = option(options, 'maxRingBytes', 'number', Infinity)
@@ -66,6 +94,7 @@ export function checkBusOptions(options: EventBusOptions) {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSubscribeOptions(options: SubscribeOptions, bus: SubscriberDefaults) {
+  warnOfMisspelledOptions(options, SUBSCRIBE_OPTIONS)
   const lastEventId = option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER)
   const { from, signal } = options
   checkSignal(signal)
@@ -89,6 +118,12 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     onEvicted,
     label: option(options, 'label', 'string'),
   }
+}
+
+/** Returns the option `drain`. Throws `TypeError`. */
+export function checkCloseOptions(options: CloseOptions): boolean {
+  warnOfMisspelledOptions(options, CLOSE_OPTIONS)
+  return drains(options)
 }
 
 function countOf(from: NonNullable<SubscribeOptions['from']>, lastEventId: number | undefined): number {

@@ -7,8 +7,10 @@
  * are pulled one by one when the reader gets there.
  */
 
-import { check, drains, option, wrongType } from '../internal/check.ts'
+import { check, option, wrongType } from '../internal/check.ts'
 import { asyncDispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { checkCloseOptions } from './options.ts'
 
 export interface BoundedAsyncQueueOptions {
   /** The most live entries that the queue takes; an integer ≥ 1, or `Infinity`. */
@@ -16,6 +18,8 @@ export interface BoundedAsyncQueueOptions {
   /** The most bytes that the live entries may have together, default no limit. One larger entry still fits an empty queue. */
   maxBytes?: number | undefined
 }
+
+const QUEUE_OPTIONS: OptionNames<BoundedAsyncQueueOptions> = { maxSize: true, maxBytes: true }
 
 /** A run may give this instead of a value while it has none yet. Reads then wait until the subclass calls `wake`. */
 export const WAITING = /* @__PURE__ */ Symbol()
@@ -67,6 +71,8 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
 
   /** Throws `TypeError` or `RangeError` naming the option. */
   constructor(options: BoundedAsyncQueueOptions) {
+    // A subscription passes options that are checked already.
+    if (new.target === BoundedAsyncQueue) warnOfMisspelledOptions(options, QUEUE_OPTIONS)
     this.maxSize = check('maxSize', check('options', options, 'object').maxSize, 'number')
     this.maxBytes = option(options, 'maxBytes', 'number', Infinity)
   }
@@ -114,7 +120,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
 
   /** Takes no more. What is queued stays readable, or with `drain: false` is dropped. Reads that wait end as done. */
   close(options: { drain?: boolean | undefined } = {}): void {
-    const drain = drains(options)
+    const drain = checkCloseOptions(options)
     this.#closed = true
     if (!drain) closeRuns(this.#takeAll())
     this.#serveReads()

@@ -13,11 +13,13 @@
  */
 
 import { hooksOf } from '../internal/bus-hooks.ts'
-import { check, checkBus, drains, option } from '../internal/check.ts'
+import { check, checkBus, option } from '../internal/check.ts'
 import { asyncDispose, dispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { after, now } from '../internal/timer.ts'
 import { EventBus } from './bus.ts'
 import type { BusLike, CloseOptions } from './bus-like.ts'
+import { checkCloseOptions } from './options.ts'
 
 export interface BusRegistryOptions<Made> {
   /** Makes the bus of a name; default `new EventBus()`. It may return a promise, as for a bus on Redis. */
@@ -26,6 +28,12 @@ export interface BusRegistryOptions<Made> {
   idleMs?: number | undefined
   /** Buses at a time, default 10,000. */
   maxBuses?: number | undefined
+}
+
+const REGISTRY_OPTIONS: OptionNames<BusRegistryOptions<unknown>> = {
+  create: true,
+  idleMs: true,
+  maxBuses: true,
 }
 
 /** The listeners that the registry adds to a bus hold this, so it lives exactly as long as its bus. */
@@ -63,6 +71,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
 
   /** Throws `TypeError` or `RangeError` naming the option. */
   constructor(options: BusRegistryOptions<Made> = {}) {
+    warnOfMisspelledOptions(options, REGISTRY_OPTIONS)
     this.#create = option(options, 'create', 'function', () => new EventBus() as BusLike as Made)
     this.#idleMs = option(options, 'idleMs', 'number', 300_000, 0) || Infinity
     this.#maxBuses = option(options, 'maxBuses', 'number', 10_000)
@@ -112,7 +121,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * resolves. It never rejects. Throws `TypeError` for bad options, and closes nothing.
    */
   close(options: CloseOptions = {}): Promise<void> {
-    drains(options)
+    checkCloseOptions(options)
     this.#isClosed = true
     this.#cancelLook?.()
     const released = Array.from(this.#released.values(), (reference) => reference.deref())

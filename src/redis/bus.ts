@@ -18,12 +18,11 @@ import {
   type StateResyncRequired,
 } from '../core/event.ts'
 import { Hub } from '../core/hub.ts'
-import { type CheckedSubscribeOptions, checkSubscribeOptions } from '../core/options.ts'
+import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../core/options.ts'
 import { resyncFor, startCursor } from '../core/replay.ts'
 import type { PlacedSnapshot, RemoteStateKeeper } from '../core/snapshot.ts'
 import type { RetainedEvents } from '../core/subscription.ts'
 import { afterTurn } from '../internal/after-turn.ts'
-import { drains } from '../internal/check.ts'
 import { asyncDispose } from '../internal/dispose.ts'
 import { envelopeJson } from '../internal/kept.ts'
 import { runSoon } from '../internal/run-soon.ts'
@@ -218,7 +217,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
    * and no connection is held any more.
    */
   close(options: CloseOptions = {}): Promise<void> {
-    const drain = drains(options)
+    const drain = checkCloseOptions(options)
     if (drain && this.#closing) return this.#closing
     const hadEnded = drain && this.#ended
     this.#ended = this.#closed = true

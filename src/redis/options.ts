@@ -3,6 +3,7 @@
 import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { check, option } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 
 /** Something that happened on a bus, or to its connection to Redis. */
@@ -31,10 +32,19 @@ export interface RedisBusOptions extends Omit<EventBusOptions, 'epoch' | 'startA
   timeoutMs?: number | undefined
 }
 
+const REDIS_OPTIONS: OptionNames<Omit<RedisBusOptions, keyof EventBusOptions>> = {
+  client: true,
+  key: true,
+  prefix: true,
+  ttlMs: true,
+  timeoutMs: true,
+}
+
 export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkRedisOptions(options: RedisBusOptions) {
+  warnOfMisspelledOptions(options, REDIS_OPTIONS)
   const client = check('client', check('options', options, 'object').client, 'object')
   checkClient(client)
   if (check('key', options.key, 'string') === '') throw new RangeError('key must not be empty')

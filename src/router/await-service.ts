@@ -7,6 +7,7 @@
 import type { BusEvent, BusLike, Subscription } from '../index.ts'
 import { check, checkBus, option } from '../internal/check.ts'
 import { dispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { runSoon } from '../internal/run-soon.ts'
 import { SubscriptionReader } from '../internal/subscription-reader.ts'
 import { stoppedError } from './errors.ts'
@@ -28,6 +29,16 @@ export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string
    */
   readonly since?: number | undefined
   readonly where?: ((event: Matched<EventIn<Bus>, Type>) => boolean) | undefined
+}
+
+const AWAIT_OPTIONS: OptionNames<AwaitOptions> = {
+  system: true,
+  type: true,
+  path: true,
+  since: true,
+  where: true,
+  timeoutMs: true,
+  signal: true,
 }
 
 /** A wait under way. */
@@ -66,6 +77,7 @@ export class AwaitService<Bus extends BusLike = BusLike> {
   prepare<const Type extends string>(
     options: AwaitOptions<Bus, Type>,
   ): ReplyWaiter<Matched<EventIn<Bus>, Type>> {
+    warnOfMisspelledOptions(options, AWAIT_OPTIONS)
     const { system, type } = check('options', options, 'object')
     const since = option(options, 'since', 'number', undefined, 0, Number.MAX_SAFE_INTEGER)
     const pattern = parseEventPattern({ system, type: check('type', type, 'string') })

@@ -3,6 +3,7 @@
 import type { BusEvent, BusLike, Subscription } from '../index.ts'
 import { check, checkBus, option, wrongType } from '../internal/check.ts'
 import { dispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { listen, onEnd } from './listen.ts'
 import { type EventPattern, parseEventPattern } from './match-events.ts'
 import type { PatternSegment } from './pattern.ts'
@@ -40,6 +41,8 @@ export interface BridgeOptions {
   readonly label?: string | undefined
 }
 
+const BRIDGE_OPTIONS: OptionNames<BridgeOptions> = { label: true }
+
 export interface PortBridge {
   /** Nothing is posted any more: the bridge was closed, or its port or its bus is over. */
   readonly closed: boolean
@@ -68,6 +71,7 @@ export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions 
   if (typeof postMessage !== 'function' || typeof (addEventListener ?? on) !== 'function') {
     throw wrongType('port', 'a MessagePort', port)
   }
+  warnOfMisspelledOptions(options, BRIDGE_OPTIONS)
   return new Bridge(bus, port, option(options, 'label', 'string'))
 }
 

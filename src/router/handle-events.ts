@@ -10,6 +10,7 @@ import type { BusEvent, BusLike, StateResyncRequired } from '../index.ts'
 import { afterTurn } from '../internal/after-turn.ts'
 import { check, checkBus, option } from '../internal/check.ts'
 import { asyncDispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { onAbort } from '../internal/on-abort.ts'
 import { runSoon } from '../internal/run-soon.ts'
 import { SubscriptionReader } from '../internal/subscription-reader.ts'
@@ -62,6 +63,19 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
   readonly onGap?: ((gap: Gap) => unknown) | undefined
 }
 
+const HANDLE_OPTIONS: OptionNames<HandleEventsOptions> = {
+  system: true,
+  type: true,
+  path: true,
+  lastEventId: true,
+  epoch: true,
+  signal: true,
+  concurrency: true,
+  label: true,
+  onError: true,
+  onGap: true,
+}
+
 export type Handler<Event> = (event: Event, context: HandlerContext) => unknown
 
 /** Closes a handler, and shows how far it has come. */
@@ -100,6 +114,7 @@ export function handleEvents<Bus extends BusLike, const Type extends string = st
   handler: Handler<Matched<EventIn<Bus>, Type>>,
 ): HandlerSubscription {
   checkBus(bus)
+  warnOfMisspelledOptions(options, HANDLE_OPTIONS)
   const { system, type, path } = check('options', options, 'object')
   const subscriber = new Subscriber(bus, { system, type, path }, options, handler, new HandlerGroup())
   const close = () => subscriber.close()

@@ -2,6 +2,7 @@
 
 import type { BusEvent, Filter, FilterIndex } from '../index.ts'
 import { check } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { matchSegments, type PatternSegment, parsePattern, SEPARATOR, splitInput } from './pattern.ts'
 import { PatternTree } from './pattern-tree.ts'
 
@@ -11,6 +12,8 @@ export interface EventPattern<Type extends string = string> {
   readonly type?: Type | undefined
   readonly path?: string | undefined
 }
+
+const PATTERN_FIELDS: OptionNames<EventPattern> = { system: true, type: true, path: true }
 
 interface PatternFilter extends Filter {
   readonly pattern: readonly PatternSegment[]
@@ -39,6 +42,7 @@ export function patternFilter(
 
 /** One pattern over all three fields. Throws `TypeError` naming the field. */
 export function parseEventPattern(patterns: EventPattern): PatternSegment[] {
+  warnOfMisspelledOptions(patterns, PATTERN_FIELDS)
   const { system, type, path } = check('patterns', patterns, 'object')
   return [
     ...parsePattern('system', system),

@@ -3,6 +3,7 @@
 import type { BusLike } from '../index.ts'
 import { check, checkBus, checkSignal, option, wrongType } from '../internal/check.ts'
 import { asyncDispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { stoppedError } from './errors.ts'
 import { type ErrorSource, Subscriber } from './handle-events.ts'
 import { type HandlerContext, HandlerGroup } from './handler-group.ts'
@@ -21,6 +22,9 @@ export interface RouteHandler<Event = never, Pattern extends RoutePattern = Rout
   readonly concurrency?: number | undefined
   handle(event: Event, context: HandlerContext): unknown
 }
+
+/** Only the optional ones: a handler is often an object with state of its own, such as `handled`. */
+const HANDLER_OPTIONS: OptionNames<Omit<RouteHandler, 'pattern' | 'handle'>> = { concurrency: true }
 
 /** A handler for a pattern, typed by the events that the bus has for it. */
 export type HandlerFor<Bus extends BusLike, Pattern extends RoutePattern> = RouteHandler<
@@ -43,6 +47,14 @@ export interface RouterOptions<Bus extends BusLike, Patterns extends readonly Ro
   readonly signal?: AbortSignal | undefined
   /** Gets what a handler threw or rejected with, and gaps. Default: the bus's `onDiagnostic` gets a `callback_error`. */
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
+}
+
+const ROUTER_OPTIONS: OptionNames<RouterOptions<BusLike, []>> = {
+  handlers: true,
+  concurrency: true,
+  label: true,
+  signal: true,
+  onError: true,
 }
 
 /** The options that apply to every handler of a router. */
@@ -79,6 +91,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     if (this.#isStopped || this.#options.signal?.aborted) throw stoppedError('the router')
     const subscriber = this.#subscribers.get(check('handler', handler, 'object'))
     if (subscriber && this.#group.subscribers.has(subscriber)) return
+    warnOfMisspelledOptions(handler, HANDLER_OPTIONS)
     const { pattern, handle, concurrency = this.#options.concurrency } = handler
     check('handle', handle, 'function')
     const options = { ...this.#options, concurrency }
@@ -122,6 +135,7 @@ export function startRouter<Bus extends BusLike, const Patterns extends readonly
   options: RouterOptions<Bus, Patterns>,
 ): EventRouter<Bus> {
   checkBus(bus)
+  warnOfMisspelledOptions(options, ROUTER_OPTIONS)
   const { handlers, signal } = check('options', options, 'object')
   if (!Array.isArray(handlers)) throw wrongType('handlers', 'an array', handlers)
   checkSignal(signal)

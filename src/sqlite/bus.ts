@@ -9,9 +9,9 @@ import type { Diagnostic } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
 import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { Hub } from '../core/hub.ts'
+import { checkCloseOptions } from '../core/options.ts'
 import { EventRing } from '../core/ring.ts'
 import type { StateKeeper, StateText } from '../core/snapshot.ts'
-import { drains } from '../internal/check.ts'
 import { envelopeJson, sizeOf } from '../internal/kept.ts'
 import { EventFile } from './event-file.ts'
 import type { CheckedSqliteOptions } from './options.ts'
@@ -130,7 +130,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
    * bus of a file closes it.
    */
   override close(options: CloseOptions = {}): void {
-    drains(options)
+    checkCloseOptions(options)
     this.#file.queue.settle()
     super.close(options)
     this.#file.closeLog(this.#log, this.#reader, this.#ttlMs)

@@ -3,6 +3,7 @@
 import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { check, checkName, option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { checkDatabase, type SqliteDatabase } from './database.ts'
 import type { Durability } from './event-file.ts'
 
@@ -36,10 +37,19 @@ export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'start
   durability?: Durability | undefined
 }
 
+const SQLITE_OPTIONS: OptionNames<Omit<SqliteBusOptions, keyof EventBusOptions>> = {
+  file: true,
+  database: true,
+  key: true,
+  ttlMs: true,
+  durability: true,
+}
+
 export type CheckedSqliteOptions = ReturnType<typeof checkSqliteOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSqliteOptions(options: SqliteBusOptions) {
+  warnOfMisspelledOptions(options, SQLITE_OPTIONS)
   const key = checkName('key', check('options', options, 'object').key)
   const { database } = options
   const file = option(options, 'file', 'string')

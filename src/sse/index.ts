@@ -13,6 +13,7 @@ import type { Frame } from '../core/event.ts'
 import { check } from '../internal/check.ts'
 import type { Cursor, CursorInput } from '../internal/cursor.ts'
 import { keptOf } from '../internal/kept.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { cursorBlock, frameBlock } from './block.ts'
 
 export type { Cursor, CursorInput }
@@ -29,6 +30,8 @@ export interface SseFrameOptions {
   readonly event?: boolean | undefined
 }
 
+const FRAME_OPTIONS: OptionNames<SseFrameOptions> = { epoch: true, data: true, event: true }
+
 /** At least one field. */
 export interface SseFields {
   /** 1 to 256 characters of printable ASCII without a blank at an end. */
@@ -40,6 +43,8 @@ export interface SseFields {
   /** Milliseconds: an integer ≥ 0. */
   readonly retry?: number | undefined
 }
+
+const FIELDS: OptionNames<SseFields> = { id: true, event: true, data: true, retry: true }
 
 /** Clients send an id back in a header, so it must be what a header can carry. */
 const ID = /^[!-~]([ -~]{0,254}[!-~])?$/
@@ -57,6 +62,7 @@ const EPOCH = /^[\w-]{1,64}$/
  * NUL. Throws what `JSON.stringify` throws for the data.
  */
 export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
+  warnOfMisspelledOptions(options, FRAME_OPTIONS)
   const { epoch, data = 'envelope', event = data === 'envelope' } = check('options', options, 'object')
   if (data !== 'envelope' && data !== 'payload') throw new TypeError("data must be 'envelope' or 'payload'")
   if (typeof event !== 'boolean') throw new TypeError('event must be a boolean')
@@ -93,6 +99,7 @@ export function formatSseCursor({ id, epoch }: CursorInput): string {
  * integer ≥ 0; and where no field is left.
  */
 export function formatSseFields(fields: SseFields): string {
+  warnOfMisspelledOptions(fields, FIELDS)
   const { id, event, data, retry } = check('fields', fields, 'object')
   let block = ''
   if (id !== undefined) block += `id: ${checkText('id', id, ID)}\n`

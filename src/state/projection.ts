@@ -27,6 +27,7 @@ import {
 import { type BusHooks, hooksOf, reportOnce } from '../internal/bus-hooks.ts'
 import { check, checkBus, checkName, option } from '../internal/check.ts'
 import { envelopeJson } from '../internal/kept.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { runSoon } from '../internal/run-soon.ts'
 import { SubscriptionReader } from '../internal/subscription-reader.ts'
 import { after } from '../internal/timer.ts'
@@ -64,6 +65,14 @@ export interface ProjectionOptions<State, Event = BusEvent> {
   storeAs?: string | undefined
 }
 
+const PROJECTION_OPTIONS: OptionNames<ProjectionOptions<unknown>> = {
+  initial: true,
+  reduce: true,
+  load: true,
+  save: true,
+  storeAs: true,
+}
+
 type LoadedSnapshot<State> = Snapshot<State> | null | undefined
 
 /** A state that follows a bus. `value` and `lastEventId` belong together whenever they are read. */
@@ -90,6 +99,7 @@ export function createProjection<State, Event = BusEvent>(
   options: ProjectionOptions<State, Event>,
 ): Projection<State> {
   checkBus(bus)
+  warnOfMisspelledOptions(options, PROJECTION_OPTIONS)
   check('reduce', check('options', options, 'object').reduce, 'function')
   option(options, 'load', 'function')
   if (option(options, 'save', 'function') && !options.load) throw new TypeError('save needs load')
