@@ -100,6 +100,8 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
   /** For adapters: hands a diagnostic to the bus's `onDiagnostic`. */
   report(diagnostic: Diagnostic): void
+  /** For adapters that count their own readers. Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
+  checkSubscriberLimit?(count: number): void
 }
 
 export interface CloseOptions {

@@ -41,8 +41,8 @@ export class Hub {
   }
 
   /** Throws `SubscriberLimitExceededError` when `limit` subscribers are there already. */
-  checkLimit(limit: number): void {
-    if (this.subscribers.size < limit) return
+  checkLimit(limit: number, count: number = this.subscribers.size): void {
+    if (count < limit) return
     this.report({ type: 'subscriber_rejected', limit })
     throw new SubscriberLimitExceededError(limit)
   }

@@ -51,9 +51,10 @@ const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
 
 const CLOSE_OPTIONS: OptionNames<CloseOptions> = { drain: true }
 
-/** The settings of a bus for its subscribers. The options of a subscriber may replace all but `measured`. */
+/** The settings of a bus for its subscribers. The options of a subscriber may replace all but `maxSubscribers` and `measured`. */
 export interface SubscriberDefaults {
   readonly epoch: string
+  readonly maxSubscribers: number
   readonly maxQueued: number
   readonly maxQueuedBytes: number
   /** The bus measures every event. Only then can a subscriber cap bytes. */
@@ -111,6 +112,7 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     /** An epoch without a cursor means nothing. */
     epoch: lastEventId === undefined ? bus.epoch : option(options, 'epoch', 'string', bus.epoch),
     signal,
+    maxSubscribers: bus.maxSubscribers,
     maxSize: option(options, 'maxQueued', 'number', bus.maxQueued),
     maxBytes,
     filter: option(options, 'filter', 'function') as Filter | undefined,

@@ -192,6 +192,10 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     return () => this.#hub.eventListeners.delete(callback)
   }
 
+  checkSubscriberLimit(count: number): void {
+    this.#hub.checkLimit(this.#options.maxSubscribers, count)
+  }
+
   report(diagnostic: Diagnostic): void {
     this.#hub.report(diagnostic)
   }

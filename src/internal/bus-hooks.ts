@@ -1,7 +1,10 @@
 import type { BusLike, SubscribeOptions, Subscription } from '../core/bus-like.ts'
 
 /** The methods of a subscription that concern its bus, and not its events. */
-export type BusHooks = Pick<Subscription, 'onBusClose' | 'onBusUse' | 'onBusEvent' | 'report'>
+export type BusHooks = Pick<
+  Subscription,
+  'onBusClose' | 'onBusUse' | 'onBusEvent' | 'report' | 'checkSubscriberLimit'
+>
 
 /**
  * Lets an adapter hear that a bus closes, is in use or has an event, and report to the bus's owner. `BusLike` has no members

@@ -76,6 +76,7 @@ export class EventStream implements Source {
     settings: StreamSettings,
     bytes: Bytes,
   ) {
+    OpenStreams.checkLimit(bus)
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
     // An event calls back within its `publish`, which is not to wait for formats and sockets.
     const wake = () => this.pump.wake()

@@ -1,5 +1,5 @@
 import type { BusLike } from '../index.ts'
-import type { BusHooks } from '../internal/bus-hooks.ts'
+import { type BusHooks, hooksOf } from '../internal/bus-hooks.ts'
 
 /** A stream, as far as it concerns the others of its bus. */
 interface OpenStream {
@@ -37,6 +37,12 @@ export class OpenStreams {
     const streams = streamsByBus.get(bus) ?? new OpenStreams(bus, hooks)
     streamsByBus.set(bus, streams)
     return streams
+  }
+
+  /** An ended bus has no subscribers, but its streams still hold sockets and buffers. Throws at `maxSubscribers` of them. */
+  static checkLimit(bus: BusLike): void {
+    const open = streamsByBus.get(bus)
+    if (open && bus.ended && !bus.closed) hooksOf(bus).checkSubscriberLimit?.(open.#streams.size)
   }
 
   private constructor(bus: BusLike, hooks: BusHooks) {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Subscription } from '../../src/index.ts'
+import { sseResponse } from '../../src/web/index.ts'
 import { abortListeners } from '../support/bus.ts'
 import { DONE } from '../support/frames.ts'
 import { type ConformingBus, publish, Reports, read, rest, type World } from './world.ts'
@@ -191,6 +192,18 @@ export function ending({ open, busWith }: World): void {
       expect(await reports.first('subscriber_rejected')).toEqual([{ type: 'subscriber_rejected', limit: 2 }])
       await publish(bus, 1)
       expect(await read(first, 1)).toEqual([1])
+    })
+
+    it('also limits the streams of an ended bus, including those opened before the end', async () => {
+      const bus = await busWith(3, { maxSubscribers: 2 })
+      const request = () =>
+        sseResponse(bus, new Request('http://localhost/'), { from: 'earliest', onLimit: 'status' })
+      const early = request()
+      await bus.end()
+      const late = request()
+      expect([early.status, late.status, request().status]).toEqual([200, 200, 503])
+      await early.body?.cancel()
+      for (const response of [request(), late]) expect(await response.text()).toContain('stream_ended')
     })
 
     it.each(ways)('has its slot back by %s', async (_way, end) => {
