@@ -5,7 +5,7 @@
 
 type Type = 'boolean' | 'function' | 'number' | 'object' | 'string'
 
-/** The types that a value may have, in the words of the error. `check` looks for the value's type in this text. */
+/** The types that a value may have, in the words of the error. */
 export type Kind = Type | `string or ${'number' | 'object' | 'URL'}` | 'function or object'
 
 /**
@@ -13,12 +13,33 @@ export type Kind = Type | `string or ${'number' | 'object' | 'URL'}` | 'function
  * is allowed too, since caps and times have a meaning for it.
  */
 export function check<T>(name: string, value: T, kind: Kind, min = 1, max = Infinity): T {
-  if (value === null || !kind.includes(typeof value)) throw wrongType(name, `of type ${kind}`, value)
-  // `Infinity % 1` is NaN, so Infinity passes as an integer.
-  if (typeof value === 'number' && (!(value >= min && value <= max) || value % 1)) {
+  if (!isOfKind(value, kind)) throw wrongType(name, `of type ${kind}`, value)
+  if (typeof value === 'number' && !isIntegerInRange(value, min, max)) {
     throw new RangeError(`${name} must be an integer from ${min} to ${max}, got ${value}`)
   }
   return value
+}
+
+function isOfKind(value: unknown, kind: Kind): boolean {
+  if (value === null) return false
+  const type = typeof value
+  switch (kind) {
+    case 'string or number':
+      return type === 'string' || type === 'number'
+    case 'string or object':
+      return type === 'string' || type === 'object'
+    case 'function or object':
+      return type === 'function' || type === 'object'
+    // The caller has already converted a URL to its `href`.
+    case 'string or URL':
+      return type === 'string'
+    default:
+      return type === kind
+  }
+}
+
+function isIntegerInRange(value: number, min: number, max: number): boolean {
+  return value >= min && value <= max && (Number.isInteger(value) || Math.abs(value) === Infinity)
 }
 
 export function wrongType(name: string, expected: string, value: unknown): TypeError {
