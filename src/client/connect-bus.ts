@@ -1,6 +1,7 @@
 import type { AnyEvents, EventMap, Frame } from '../core/event.ts'
+import { warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { FrameReader } from './frame-reader.ts'
-import type { SseOptions } from './options.ts'
+import { SSE_OPTIONS, type SseOptions } from './options.ts'
 import { ResumingStream, type SseStream } from './stream.ts'
 
 /**
@@ -37,8 +38,10 @@ export function connectBus<Events extends EventMap<Events> = AnyEvents>(
   url: string | URL,
   options: SseOptions = {},
 ): SseStream<Frame<Events>> {
+  warnOfMisspelledOptions(options, SSE_OPTIONS)
   const stream = new ResumingStream<Frame>(url, options, {
     isBus: true,
+    hasNotFoundGrace: true,
     createReader: (buffer, reports) => new FrameReader(buffer, reports),
   })
   return stream as unknown as SseStream<Frame<Events>>

@@ -1,7 +1,8 @@
+import { warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { type EndDetails, isLastFrame } from './connection.ts'
 import { blockTooLarge } from './errors.ts'
 import type { FrameBuffer } from './frame-buffer.ts'
-import type { SseBlock, SseOptions } from './options.ts'
+import { SSE_OPTIONS, type SseBlock, type SseOptions } from './options.ts'
 import { type BlockReader, type BlockReports, ResumingStream, type SseStream } from './stream.ts'
 
 /**
@@ -21,7 +22,8 @@ import { type BlockReader, type BlockReports, ResumingStream, type SseStream } f
  * that stops holds up the server, and fills no memory.
  *
  * - The stream **reconnects** when a response ends or breaks, when the server's heartbeats have stopped (see `idleTimeoutMs`), and
- *   after the statuses 408, 425, 429 and 5xx. After a connection that had worked, the next request follows within half a second,
+ *   after the statuses 408, 425, 429 and 5xx, and 404 within `notFoundGraceMs`.
+ *   After a connection that had worked, the next request follows within half a second,
  *   but only once in ten seconds. Otherwise the delay is `retryMs`, or what the server asked for with `retry:`, plus up to a half
  *   at random. It doubles with each failure in a row up to `maxRetryMs`, and is never less than the answer's `Retry-After`, of
  *   which an hour counts at most. A connection has worked when it delivered an event with an id, or stood for a second, and did not
@@ -38,8 +40,10 @@ import { type BlockReader, type BlockReports, ResumingStream, type SseStream } f
  * @throws TypeError or RangeError naming the option, or for what the platform's `fetch` could never send.
  */
 export function connectSse(url: string | URL, options: SseOptions = {}): SseStream<SseBlock> {
+  warnOfMisspelledOptions(options, SSE_OPTIONS)
   return new ResumingStream<SseBlock>(url, options, {
     isBus: false,
+    hasNotFoundGrace: true,
     createReader: (buffer, reports) => new SseBlockReader(buffer, reports),
   })
 }

@@ -9,6 +9,7 @@ import { HeartbeatMonitor } from './heartbeat.ts'
 import type { StreamOptions } from './options.ts'
 import { readRefusal, whyNoEventStream } from './refusal.ts'
 import type { StreamRequests } from './requests.ts'
+import type { RetryPolicy } from './retry-policy.ts'
 
 /** The data of the last frame of a connection, which says why it ends. It may hold anything. */
 export interface EndDetails {
@@ -93,7 +94,7 @@ export class SseConnection {
    * Asks for what comes after the cursor. Resolves with the head of an event stream, or with undefined where the server has nothing
    * more (204). Rejects with `SseHttpError` for any other answer.
    */
-  async open(cursor: string | undefined): Promise<Response | undefined> {
+  async open(cursor: string | undefined, retries: RetryPolicy): Promise<Response | undefined> {
     const exchange = this.#exchange
     exchange.limitTo(this.#options.connectTimeoutMs, 'nothing came within connectTimeoutMs')
     const response = await exchange.open((signal) => this.#requests.send(cursor, signal))
@@ -106,11 +107,12 @@ export class SseConnection {
     const objection = whyNoEventStream(response)
     if (objection !== undefined) {
       const refusal = await readRefusal(objection, response, this.url, exchange)
-      this.isFinal = refusal.isFinal
+      this.isFinal = retries.isFinal(response.status)
       this.retryAfterMs = refusal.retryAfterMs
       throw refusal.error
     }
     exchange.stopTimer()
+    retries.onConnected()
     this.#openedAt = performance.now()
     return response
   }

@@ -5,6 +5,7 @@
  */
 
 import { after } from '../internal/timer.ts'
+import { abortReason } from './abort.ts'
 
 const MAX_TEXT_LENGTH = 65_536
 const MAX_TEXT_MS = 1000
@@ -13,21 +14,24 @@ export class Exchange {
   /** It was cut because nothing came within the time of `limitTo`. */
   hasTimedOut = false
   readonly #controller = new AbortController()
-  #body: ReadableStreamDefaultReader<Uint8Array> | undefined
+  /** Kept here because React Native's signals drop the reason. */
+  #reason: unknown
+  #response: Response | undefined
+  /** Acquired by the first read, so that an unread response can be passed on. */
+  #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   #stopTimer = () => {}
 
-  /** Sends the request. Resolves with the head of the answer. */
+  /** Sends the request. Resolves when the response headers have arrived. */
   open(send: (signal: AbortSignal) => Promise<Response>): Promise<Response> {
     const { signal } = this.#controller
     return new Promise((resolve, reject) => {
-      signal.addEventListener('abort', () => reject(signal.reason))
-      if (signal.aborted) reject(signal.reason)
+      this.#throwIfCut()
+      signal.addEventListener('abort', () => reject(this.#reason ?? abortReason(signal)))
       send(signal)
         .then((response) => {
-          this.#body = response.body?.getReader()
+          this.#response = response
           // The cut has rejected this call already. The head came too late.
           if (signal.aborted) this.#cancelBody()
-          else signal.addEventListener('abort', () => this.#cancelBody())
           resolve(response)
         })
         .catch(reject)
@@ -36,15 +40,15 @@ export class Exchange {
 
   /** The next bytes of the body, or undefined at its end. */
   async read(): Promise<Uint8Array | undefined> {
-    const { signal } = this.#controller
     try {
-      const result = await this.#body?.read()
+      this.#reader ??= this.#response?.body?.getReader()
+      const bytes = this.#reader ? (await this.#reader.read()).value : await this.#readBuffered()
       this.stopTimer()
       // A body that was cut ends, or fails in a way of its own. The reason of the cut says more.
-      signal.throwIfAborted()
-      return result?.value
+      this.#throwIfCut()
+      return bytes
     } catch (error) {
-      signal.throwIfAborted()
+      this.#throwIfCut()
       throw error
     }
   }
@@ -100,10 +104,33 @@ export class Exchange {
   /** Ends the exchange. Calls that wait reject with the reason. */
   cut(reason?: unknown): void {
     this.stopTimer()
+    this.#reason ??= reason
     this.#controller.abort(reason)
+    this.#cancelBody()
+  }
+
+  /** Leaves the unread body to somebody else. From now on, `cut` only aborts the request. */
+  release(): void {
+    this.stopTimer()
+    this.#response = undefined
+  }
+
+  /** React Native's built-in `fetch` has no `body`: it buffers the whole response. */
+  async #readBuffered(): Promise<Uint8Array | undefined> {
+    const response = this.#response
+    this.#response = undefined
+    if (!response || response.body === null) return undefined
+    return new Uint8Array(await response.arrayBuffer())
+  }
+
+  #throwIfCut(): void {
+    const { signal } = this.#controller
+    if (signal.aborted) throw this.#reason ?? abortReason(signal)
   }
 
   #cancelBody(): void {
-    this.#body?.cancel().catch(() => {})
+    const body = this.#reader ?? this.#response?.body
+    // The body from a custom `fetch` may be no web stream.
+    body?.cancel?.().catch(() => {})
   }
 }

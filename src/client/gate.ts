@@ -12,6 +12,13 @@ import type { AnyEvents, EventMap, Frame, SnapshotFrame, StateResyncRequired } f
 import { check, option, wrongType } from '../internal/check.ts'
 import { readCursor } from '../internal/cursor.ts'
 import { asyncDispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+
+const GATE_OPTIONS: OptionNames<ResyncGateOptions> = {
+  onResync: true,
+  passthrough: true,
+  maxHeld: true,
+}
 
 /** The last event that a loaded state contains: its id, or the cursor `<epoch>:<id>`. Undefined where no state was loaded. */
 type Loaded = number | string | undefined
@@ -89,6 +96,7 @@ export interface ResyncGate<Events = AnyEvents> {
 export function createResyncGate<Events extends EventMap<Events> = AnyEvents>(
   options: ResyncGateOptions<Events> = {},
 ): ResyncGate<Events> {
+  warnOfMisspelledOptions(options, GATE_OPTIONS)
   const gate = new Gate<Events>(options)
   return {
     push(frame) {

@@ -1,8 +1,9 @@
 /**
- * The parts of the client that `./acp` and `./state` build on: their event streams resume like those of `connectBus`, and the
- * other requests of `./acp` are sent and repeated by the same rules. No entry exports this file.
+ * The parts of the client that `./acp`, `./fetch` and `./state` build on, so that all of them retry by the same rules.
+ * No entry exports this file.
  */
 
+export { abortError, abortReason, throwIfAborted } from './abort.ts'
 export { backoff } from './backoff.ts'
 export { onBrowserWake, type WakeReason } from './browser-wake.ts'
 export { callSafely } from './call-safely.ts'
@@ -13,8 +14,22 @@ export { Exchange } from './exchange.ts'
 export type { FrameBuffer } from './frame-buffer.ts'
 export { FrameReader, type FrameSink } from './frame-reader.ts'
 export { HeartbeatMonitor } from './heartbeat.ts'
-export { checkStreamOptions, type SseOptions } from './options.ts'
-export { isFinalStatus, type Refusal, readRefusal } from './refusal.ts'
-export { checkRequestHeaders, checkUrl, isCrossOrigin, plainHeaders } from './requests.ts'
+export { checkStreamOptions, SSE_OPTIONS, type SseOptions } from './options.ts'
+export { isFinalStatus, isGatewayStatus, type Refusal, readRefusal, retryAfterMsOf } from './refusal.ts'
+export {
+  checkRequestHeaders,
+  checkUrl,
+  isCrossOrigin,
+  isRepeatable,
+  plainHeaders,
+  StreamRequests,
+} from './requests.ts'
+export {
+  CONNECT_TIMEOUT_MS,
+  type FailedAttempt,
+  NOT_FOUND_GRACE_MS,
+  RetryPolicy,
+  type RetryPolicyOptions,
+} from './retry-policy.ts'
 export { RetrySchedule } from './retry-schedule.ts'
 export { type BlockReader, type BlockReports, ResumingStream, type SseStream } from './stream.ts'

@@ -1,7 +1,9 @@
 /** The options of an event stream, and what its callbacks are given. */
 
 import { checkSignal, option } from '../internal/check.ts'
+import type { OptionNames } from '../internal/misspelled-options.ts'
 import type { SseHttpError } from './errors.ts'
+import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS } from './retry-policy.ts'
 
 /** One block of an event stream, as a page's `EventSource` would hand it out. */
 export interface SseBlock {
@@ -72,6 +74,11 @@ export interface SseOptions {
   maxRetryMs?: number | undefined
   /** Requests in a row after the last connection that had worked; default `Infinity`. */
   maxRetries?: number | undefined
+  /**
+   * How long a 404 is retried once the stream has been open, since some proxies send it during a deploy; default 10,000 ms,
+   * 0 = never. A 404 before the first connection is always final.
+   */
+  notFoundGraceMs?: number | undefined
   /** How long the head of a response may take; default 10,000 ms, 0 = no limit. */
   connectTimeoutMs?: number | undefined
   /**
@@ -98,6 +105,28 @@ export interface SseOptions {
   onError?: ((error: Error, block: SseBlock) => void) | undefined
 }
 
+export const SSE_OPTIONS: OptionNames<SseOptions> = {
+  fetch: true,
+  method: true,
+  headers: true,
+  body: true,
+  credentials: true,
+  lastEventId: true,
+  cursorParam: true,
+  signal: true,
+  retryMs: true,
+  maxRetryMs: true,
+  maxRetries: true,
+  notFoundGraceMs: true,
+  connectTimeoutMs: true,
+  idleTimeoutMs: true,
+  onEvicted: true,
+  maxBufferSize: true,
+  onOpen: true,
+  onRetry: true,
+  onError: true,
+}
+
 export type StreamOptions = ReturnType<typeof checkStreamOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
@@ -116,7 +145,8 @@ export function checkStreamOptions(options: SseOptions) {
     retryMs: ms('retryMs', 3000),
     maxRetryMs: ms('maxRetryMs', 30_000),
     maxRetries: ms('maxRetries', Infinity),
-    connectTimeoutMs: ms('connectTimeoutMs', 10_000) || Infinity,
+    notFoundGraceMs: option(options, 'notFoundGraceMs', 'number', NOT_FOUND_GRACE_MS, 0),
+    connectTimeoutMs: ms('connectTimeoutMs', CONNECT_TIMEOUT_MS) || Infinity,
     /** Undefined where the heartbeats of the server decide. */
     idleTimeoutMs: options.idleTimeoutMs === undefined ? undefined : ms('idleTimeoutMs', 0) || Infinity,
     maxBufferSize: option(options, 'maxBufferSize', 'number', 33_554_432),

@@ -11,6 +11,11 @@ export function isFinalStatus(status: number): boolean {
   return !/^(408|425|429|5..)$/.test(`${status}`)
 }
 
+/** A gateway sends these statuses when it cannot reach its backend. */
+export function isGatewayStatus(status: number): boolean {
+  return status === 502 || status === 503 || status === 504
+}
+
 export interface Refusal {
   readonly error: SseHttpError
   /** The same request would be refused again. */
@@ -37,14 +42,15 @@ export async function readRefusal(
   return {
     error: new SseHttpError(reason, status, url, await exchange.textBeginning()),
     isFinal: isFinalStatus(status),
-    retryAfterMs: parseRetryAfter(headers.get('retry-after') ?? ''),
+    retryAfterMs: retryAfterMsOf(headers),
   }
 }
 
-/** Seconds, or an HTTP date, and an hour at most. `Date.parse` reads a date out of almost anything. */
-function parseRetryAfter(value: string): number {
+/** `Retry-After` is seconds or an HTTP date, and an hour at most. `Date.parse` reads a date out of almost anything. */
+export function retryAfterMsOf(headers: Headers): number {
+  const value = headers.get('retry-after') ?? ''
   let ms = 0
   if (/^\d{1,9}$/.test(value)) ms = Number(value) * 1000
   else if (/GMT$/.test(value)) ms = Date.parse(value) - Date.now() || 0
-  return Math.min(ms, MAX_RETRY_AFTER_MS)
+  return Math.max(0, Math.min(ms, MAX_RETRY_AFTER_MS))
 }

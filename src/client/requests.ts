@@ -1,6 +1,7 @@
 /** The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
 
 import { check, option, wrongType } from '../internal/check.ts'
+import { throwIfAborted } from './abort.ts'
 import type { SseOptions } from './options.ts'
 
 const CURSOR_HEADER = 'Last-Event-ID'
@@ -61,7 +62,7 @@ export class StreamRequests {
   /** Asks for what comes after the cursor. It is `async` so that a `fetch` that throws rejects like any other. */
   async send(cursor: string | undefined, signal: AbortSignal): Promise<Response> {
     const headers = new Headers(typeof this.#headers === 'function' ? await this.#headers() : this.#headers)
-    signal.throwIfAborted()
+    throwIfAborted(signal)
     if (!headers.has('accept')) headers.set('accept', 'text/event-stream')
     let { url } = this
     if (cursor !== undefined) {
@@ -120,7 +121,7 @@ export function checkSendable<T>(name: string, make: () => T): T {
 }
 
 /** A stream can be sent once only. */
-function isRepeatable(body: unknown): boolean {
+export function isRepeatable(body: unknown): boolean {
   // biome-ignore lint/suspicious/noExplicitAny: callers without types may pass anything.
   const stream = body as any
   return body !== null && !stream?.getReader && !stream?.[Symbol.asyncIterator]

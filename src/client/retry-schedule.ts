@@ -11,6 +11,7 @@
 
 import { now } from '../internal/timer.ts'
 import { backoff } from './backoff.ts'
+import { isGatewayStatus } from './refusal.ts'
 
 const QUICK_RETRY_MS = 500
 /** After a silence, a browser may send the request over another dead connection. The probe that finds out takes 700 ms more. */
@@ -19,22 +20,22 @@ const QUICK_RETRY_EVERY_MS = 10_000
 const RESTART_RETRY_MS = 900
 const RESTART_MS = 30_000
 const DOUBT_MS = 120_000
-/** A gateway answers with these in the place of a server that it cannot reach. */
-const GATEWAY_ERRORS = [502, 503, 504]
 
 /** How a connection went. */
 export interface ConnectionResult {
   /** It delivered an event or stood for a second, and the server did not end it with an error. */
-  readonly hasWorked: boolean
+  readonly hasWorked?: boolean
   /** The server evicted this client, and so expects it back at once. */
-  readonly wasEvicted: boolean
+  readonly wasEvicted?: boolean
+  /** Somebody is waiting for a response in progress, so the first retry is immediate. */
+  readonly isUrgent?: boolean
   /** The shortest delay that the server asked for. */
-  readonly retryAfterMs: number
+  readonly retryAfterMs?: number
   /** The status of the response; 0 where there was none. */
-  readonly status: number
+  readonly status?: number
 }
 
-interface RetryOptions {
+export interface RetryOptions {
   readonly retryMs: number
   readonly maxRetryMs: number
   readonly maxRetries: number
@@ -69,16 +70,22 @@ export class RetrySchedule {
   }
 
   /** Milliseconds until the next attempt, which it counts. Undefined when there were too many. */
-  next({ hasWorked, wasEvicted, retryAfterMs, status }: ConnectionResult): number | undefined {
+  next({
+    hasWorked,
+    wasEvicted,
+    isUrgent,
+    retryAfterMs = 0,
+    status = 0,
+  }: ConnectionResult): number | undefined {
     const { maxRetries, maxRetryMs } = this.#options
     if (hasWorked) {
       this.restart()
       this.#lostAt = now()
     }
     if (this.attempt++ >= maxRetries) return undefined
-    if (wasEvicted && this.#backoffs === 0) {
+    if ((wasEvicted || isUrgent) && this.#backoffs === 0) {
       this.#backoffs++
-      return 0
+      return retryAfterMs
     }
     const delayMs = backoff(this.retryMs, maxRetryMs, this.#backoffs)
     if (this.#mayBeQuick && now() - this.#lastQuickRetryAt >= QUICK_RETRY_EVERY_MS) {
@@ -88,7 +95,7 @@ export class RetrySchedule {
       // At random, so that the clients of a server that restarts do not come back all at once.
       return Math.max(retryAfterMs, Math.min(delayMs, Math.round(Math.random() * withinMs)))
     }
-    const mayBeRestarting = GATEWAY_ERRORS.includes(status) && now() - this.#lostAt < RESTART_MS
+    const mayBeRestarting = (isGatewayStatus(status) || status === 404) && now() - this.#lostAt < RESTART_MS
     const isUnanswered = this.isPathInDoubt && status === 0
     if ((mayBeRestarting || isUnanswered) && retryAfterMs === 0) {
       return Math.min(delayMs, Math.round((RESTART_RETRY_MS * (1 + Math.random())) / 2))

@@ -14,7 +14,6 @@
 
 import { asyncDispose } from '../internal/dispose.ts'
 import { onAbort } from '../internal/on-abort.ts'
-import { after } from '../internal/timer.ts'
 import { type BlockHandler, BlockParser } from './block-parser.ts'
 import { onBrowserWake, type WakeReason } from './browser-wake.ts'
 import { callSafely } from './call-safely.ts'
@@ -24,7 +23,7 @@ import { FrameBuffer } from './frame-buffer.ts'
 import { checkStreamOptions, type SseBlock, type SseOptions, type StreamOptions } from './options.ts'
 import { onPathAlive } from './path-probe.ts'
 import { StreamRequests } from './requests.ts'
-import { RetrySchedule } from './retry-schedule.ts'
+import { RetryPolicy } from './retry-policy.ts'
 
 /** A resuming stream. Leaving it in any way ends it: no timer, listener or socket is left. */
 export interface SseStream<T> extends AsyncIterableIterator<T, undefined> {
@@ -74,6 +73,8 @@ export interface BlockReader {
 export interface StreamKind<T> {
   /** The server is one of this package: it reads a cursor from the query, and sends heartbeats unless it says otherwise. */
   readonly isBus: boolean
+  /** Whether `notFoundGraceMs` applies. It does not for a protocol in which 404 has a meaning of its own. */
+  readonly hasNotFoundGrace?: boolean
   createReader(buffer: FrameBuffer<T>, reports: BlockReports): BlockReader
 }
 
@@ -86,21 +87,26 @@ export class ResumingStream<T> implements SseStream<T> {
   readonly #isBus: boolean
   readonly #buffer: FrameBuffer<T>
   readonly #reader: BlockReader
-  readonly #retries: RetrySchedule
+  readonly #retries: RetryPolicy
   #readyState: SseStream<T>['readyState'] = 0
   /** The present connection, or the one that was lost last. */
   #connection: SseConnection | undefined
-  /** Ends the wait before the next request, while the stream waits. */
-  #endPause: (() => void) | undefined
+  readonly #stopped = new AbortController()
   #forgetSignal = () => {}
   #forgetBrowser = () => {}
 
   /** Throws `TypeError` or `RangeError` naming the option. */
-  constructor(url: string | URL, options: SseOptions, { isBus, createReader }: StreamKind<T>) {
+  constructor(
+    url: string | URL,
+    options: SseOptions,
+    { isBus, hasNotFoundGrace, createReader }: StreamKind<T>,
+  ) {
     this.#options = checkStreamOptions(options)
     this.#requests = new StreamRequests(url, options, isBus ? BUS_CURSOR_PARAM : undefined)
     this.#isBus = isBus
-    this.#retries = new RetrySchedule(this.#options)
+    this.#retries = new RetryPolicy(
+      hasNotFoundGrace ? this.#options : { ...this.#options, notFoundGraceMs: 0 },
+    )
     this.#buffer = new FrameBuffer<T>(this.#requests.startCursor)
     this.#reader = createReader(this.#buffer, {
       onLastFrame: (type, details) => this.#connection?.endWith(type, details),
@@ -135,10 +141,10 @@ export class ResumingStream<T> implements SseStream<T> {
   }
 
   readonly reconnect = (): void => {
-    this.#retries.restart()
-    if (this.#endPause) this.#endPause()
+    this.#retries.retryNow()
+    if (this.#retries.isWaiting) return
     // Several reasons to reconnect may come together, so a request that has just left is left alone.
-    else if (this.#readyState === 1 || this.#connection?.isSilent) {
+    if (this.#readyState === 1 || this.#connection?.isSilent) {
       this.#connection?.replace()
       this.#buffer.interrupt()
     }
@@ -177,7 +183,7 @@ export class ResumingStream<T> implements SseStream<T> {
     this.#forgetSignal()
     this.#forgetBrowser()
     this.#connection?.cut()
-    this.#endPause?.()
+    this.#stopped.abort()
   }
 
   /** Connects, reads and waits, until the stream is over. */
@@ -196,7 +202,7 @@ export class ResumingStream<T> implements SseStream<T> {
       this.#readyState = 0
       if (connection.isFinal) return this.#end(error)
       this.#reader.onCut?.()
-      if (connection.wasOpen) this.#retries.isPathInDoubt = connection.wentSilent
+      if (connection.wasOpen) this.#retries.schedule.isPathInDoubt = connection.wentSilent
       if (!connection.isReplaced) await this.#pause(connection, error ?? connection.endError)
     }
   }
@@ -206,7 +212,7 @@ export class ResumingStream<T> implements SseStream<T> {
     const { onOpen, maxBufferSize } = this.#options
     const { cursor } = this.#buffer
     const stopProbe = this.#probePathOf(connection)
-    const response = await connection.open(cursor).finally(stopProbe)
+    const response = await connection.open(cursor, this.#retries).finally(stopProbe)
     if (!response || this.#isOver) return
     this.#readyState = 1
     callSafely(() => onOpen?.({ url: connection.url, headers: response.headers, cursor }))
@@ -224,9 +230,9 @@ export class ResumingStream<T> implements SseStream<T> {
   #probePathOf(connection: SseConnection): () => void {
     // Another server may take a HEAD for a GET, and begin to work for it.
     const mayProbe = this.#isBus && this.#requests.canBeProbed
-    if (!mayProbe || !this.#retries.isPathInDoubt) return () => {}
+    if (!mayProbe || !this.#retries.schedule.isPathInDoubt) return () => {}
     return onPathAlive(this.#requests.url, () => {
-      this.#retries.isPathInDoubt = false
+      this.#retries.schedule.isPathInDoubt = false
       connection.replace()
     })
   }
@@ -247,31 +253,19 @@ export class ResumingStream<T> implements SseStream<T> {
       onComment: (comment) => connection.heartbeat.onComment(comment),
       // With 0 the stream would come back at once however often the server fails. Only the caller may ask for that.
       onRetry: (ms) => {
-        this.#retries.retryMs = ms || 1
+        this.#retries.schedule.retryMs = ms || 1
       },
     }
   }
 
   /** Waits before the next request, or ends the stream where there were too many. */
   async #pause(connection: SseConnection, error: unknown): Promise<void> {
-    const { onRetry } = this.#options
-    const delayMs = this.#retries.next(connection)
-    if (delayMs === undefined) {
-      const { status, url } = connection
-      return this.#end(
-        error instanceof SseHttpError ? error : new SseHttpError('maxRetries spent', status, url, '', error),
-      )
-    }
-    callSafely(() => onRetry?.({ attempt: this.#retries.attempt, delayMs, error }))
-    if (this.#isOver) return
-    await new Promise<void>((resolve) => {
-      const stopTimer = after(delayMs, resolve, 'awaited')
-      this.#endPause = () => {
-        stopTimer()
-        resolve()
-      }
-    })
-    this.#endPause = undefined
+    const { hasWorked, wasEvicted, retryAfterMs, status, url } = connection
+    const failure = { error, hasWorked, wasEvicted, retryAfterMs, status }
+    if ((await this.#retries.wait(failure, this.#stopped.signal)) || this.#isOver) return
+    this.#end(
+      error instanceof SseHttpError ? error : new SseHttpError('maxRetries spent', status, url, '', error),
+    )
   }
 
   /** Connects again where the connection may have died unnoticed. */
@@ -280,6 +274,6 @@ export class ResumingStream<T> implements SseStream<T> {
     const maySendAgain = this.#isBus || this.#requests.isSafe
     const isOpen = this.#readyState === 1
     const mayBeDead = !isOpen || reason === 'online' || this.#connection?.isOverdue
-    if (this.#endPause || (maySendAgain && mayBeDead)) this.reconnect()
+    if (!this.#retries.isWaiting && maySendAgain && mayBeDead) this.reconnect()
   }
 }
