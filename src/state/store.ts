@@ -8,9 +8,16 @@
  * - *Closed*: the state will not change any more. If something went wrong, `error` says what.
  */
 
-import { ResumingStream, type SseOptions } from '../client/internal.ts'
+import {
+  checkStreamOptions,
+  ResumingStream,
+  SSE_OPTIONS,
+  type SseOptions,
+  StreamRequests,
+} from '../client/internal.ts'
 import type { BusEvent } from '../core/event.ts'
 import { check, option } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { runSoon } from '../internal/run-soon.ts'
 import { endedEarly } from './errors.ts'
 import { freezeState } from './freeze.ts'
@@ -24,6 +31,19 @@ export interface StoreOptions<State, Event = BusEvent> extends SseOptions {
   initial: State
   /** Returns the state after an event. It must not change the state that it is given, which is frozen once it was read. */
   reduce: (state: State, event: Event) => State
+  /**
+   * Connects only while the store has listeners, and resumes from its cursor when it gets one again; default false. Creating a lazy
+   * store has no side effects, and it needs no `close()`. Without listeners its status is `connecting` or `reconnecting`, and
+   * `ready` stays pending until one has subscribed.
+   */
+  lazy?: boolean | undefined
+}
+
+const STORE_OPTIONS: OptionNames<StoreOptions<unknown>> = {
+  ...SSE_OPTIONS,
+  initial: true,
+  reduce: true,
+  lazy: true,
 }
 
 /** None of its functions needs `this`. */
@@ -68,6 +88,7 @@ export function createStore<State, Event = BusEvent>(
   url: string | URL,
   options: StoreOptions<State, Event>,
 ): StateStore<State> {
+  warnOfMisspelledOptions(options, STORE_OPTIONS)
   return new Store(url, options)
 }
 
@@ -75,6 +96,11 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   readonly ready: Promise<void>
   readonly #options: StoreOptions<State, Event>
   readonly #subscribers = new Set<{ readonly listener: () => void }>()
+  readonly #url: string | URL
+  /** Listeners open and close the connection. */
+  readonly #connectsOnDemand: boolean = false
+  /** Where the next stream starts. */
+  #lastEventId: SseOptions['lastEventId']
   #state: State
   #status: StoreStatus = 'connecting'
   #error: unknown
@@ -86,7 +112,10 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
 
   constructor(url: string | URL, options: StoreOptions<State, Event>) {
     check('reduce', check('options', options, 'object').reduce, 'function')
+    const isLazy = option(options, 'lazy', 'boolean', false)
+    this.#url = url
     this.#options = options
+    this.#lastEventId = options.lastEventId
     this.#state = freezeState(options.initial)
     this.ready = new Promise((resolve, reject) => {
       this.#settleReady = { resolve, reject }
@@ -95,7 +124,12 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     this.ready.catch(() => {})
     if (isPageBeingRendered(url, options)) {
       this.#settleReady.reject(new TypeError('url must be absolute outside browsers'))
-    } else this.#connect(url, options)
+    } else if (isLazy) {
+      // Invalid options throw here, not in the first `subscribe`.
+      checkStreamOptions(options)
+      this.#url = new StreamRequests(url, options).url
+      this.#connectsOnDemand = true
+    } else this.#connect()
   }
 
   get status(): StoreStatus {
@@ -113,8 +147,11 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     // An object of its own, since the same function may subscribe twice.
     const subscriber = { listener: check('listener', listener, 'function') }
     this.#subscribers.add(subscriber)
+    if (this.#connectsOnDemand && !this.#stream && this.#status !== 'closed') this.#connect()
     return () => {
       this.#subscribers.delete(subscriber)
+      // Deferred, because React unsubscribes and subscribes again in one step, as in StrictMode.
+      if (this.#connectsOnDemand) runSoon(() => this.#disconnectIfUnused())
     }
   }
 
@@ -150,17 +187,20 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     report(error)
   }
 
-  #connect(url: string | URL, options: StoreOptions<State, Event>): void {
+  #connect(): void {
+    const options = this.#options
     const onOpen = option(options, 'onOpen', 'function')
     const streamOptions: SseOptions = {
       ...options,
+      lastEventId: this.#lastEventId,
       onOpen: (opened) => {
         this.#reader?.onOpen(opened.cursor)
         onOpen?.(opened)
       },
     }
-    const stream = new ResumingStream<never>(url, streamOptions, {
+    const stream = new ResumingStream<never>(this.#url, streamOptions, {
       isBus: true,
+      hasNotFoundGrace: true,
       createReader: (buffer, reports) => {
         this.#reader = new StateReader(buffer, reports, this)
         return this.#reader
@@ -170,12 +210,23 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     // The stream has no values: the reader hands on everything as it comes. But it is only read while somebody waits for one.
     stream.next().then(
       () => {
+        if (this.#stream !== stream) return
         if (options.signal?.aborted) this.close()
         else if (this.#reader?.phase === 'applying') this.#complete()
         else this.onFailure(endedEarly())
       },
       (error) => this.onFailure(error),
     )
+  }
+
+  #disconnectIfUnused(): void {
+    const stream = this.#stream
+    if (!stream || this.#subscribers.size > 0) return
+    this.#stream = undefined
+    // The empty string also overrides a `Last-Event-ID` among the headers, which the state has moved past.
+    this.#lastEventId = stream.cursor ?? ''
+    stream.close()
+    this.onOld()
   }
 
   /** The bus has ended, and the state has all of its events. */
