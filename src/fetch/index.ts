@@ -1,5 +1,6 @@
 /** `resumable-bus/fetch`: the answer of any fetch handler survives cuts. The two ends are independent of each other. */
 
+export type { ResumingFetchOptions } from './client/options.ts'
+export { type ResumingFetch, resumingFetch } from './client/resuming-fetch.ts'
 export { type Resumable, type ResumableOptions, resumable } from './resumable.ts'
-export { type ResumingFetchOptions, resumingFetch } from './resuming-fetch.ts'
 export type { RunErrorCode } from './wire.ts'

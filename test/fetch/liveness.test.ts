@@ -103,13 +103,19 @@ test('the time in which a device slept does not count: when it wakes, its networ
 
 test.each(['online', 'visibilitychange'])('a page reads on over a new connection on %s', async (event) => {
   const page = new EventTarget()
-  vi.stubGlobal('document', { hidden: false })
+  vi.stubGlobal('document', Object.assign(page, { visibilityState: 'visible' }))
+  vi.stubGlobal('removeEventListener', page.removeEventListener.bind(page))
   vi.stubGlobal('addEventListener', page.addEventListener.bind(page))
   const { calls, requests, ask, from } = scene()
   const reader = await ask()
   calls[0]?.write('one')
   await reader.next()
   const next = reader.next()
+  // Switching tabs leaves a healthy connection alone. Then the device sleeps.
+  page.dispatchEvent(new Event('visibilitychange'))
+  await vi.advanceTimersByTimeAsync(1000)
+  expect(requests).toHaveLength(1)
+  if (event === 'visibilitychange') vi.setSystemTime(Date.now() + 60_000)
   page.dispatchEvent(new Event(event))
   calls[0]?.write(' two')
   expect(await next).toBe(' two')

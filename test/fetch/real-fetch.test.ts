@@ -31,6 +31,7 @@ test.each([
 
 test('a first connection that is replaced is closed', async () => {
   const page = new EventTarget()
+  vi.stubGlobal('navigator', { onLine: true })
   vi.stubGlobal('addEventListener', page.addEventListener.bind(page))
   onTestFinished(() => void vi.unstubAllGlobals())
   const wrapped = resumable(scripted().handler)
@@ -53,7 +54,7 @@ test('a run is stopped before its head, though the only answer so far was an err
       signals.push(signal) === 1 ? new Response(null, { status: 429 }) : new Promise<Response>(() => {}),
     ),
   )
-  const client = resumingFetch()
+  const client = resumingFetch({ assumeResumable: true })
   await client(url, POST)
   const abort = new AbortController()
   const answer = client(url, { ...POST, signal: abort.signal })
@@ -70,7 +71,9 @@ test('a stream with which another server answers a stop is closed', async () => 
     abort.abort()
     return handler(request)
   })
-  await expect(resumingFetch()(url, { signal: abort.signal })).rejects.toThrow('aborted')
+  await expect(resumingFetch({ assumeResumable: true })(url, { signal: abort.signal })).rejects.toThrow(
+    'aborted',
+  )
   await until(() => calls[1]?.isCancelled === true, 'the stream to close')
 })
 

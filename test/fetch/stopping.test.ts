@@ -94,7 +94,10 @@ describe('a run is stopped', () => {
       return new Promise<Response>(() => {})
     })
     const abort = new AbortController()
-    const answer = resumingFetch({ fetch: fetchWire(wrapped).fetch })(URL, { ...POST, signal: abort.signal })
+    const answer = resumingFetch({ fetch: fetchWire(wrapped).fetch, assumeResumable: true })(URL, {
+      ...POST,
+      signal: abort.signal,
+    })
     await vi.waitFor(() => expect(signals).toHaveLength(1))
     abort.abort()
     await expect(answer).rejects.toThrow('aborted')

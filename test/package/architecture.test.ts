@@ -25,7 +25,7 @@ const MAY_IMPORT: Record<string, Allowance> = {
   redis: { values: ['core'], types: [] },
   sqlite: { values: ['core'], types: [] },
   router: { values: ['core'], types: [] },
-  fetch: { values: ['core'], types: [] },
+  fetch: { values: ['core', 'client'], types: [] },
   state: { values: ['core', 'client'], types: [] },
 }
 
@@ -85,8 +85,10 @@ describe('the source', () => {
     expect(asked).toEqual([])
   })
 
-  test('writes nothing to the console', () => {
-    expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([])
+  test('uses the console only to warn of misspelled options', () => {
+    expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
+      'internal/misspelled-options.ts',
+    ])
   })
 
   test('tells no object of another entry by its class, which another bundle of the package would not share', () => {

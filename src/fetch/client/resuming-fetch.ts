@@ -1,0 +1,54 @@
+import { Call, type Endpoint } from './call.ts'
+import { checkOptions, type ResumingFetchOptions } from './options.ts'
+import { methodOf, RunRequests } from './requests.ts'
+
+/** A `fetch` whose responses survive disconnects. */
+export type ResumingFetch = typeof fetch & {
+  /**
+   * Stops all runs that this function is reading or waiting for, including those aborted in the same event handler. Their calls or
+   * bodies fail with an `AbortError`. Resolves when each stop has been attempted once, and never rejects; a stop that did not
+   * arrive is retried in the background. Does not need `this`.
+   */
+  readonly stop: () => Promise<void>
+}
+
+/** Bounds the memory for URLs that are requested once. */
+const MAX_ENDPOINTS = 1000
+
+/**
+ * Creates a `fetch` for your own endpoints, to be given to any client library.
+ *
+ * Each POST gets an `Idempotency-Key` unless it has one. Its response resumes after the last byte when the connection breaks or
+ * is silent for 15 seconds. If it cannot, the call or the body fails with an error that has the HTTP `status` and a `code`: a
+ * `RunErrorCode`, or `http_error` if something else refused the resume, as with 401. A response that does not come from
+ * `resumable` is returned unchanged.
+ *
+ * @throws TypeError or RangeError naming the option.
+ */
+export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch {
+  const settings = checkOptions(options)
+  const endpoints = new Map<string, Endpoint>()
+  const stoppers = new Set<() => Promise<void> | undefined>()
+
+  function endpointOf(name: string): Endpoint {
+    const endpoint = endpoints.get(name) ?? { calls: 0 }
+    // A Map keeps insertion order, so its first key is the least recently used.
+    endpoints.delete(name)
+    endpoints.set(name, endpoint)
+    if (endpoints.size > MAX_ENDPOINTS) endpoints.delete(endpoints.keys().next().value as string)
+    return endpoint
+  }
+
+  const send: typeof fetch = async (input, init) => {
+    const method = methodOf(input, init)
+    if (method !== 'GET' && method !== 'POST') return (settings.fetch ?? fetch)(input, init)
+    const requests = new RunRequests(input, init, settings)
+    return new Call(requests, endpointOf(`${method} ${requests.url}`), settings, stoppers).start()
+  }
+
+  async function stop(): Promise<void> {
+    await Promise.all([...stoppers].map((stopCall) => stopCall()))
+  }
+
+  return Object.assign(send, { stop })
+}
