@@ -1,6 +1,6 @@
 /** The terms on which both ends agree in `initialize`: an entry in its `_meta`, and in that of its result, named like this package. */
 
-import { isMessage } from './messages.ts'
+import { fieldsOf, isMessage } from './messages.ts'
 
 const META_KEY = 'resumable-bus'
 
@@ -12,6 +12,8 @@ export interface InitializeTerms {
   readonly connection?: unknown
   /** From the client: a name that is the same on all its connections. The answers to its prompts follow it from one to the next. */
   readonly client?: unknown
+  /** From the bridge, only if the client is back with the same agent: the ids of the agent's open requests about no session. */
+  readonly openRequests?: unknown
   /** Over WebSocket. From the client: the version of the wire that resumes, 1. From the bridge: the id of the connection, a secret. */
   readonly resume?: unknown
   /** Over WebSocket, from the bridge: how often it shows that it is alive; 0 = never. */
@@ -27,8 +29,8 @@ export function termsIn(value: unknown): InitializeTerms | undefined {
 
 /** A copy of `params` or of a result, with these terms in place of others; without any where `terms` is undefined. */
 export function withTerms(value: unknown, terms: InitializeTerms | undefined): Record<string, unknown> {
-  const { _meta: meta, ...rest } = (value ?? {}) as { _meta?: Record<string, unknown> | null }
-  const { [META_KEY]: _, ...others } = meta ?? {}
+  const { _meta: meta, ...rest } = fieldsOf(value)
+  const { [META_KEY]: _, ...others } = fieldsOf(meta)
   const merged = { ...others, ...(terms && { [META_KEY]: terms }) }
   return { ...rest, ...(Object.keys(merged).length > 0 && { _meta: merged }) }
 }

@@ -35,6 +35,13 @@ export function isMessage(value: unknown): value is Message {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
+export type Fields = Readonly<Record<string, unknown>>
+
+/** The fields of an unvalidated JSON value. Anything but an object has none. */
+export function fieldsOf(value: unknown): Fields {
+  return isMessage(value) ? (value as Fields) : {}
+}
+
 /** A call that expects an answer: it has a method, and an id that an answer can name. */
 export function isRequest({ jsonrpc, id, method }: Message): boolean {
   return jsonrpc === '2.0' && typeof method === 'string' && keyOf(id) !== ''

@@ -20,8 +20,5 @@ export const BRIDGE_CLOSED = 'bridge_closed'
 /** The session ids that arrive in a header unchanged: visible Latin-1 characters, with blanks only between them. */
 export const IN_A_HEADER = /^(?! )[ -~\x80-\xff]*[!-~\x80-\xff]$/
 
-/** Methods that end a session when the agent answers them with a result. */
-export const ENDS_SESSION = /^session\/(close|delete)$/
-
-/** Methods that open a session which the agent has kept. */
-export const OPENS_SESSION = /^session\/(load|resume)$/
+/** Tells a client that another client of its agent has logged out. */
+export const LOGGED_OUT = 'logged_out'

@@ -7,7 +7,7 @@
  * - One that is *kept*, because its owner's next connection can find it, is closed when no client was there for `agentGraceMs`.
  *   Its turns go on until then.
  * - Any other is closed with its last connection. A turn is cancelled as soon as the last client has left its session.
- * - If it exits by itself, every connection ends after what it has said last.
+ * - If it exits by itself, or is closed because it is frozen (freeze-watch.ts), every connection ends after what it has said last.
  */
 
 import { after } from '../../internal/timer.ts'
@@ -15,6 +15,7 @@ import type { AcpDiagnostic } from '../bridge/diagnostics.ts'
 import type { AgentContext, BridgeSettings } from '../bridge/options.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import { type Message, sessionOf } from '../messages.ts'
+import { RecentIds } from '../recent-ids.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AgentPeer } from './peer.ts'
 import type { Questions } from './questions.ts'
@@ -38,6 +39,8 @@ export class Agent {
   readonly #host: AgentHost
   readonly #peer: AgentPeer
   readonly #clients = new Set<ClientConnection>()
+  /** The names of the clients that it has had. */
+  readonly #clientNames = new RecentIds()
   readonly #sessions: AgentSessions
   /** The answer to the first `initialize`. */
   #greeting: Promise<Message> | undefined
@@ -68,11 +71,20 @@ export class Agent {
       isKept: this.#isKept,
       releaseElsewhere: host.releaseElsewhere,
       report,
+      onFrozen: () => {
+        host.report({ type: 'agent_closed', connectionId, reason: 'frozen' })
+        this.close()
+      },
     })
   }
 
   get isGone(): boolean {
     return this.#peer.state === 'gone' || this.#peer.state === 'closed'
+  }
+
+  /** It has no connection and no running turn. */
+  get isIdle(): boolean {
+    return this.#clients.size === 0 && !this.#sessions.hasRunningTurn
   }
 
   /** Client messages that the agent has not read yet. */
@@ -94,7 +106,18 @@ export class Agent {
     // It counts as present until it has opened a stream and left it, or its connection closes because it never did.
     this.#endGrace()
     this.questions.ask([client], undefined)
-    return { ...answer, id: message.id }
+    if (!this.#recognize(client) || !('result' in answer)) return { ...answer, id: message.id }
+    const result = withTerms(answer.result, { openRequests: this.questions.idsAskedOf(client) })
+    return { ...answer, id: message.id, result }
+  }
+
+  /** Remembers a client, and returns whether it was here before on another connection. */
+  #recognize({ clientName }: ClientConnection): boolean {
+    if (typeof clientName !== 'string' || clientName.length > this.#host.settings.limits.maxIdLength)
+      return false
+    const isKnown = this.#clientNames.has(clientName)
+    this.#clientNames.add(clientName)
+    return isKnown
   }
 
   /**
@@ -111,6 +134,7 @@ export class Agent {
 
   /** To be called when a client has come, or is away and may come back. */
   presenceChanged(): void {
+    this.#sessions.presenceChanged()
     if (!this.#isKept || this.#refusesClients) return
     if ([...this.#clients].some((client) => client.isAttached)) this.#endGrace()
     else this.#stopGrace ??= after(this.#host.settings.agentGraceMs, () => this.close())
@@ -133,6 +157,12 @@ export class Agent {
   /** Lets another agent load the session. False if a client or a turn still needs it here. */
   release(sessionId: string): boolean {
     return this.#sessions.release(sessionId)
+  }
+
+  /** Closes an idle agent to make room for another. */
+  evict(): void {
+    this.close()
+    this.#host.report({ type: 'agent_closed', connectionId: this.#context.connectionId, reason: 'evicted' })
   }
 
   close(): void {

@@ -11,6 +11,7 @@
 import type { AgentContext } from '../bridge/options.ts'
 import { termsIn } from '../initialize-terms.ts'
 import type { Message } from '../messages.ts'
+import { fieldsOf } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { Agent, type AgentHost } from './agent.ts'
 import { Transcripts } from './transcript.ts'
@@ -28,6 +29,8 @@ interface Place {
 export class Agents {
   readonly #host: Pick<AgentHost, 'settings' | 'report' | 'transcripts'>
   readonly #places = new Map<Agent, Place>()
+  /** Every running agent with its owner, including those that nobody can join. The least recently joined comes first. */
+  readonly #running = new Map<Agent, string | undefined>()
 
   constructor(host: Pick<AgentHost, 'settings' | 'report'>) {
     this.#host = { ...host, transcripts: new Transcripts(host.settings.limits) }
@@ -40,8 +43,8 @@ export class Agents {
     return count
   }
 
-  /** The agent for a connection that begins with this `initialize`. */
-  agentFor({ params }: Message, context: Omit<AgentContext, 'signal'>): Agent {
+  /** The agent for a connection that begins with this `initialize`. Undefined if it needs a new one and there is no room. */
+  agentFor({ params }: Message, context: Omit<AgentContext, 'signal'>): Agent | undefined {
     const { connectionId, request, owner } = context
     const { pathname, search } = new URL(request.url)
     const isShared = !needsOwnAgent(params)
@@ -53,10 +56,13 @@ export class Agents {
     const had = joinable.find(([, place]) => typeof last === 'string' && place.connectionIds.has(last))
     const found = had ?? joinable.find(([, place]) => owner !== undefined && place.search === search)
     if (!found) {
+      if (!this.#makeRoomFor(owner)) return undefined
       return this.#create(context, { owner, pathname, search, isShared, connectionIds: new RecentIds() })
     }
     const [agent, place] = found
     place.connectionIds.add(connectionId)
+    this.#running.delete(agent)
+    this.#running.set(agent, owner)
     return agent
   }
 
@@ -64,14 +70,30 @@ export class Agents {
     for (const agent of [...this.#places.keys()]) agent.close()
   }
 
+  /** At a limit, closes one idle agent, the owner's own if possible. False if there is none. */
+  #makeRoomFor(owner: string | undefined): boolean {
+    const { maxAgents, maxAgentsPerOwner } = this.#host.settings.limits
+    const all = [...this.#running.keys()]
+    const own = owner === undefined ? [] : all.filter((agent) => this.#running.get(agent) === owner)
+    const isOwnerFull = own.length >= maxAgentsPerOwner
+    if (!isOwnerFull && all.length < maxAgents) return true
+    const idle = (isOwnerFull ? own : [...own, ...all]).find((agent) => agent.isIdle)
+    idle?.evict()
+    return idle !== undefined
+  }
+
   #create(context: Omit<AgentContext, 'signal'>, place: Place): Agent {
     const agent: Agent = new Agent(context, place.isShared, {
       ...this.#host,
-      onEnd: () => this.#places.delete(agent),
+      onEnd: () => {
+        this.#places.delete(agent)
+        if (agent.isGone) this.#running.delete(agent)
+      },
       releaseElsewhere: (sessionId) => this.#releaseElsewhere(sessionId, agent, place),
     })
     place.connectionIds.add(context.connectionId)
     this.#places.set(agent, place)
+    this.#running.set(agent, place.owner)
     return agent
   }
 
@@ -96,5 +118,5 @@ function needsOwnAgent(params: unknown): boolean {
   }
   const { fs, terminal } = clientCapabilities ?? {}
   const isVersion2 = typeof protocolVersion !== 'object' && Number(protocolVersion) >= 2
-  return isVersion2 || Boolean(terminal) || Object.values(fs ?? {}).includes(true)
+  return isVersion2 || Boolean(terminal) || Object.values(fieldsOf(fs)).includes(true)
 }

@@ -10,11 +10,13 @@
  * - *Member*: it has read the transcript, and gets what happens from then on.
  */
 
-import { type Message, notification, ownNotification } from '../messages.ts'
+import { fieldsOf, type Message, notification, ownNotification } from '../messages.ts'
+import { retentionOf } from '../protocol.ts'
 import { HISTORY } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
+import { CurrentValues } from './current-values.ts'
 import type { ClientRequest } from './requests.ts'
-import type { Transcript, Transcripts, Update } from './transcript.ts'
+import type { Transcript, TranscriptEntry, Transcripts, Update } from './transcript.ts'
 
 /** The result with which an agent has opened a session: its modes and options. */
 type SessionState = Record<string, unknown>
@@ -33,8 +35,7 @@ export class LiveSession {
   #state: SessionState | undefined
   #isOpening = false
   #hasHistory = true
-  /** The last update about the agent's commands. The agent sends it once, to whoever was there then. */
-  #commands: Update | undefined
+  readonly currentValues = new CurrentValues()
   readonly #members = new Set<ClientConnection>()
   /** Members who do not get what the agent replays for another client. */
   #bystanders: ClientConnection[] = []
@@ -46,6 +47,8 @@ export class LiveSession {
   prompter: ClientConnection | undefined
   /** The client that has asked for the history, until that begins. */
   awaitsHistory: ClientConnection | undefined
+  /** A client closed the session while all others were disconnected. It ends unless one of them returns. */
+  isClosing = false
 
   constructor(id: string, transcripts: Transcripts) {
     this.id = id
@@ -105,7 +108,7 @@ export class LiveSession {
       this.#hasHistory = false
       return
     }
-    const { sessionId: _, ...state } = (result ?? {}) as SessionState
+    const { sessionId: _, ...state } = fieldsOf(result)
     this.#state = state
   }
 
@@ -125,7 +128,7 @@ export class LiveSession {
     this.leave(client)
     const joining = { position: wantsHistory ? 0 : position, callbacks }
     this.#joining.set(client, joining)
-    if (!wantsHistory) this.#sendCommands(client)
+    if (!wantsHistory) this.#sendCurrent(client, 'state')
     void this.#bringHistory(client, joining)
   }
 
@@ -159,16 +162,24 @@ export class LiveSession {
   }
 
   /** Notes an update for those that join later, and what it changes about modes and options. */
-  note(update: Update): void {
+  note(update: Update, childId?: string): void {
+    const entry = { update, childId }
+    const retention = retentionOf(update)
+    if (retention === 'live') {
+      // Clients that are present but not members would never get it. They may not know of a child yet.
+      const others = childId === undefined ? [...this.#joining.keys(), ...this.#bystanders] : []
+      for (const client of others) this.#send(client, entry)
+      return
+    }
     this.historyBegins()
+    if (retention !== 'history') this.currentValues.set(entry)
     // Clients that read the history while it comes may have the beginning of a text, and would miss the rest of it.
-    this.#transcript.add(update, !this.#isOpening)
+    if (retention !== 'latest') this.#transcript.add(entry, !this.#isOpening)
+    if (!this.#state || childId !== undefined) return
     const { sessionUpdate, currentModeId, configOptions } = update
-    if (sessionUpdate === 'available_commands_update') this.#commands = update
-    if (!this.#state) return
     if (sessionUpdate === 'config_option_update') this.#state.configOptions = configOptions
     else if (sessionUpdate === 'current_mode_update') {
-      this.#state.modes = { ...(this.#state.modes as object | undefined), currentModeId }
+      this.#state.modes = { ...fieldsOf(this.#state.modes), currentModeId }
     }
   }
 
@@ -185,24 +196,29 @@ export class LiveSession {
   }
 
   #sendNext(client: ClientConnection, joining: Joining): void {
-    const update = this.#transcript.at(joining.position)
-    if (update !== undefined) {
-      client.send(updateOf(this.id, update), this.id)
+    const entry = this.#transcript.at(joining.position)
+    if (entry) {
+      this.#send(client, entry)
       joining.position++
     } else {
       this.announceLoss(client)
-      this.#sendCommands(client)
+      this.#sendCurrent(client, 'state')
       joining.position = this.#transcript.start
     }
   }
 
-  #sendCommands(client: ClientConnection): void {
-    if (this.#commands) client.send(updateOf(this.id, this.#commands), this.id)
+  #sendCurrent(client: ClientConnection, retention: 'state' | 'latest'): void {
+    for (const entry of this.currentValues.of(retention)) this.#send(client, entry)
+  }
+
+  #send(client: ClientConnection, { update, childId = this.id }: TranscriptEntry): void {
+    client.send(updateOf(childId, update), this.id)
   }
 
   #joined(client: ClientConnection, { callbacks }: Joining): void {
     this.#joining.delete(client)
     this.#members.add(client)
+    this.#sendCurrent(client, 'latest')
     for (const callback of callbacks) callback()
   }
 

@@ -89,6 +89,11 @@ export class AgentPeer {
     })
   }
 
+  /** Backpressure keeps the bridge from reading the agent's output. */
+  get isPaused(): boolean {
+    return this.#pendingRead === undefined
+  }
+
   /** Client messages that the agent has not read yet. */
   get backlog(): number {
     return this.#deliveries.size

@@ -10,7 +10,7 @@
  */
 
 import { after } from '../../internal/timer.ts'
-import { cancelledAnswer, keyOf, type Message, notification, sessionOf } from '../messages.ts'
+import { cancelledAnswer, keyOf, type Message, notification } from '../messages.ts'
 import type { ClientConnection } from './client-connection.ts'
 
 export interface QuestionsHost {
@@ -54,14 +54,13 @@ export class Questions {
   }
 
   /** The open question that a client answers. */
-  find(id: unknown): { readonly sessionId: string | undefined } | undefined {
+  find(id: unknown): Pick<OpenQuestion, 'message' | 'sessionId'> | undefined {
     return this.#open.get(keyOf(id))
   }
 
   /** A question with the id of one that is open replaces it. Nobody is asked yet. */
-  add(message: Message, addressee?: ClientConnection): void {
+  add(message: Message, sessionId: string | undefined, addressee?: ClientConnection): void {
     this.#remove(message.id)
-    const sessionId = sessionOf(message)
     // The time runs on while no client is there.
     const isPermission = message.method === 'session/request_permission'
     const timeoutMs = isPermission ? this.#host.permissionTimeoutMs : Infinity
@@ -88,6 +87,11 @@ export class Questions {
     }
   }
 
+  /** The ids of the open questions that this client was sent. */
+  idsAskedOf(client: ClientConnection): unknown[] {
+    return [...this.#open.values()].filter(({ asked }) => asked.has(client)).map(({ message }) => message.id)
+  }
+
   /** Whether any client has got this question. */
   wasAsked({ id }: Message): boolean {
     return (this.#open.get(keyOf(id))?.asked.size ?? 0) > 0
@@ -96,7 +100,7 @@ export class Questions {
   /** Takes the answer of a client. Returns it if it is the one for the agent. */
   answered(client: ClientConnection, answer: Message): Message | undefined {
     const question = this.#open.get(keyOf(answer.id))
-    if (!question) return undefined
+    if (!question || (question.addressee ?? client) !== client) return undefined
     if (!('result' in answer)) question.refusals.set(client, answer)
     if ('result' in answer || this.#isRefused(question)) {
       this.#close(question, client)

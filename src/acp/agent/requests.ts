@@ -1,4 +1,5 @@
 import { keyOf, type Message } from '../messages.ts'
+import { ruleOf } from '../protocol.ts'
 import type { ClientConnection } from './client-connection.ts'
 
 /** A message of a client. If it is a request, it waits for an answer. */
@@ -12,8 +13,6 @@ export interface ClientRequest {
   /** The client has opened the session anew since, and sees the turn like one of another client. */
   isOfOldView?: boolean
 }
-
-const CREATES_SESSION = /^session\/(new|fork)$/
 
 /** The first id that the bridge gives to a request. Clients count from 0, or use texts. */
 const FIRST_NEW_ID = 1_000_000_000
@@ -50,7 +49,7 @@ export class AgentRequests {
 
   /** The agent may speak of the new session before it answers. */
   get mayCreateSession(): boolean {
-    return [...this.#requests.values()].some(({ message }) => CREATES_SESSION.test(`${message.method}`))
+    return [...this.#requests.values()].some(({ message }) => ruleOf(message).effect === 'create')
   }
 
   all(): ClientRequest[] {

@@ -6,13 +6,13 @@
  * |---|---|
  * | `initialize` | the first is passed on, later ones get the same answer |
  * | `session/load`, `session/resume`, not live | passed on. Updates go to the asker, after `_resumable_bus/history`, and into the transcript |
- * | the same, live | brings the same notification and the transcript (for `resume`, only the agent's commands), the state of the turn, open questions, then the answer with the current modes and options |
+ * | the same, live | brings the same notification and the transcript (for `resume`, only current values), the state of the turn, open questions, then the answer with the current modes and options |
  * | `session/prompt` | goes to the others as a `user_message_chunk`. It waits while the turn of another client runs |
  * | `session/cancel` | passed on. Prompts that wait are answered `cancelled` |
- * | `session/close` | passed on by the last client in the session. Any other only leaves it |
+ * | `session/close` | passed on by the last client in the session. Any other only leaves it; if the rest are disconnected and never return, it is passed on then |
  * | anything else from a client | passed on |
  * | an answer | goes to the asker. The others hear of the end of a turn: `_resumable_bus/turn` |
- * | `session/update` | goes into the transcript, and to all in the session |
+ * | `session/update` | goes to all in the session, and is retained as protocol.ts says |
  * | a question of the agent | goes to all in the session. The first result counts, an error only if nobody else is left to answer. The others get `$/cancel_request` |
  * | the agent exits | every connection ends |
  *
@@ -24,23 +24,29 @@
 import type { BridgeSettings } from '../bridge/options.ts'
 import {
   cancelledAnswer,
-  errorResponse,
+  fieldsOf,
   isRequest,
   isResponse,
   keyOf,
   type Message,
   notification,
+  OWN_METHODS,
   ownNotification,
   sessionInResult,
   sessionOf,
 } from '../messages.ts'
-import { ENDS_SESSION, OPENS_SESSION } from '../wire.ts'
+import { ruleOf, updateIn } from '../protocol.ts'
+import { Subagents } from '../subagents.ts'
+import { LOGGED_OUT } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
+import { FreezeWatch } from './freeze-watch.ts'
 import { LiveSession, updateOf } from './live-session.ts'
+import { McpHosts } from './mcp-hosts.ts'
 import { Pauses } from './pauses.ts'
 import type { AgentPeer } from './peer.ts'
 import { Questions } from './questions.ts'
 import { AgentRequests, type ClientRequest } from './requests.ts'
+import { answer, cancelWaiting, refuse, replyAfterHistory } from './responses.ts'
 import type { Transcripts, Update } from './transcript.ts'
 import { RunningTurns } from './turns.ts'
 
@@ -55,9 +61,11 @@ export interface SessionsHost {
   /** Has the owner's other agents let go of a session. False if one still works on it. */
   readonly releaseElsewhere: (sessionId: string) => boolean
   readonly report: (type: 'message_dropped' | 'permission_timeout', sessionId?: string) => void
+  readonly onFrozen: () => void
 }
 
-export const AGENT_GONE = 'the agent is gone'
+/** Prefix of the ids of the bridge's own requests, whose responses nobody waits for. */
+const OWN_ID = 'resumable-bus bridge '
 const LIVE_ELSEWHERE = 'another agent works on the session: close it there first'
 
 /**
@@ -74,6 +82,10 @@ export class AgentSessions {
   readonly #requests = new AgentRequests()
   readonly questions: Questions
   readonly #pauses = new Pauses()
+  readonly #subagents = new Subagents()
+  readonly #mcpHosts: McpHosts
+  readonly #freezeWatch: FreezeWatch
+  #ownRequests = 0
   #turns = new RunningTurns(1)
   /** Sessions are live, for other clients to join. */
   #areLive: boolean
@@ -86,12 +98,23 @@ export class AgentSessions {
     this.#host = host
     this.#peer = host.peer
     this.#clients = host.clients
+    this.#mcpHosts = new McpHosts(host.settings.limits.maxIdLength)
+    this.#freezeWatch = new FreezeWatch({
+      timeoutMs: host.settings.cancelTimeoutMs,
+      isBlocked: () => host.peer.isPaused || this.questions.size > 0,
+      ping: () => this.#sendOwnRequest(`${OWN_METHODS}ping`, {}),
+      onFrozen: host.onFrozen,
+    })
     this.questions = new Questions({
       permissionTimeoutMs: host.settings.permissionTimeoutMs,
       answer: (answer) => host.peer.send(answer),
       clientsIn: (sessionId) => this.#clientsIn(sessionId),
       onTimeout: (sessionId) => host.report('permission_timeout', sessionId),
     })
+  }
+
+  get hasRunningTurn(): boolean {
+    return this.#turns.isAnyRunning
   }
 
   /** To be called with the agent's answer to `initialize`, before any other message. */
@@ -108,12 +131,24 @@ export class AgentSessions {
 
   // Clients that leave
 
+  /** To be called when a client has connected or disconnected. */
+  presenceChanged(): void {
+    for (const session of this.#sessions.values()) {
+      session.isClosing &&= !session.clients.some((client) => client.isAttached)
+    }
+  }
+
   /** To be called when a client cannot be reached about a session any more. */
   leaveSession(client: ClientConnection, sessionId: string): void {
     const session = this.#sessions.get(sessionId)
     session?.leave(client)
     this.questions.clientLeft(client, sessionId)
     if (session && session.clients.length > 0) return
+    if (session?.isClosing) {
+      this.#sendOwnRequest('session/close', { sessionId })
+      this.#endSession(sessionId)
+      return
+    }
     if (!this.#host.isKept) {
       this.#abandon(sessionId)
       return
@@ -152,6 +187,7 @@ export class AgentSessions {
 
   /** The agent says no more. Whoever waits for an answer gets an error. */
   refuseAll(): void {
+    this.#freezeWatch.stop()
     const waiting = [...this.#sessions.values()].flatMap((session) => session.removeWaiting())
     for (const request of [...this.#requests.removeAll(), ...waiting]) refuse(request)
   }
@@ -165,6 +201,7 @@ export class AgentSessions {
       const answer = this.questions.answered(client, message)
       return answer ? this.#peer.deliver(answer) : true
     }
+    this.#mcpHosts.observe(client, message)
     const named = sessionOf(message)
     if (message.method === '$/cancel_request') return this.#cancelRequest(request)
     const session = this.#sessions.get(named ?? '')
@@ -173,13 +210,17 @@ export class AgentSessions {
       for (const prompt of prompts ?? []) cancelWaiting(prompt)
     }
     if (named === undefined || !isRequest(message)) return this.#pass(request)
-    if (OPENS_SESSION.test(`${message.method}`)) return this.#open(request, this.#sessionFor(named))
+    if (ruleOf(message).effect === 'open') return this.#open(request, this.#sessionFor(named))
     if (message.method === 'session/prompt') return this.#prompt(request, this.#sessionFor(named))
     if (message.method === 'session/close' && session) return this.#close(request, session)
     return this.#pass(request)
   }
 
   async #pass(request: ClientRequest): Promise<boolean> {
+    const sessionId = sessionOf(request.message)
+    if (sessionId !== undefined && ruleOf(request.message).cancelsTurn) {
+      this.#freezeWatch.cancelled(`turn ${sessionId}`, () => this.#turns.isRunning(sessionId))
+    }
     if (!isRequest(request.message)) return this.#peer.deliver(request.message)
     const message = this.#requests.add(request)
     this.#turns.sent(message)
@@ -188,9 +229,14 @@ export class AgentSessions {
     return wasRead
   }
 
+  #sendOwnRequest(method: string, params: object): void {
+    this.#peer.send({ jsonrpc: '2.0', id: `${OWN_ID}${++this.#ownRequests}`, method, params })
+  }
+
   async #open(request: ClientRequest, session: LiveSession): Promise<boolean> {
     const { client, message } = request
     const { id } = session
+    session.isClosing = false
     if (session.isOpening) {
       session.wait(request)
       return true
@@ -203,6 +249,8 @@ export class AgentSessions {
       refuse(request, LIVE_ELSEWHERE)
       return true
     }
+    // They are only kept up to date while the session is live.
+    if (!session.state) session.currentValues.clear()
     session.awaitsHistory = wantsHistory ? client : undefined
     if (state) session.historyBegins()
     else session.opening(wantsHistory)
@@ -234,11 +282,14 @@ export class AgentSessions {
   async #prompt(request: ClientRequest, session: LiveSession): Promise<boolean> {
     // It may have left while the prompt waited.
     if (this.#clients.has(request.client)) session.include(request.client)
+    session.isClosing = false
     const isOthersTurn = this.#turns.isRunning(session.id) && session.prompter !== request.client
     // While the agent brings the history of a live session anew, what it says is only for the client that has asked for that.
     const isReloading = session.isOpening && session.state !== undefined
     if (!isOthersTurn && !isReloading) return this.#beginTurn(request, session)
-    session.wait(request)
+    // Waiting prompts outlive their connections, so the limit per connection does not bound them.
+    if (session.waiting.length < this.#host.settings.limits.maxPendingRequests) session.wait(request)
+    else refuse(request, 'too many requests')
     return true
   }
 
@@ -259,6 +310,7 @@ export class AgentSessions {
     if (session.clients.every((other) => other === client)) return this.#pass(request)
     for (const waiting of session.removeWaiting((other) => other.client === client)) cancelWaiting(waiting)
     this.leaveSession(client, session.id)
+    session.isClosing = !session.clients.some((other) => other.isAttached)
     answer(request, {})
     return true
   }
@@ -275,6 +327,10 @@ export class AgentSessions {
     }
     const requestId = this.#requests.agentIdOf(client, params.requestId)
     if (requestId === undefined) return true
+    this.#freezeWatch.cancelled(
+      `request ${keyOf(requestId)}`,
+      () => this.#requests.find(requestId) !== undefined,
+    )
     return this.#peer.deliver({ ...message, params: { ...params, requestId } })
   }
 
@@ -283,24 +339,25 @@ export class AgentSessions {
   /** Takes a message of the agent. Returns a promise if the agent is to wait for its clients. */
   receiveFromAgent(message: Message): Promise<void> | undefined {
     this.#turns.received(message)
+    const request = isResponse(message) ? this.#requests.remove(message.id) : undefined
+    this.#freezeWatch.restart()
     if (!isResponse(message)) return this.#receiveCall(message)
-    const request = this.#requests.remove(message.id)
     if (request) this.#receiveAnswer(request, { ...message, id: request.message.id })
     // With `id: null` the agent answers a message that it could not read.
     else if (message.id === null) for (const client of this.#clients) client.reply(message, undefined)
-    else this.#host.report('message_dropped')
+    else if (typeof message.id !== 'string' || !message.id.startsWith(OWN_ID))
+      this.#host.report('message_dropped')
     return undefined
   }
 
   #receiveAnswer(request: ClientRequest, given: Message): void {
     const { client, message, sessionId } = request
-    const method = `${message.method}`
     const session = this.#sessions.get(sessionOf(message) ?? '')
-    if (session && OPENS_SESSION.test(method)) {
+    if (session && ruleOf(message).effect === 'open') {
       this.#opened(request, session, given)
       return
     }
-    if (session && method === 'session/prompt') {
+    if (session && message.method === 'session/prompt') {
       session.onceJoined(client, () => client.reply(given, sessionId))
       this.#endTurn(session, client, given.result)
       return
@@ -310,10 +367,22 @@ export class AgentSessions {
     // An answer may also repeat the session that was asked about.
     const isNew = created !== undefined && created !== sessionOf(message)
     if (isNew && wasSent) this.#created(request, this.#sessionFor(created), given.result)
+    if ('result' in given) this.#succeeded(request, session, given.result)
+  }
+
+  /** Applies what a successful request means for the other clients. */
+  #succeeded({ client, message }: ClientRequest, session: LiveSession | undefined, result: unknown): void {
+    const { effect, announce, patchState } = ruleOf(message)
+    if (effect === 'logout') {
+      for (const other of this.#clients)
+        if (other !== client) other.send(ownNotification(LOGGED_OUT, {}), undefined)
+    }
     if (!session) return
-    const change = changeBy(message, given.result)
-    if ('result' in given && ENDS_SESSION.test(method)) this.#endSession(session.id)
-    else if (change) tellOthers(session, client, change)
+    if (effect === 'end') this.#endSession(session.id)
+    const params = fieldsOf(message.params)
+    const update = announce?.(params, fieldsOf(result))
+    if (update) tellOthers(session, client, update)
+    if (session.state) Object.assign(session.state, patchState?.(params, session.state))
   }
 
   #opened(request: ClientRequest, session: LiveSession, given: Message): void {
@@ -362,18 +431,22 @@ export class AgentSessions {
   }
 
   #receiveCall(call: Message): Promise<void> | undefined {
-    const sessionId = sessionOf(call)
-    if (sessionId === undefined) return this.#receiveOther(call)
+    if (ruleOf(call).toMcpHost && isRequest(call)) return this.#askMcpHost(call)
+    const named = sessionOf(call)
+    if (named === undefined) return this.#receiveOther(call)
+    this.#subagents.observe(call)
+    const sessionId = this.#carrierOf(named)
+    const update = updateIn(call)
     const session = this.#sessionFor(sessionId)
     // The agent may speak of a session before any client does.
     if (!session.state && this.#clients.size === 1)
       for (const client of this.#clients) session.include(client)
     const bringsHistory = session.isOpening || session.isBeingJoined
     if (isRequest(call)) {
-      this.questions.add(call)
+      this.questions.add(call, sessionId)
       this.questions.ask(session.members, sessionId)
-    } else if (call.method === 'session/update' && (this.#areLive || bringsHistory)) {
-      session.note(updateIn(call))
+    } else if (update && (this.#areLive || bringsHistory)) {
+      session.note(update, named === sessionId ? undefined : named)
     }
     const wasSent = isRequest(call) ? this.questions.wasAsked(call) : session.tell(call)
     if (wasSent) return this.#pauses.after(session.members, sessionId, this.#clients)
@@ -382,6 +455,21 @@ export class AgentSessions {
     const isForLater = session.members.length === 0 && isAwaited
     if (!isForLater) this.#drop(call, session)
     return undefined
+  }
+
+  /** The session whose clients get the traffic of this one: its own if it has any, or else a subagent's top-level session. */
+  #carrierOf(sessionId: string): string {
+    const root = this.#subagents.rootOf(sessionId)
+    return root === sessionId || this.#clientsIn(sessionId).length > 0 ? sessionId : root
+  }
+
+  /** Uses the connection's stream: an agent may list tools during `session/new`, before the client can open the session's. */
+  #askMcpHost(call: Message): undefined {
+    const inSession = this.#clientsIn(this.#carrierOf(sessionOf(call) ?? ''))
+    const host = this.#mcpHosts.choose(call, [...inSession, ...this.#clients])
+    this.questions.add(call, undefined, host)
+    if (host) this.questions.ask([host], undefined)
+    if (!this.questions.wasAsked(call)) this.#drop(call)
   }
 
   /** A notification or a question about no session. */
@@ -398,7 +486,7 @@ export class AgentSessions {
     // Some questions are about a request, and only the client that has sent it knows what to answer.
     const request = this.#requests.find(params.requestId)
     const question = request ? { ...call, params: { ...params, requestId: request.message.id } } : call
-    this.questions.add(question, request?.client)
+    this.questions.add(question, undefined, request?.client)
     this.questions.ask([...this.#clients], undefined)
     if (!this.questions.wasAsked(question)) this.#drop(question)
     return undefined
@@ -455,36 +543,11 @@ export class AgentSessions {
 
   #forgetLeftSessions(): void {
     const left = [...this.#sessions.values()].filter((session) => this.#isLeft(session))
-    for (const session of left.slice(0, -MAX_LEFT_SESSIONS)) this.#forget(session)
+    // Counted separately, so that requests for unknown sessions never evict live ones.
+    for (const group of [left.filter(({ state }) => state), left.filter(({ state }) => !state)]) {
+      for (const session of group.slice(0, -MAX_LEFT_SESSIONS)) this.#forget(session)
+    }
   }
-}
-
-/**
- * The session on whose stream the answer to a request is sent. Undefined stands for the stream of the connection: a client that
- * loads a session may open the session's stream only after the answer.
- */
-function placeOfAnswer({ client, message, sessionId }: ClientRequest): string | undefined {
-  const isRead = sessionId === undefined || client.hasOpened(sessionId)
-  return message.method === 'session/load' && !isRead ? undefined : sessionId
-}
-
-function answer(request: ClientRequest, result: unknown): void {
-  request.client.reply({ jsonrpc: '2.0', id: request.message.id, result }, placeOfAnswer(request))
-}
-
-function refuse(request: ClientRequest, reason = AGENT_GONE): void {
-  request.client.reply(errorResponse(request.message.id, reason), placeOfAnswer(request))
-}
-
-function cancelWaiting(request: ClientRequest): void {
-  if (request.message.method === 'session/prompt') answer(request, { stopReason: 'cancelled' })
-  else request.client.reply(cancelledAnswer(request.message), placeOfAnswer(request))
-}
-
-function replyAfterHistory(request: ClientRequest, session: LiveSession, given: Message): void {
-  const { client } = request
-  if (placeOfAnswer(request) === undefined) client.reply(given, undefined)
-  else session.onceJoined(client, () => client.reply(given, session.id))
 }
 
 /** An update that the agent does not send itself. */
@@ -492,20 +555,6 @@ function tellOthers(session: LiveSession, client: ClientConnection | undefined, 
   if (session.state) session.note(update)
   session.tell(updateOf(session.id, update), client)
 }
-
-/** The update that tells the other clients of a session about a mode or an option that a request has changed. */
-function changeBy({ method, params }: Message, result: unknown): Update | undefined {
-  const { configOptions } = (result ?? {}) as { configOptions?: unknown }
-  if (method === 'session/set_config_option' && configOptions) {
-    return { sessionUpdate: 'config_option_update', configOptions }
-  }
-  const { modeId } = (params ?? {}) as { modeId?: unknown }
-  return method === 'session/set_mode' && result !== undefined
-    ? { sessionUpdate: 'current_mode_update', currentModeId: modeId }
-    : undefined
-}
-
-const updateIn = ({ params }: Message) => (params as { update?: Update }).update ?? {}
 
 function turnState(sessionId: string, isRunning: boolean, details?: object): Message {
   return ownNotification('turn', { sessionId, state: isRunning ? 'running' : 'idle', ...details })

@@ -7,6 +7,8 @@
  * it loads a session is kept as it comes.
  */
 
+import { fieldsOf } from '../messages.ts'
+
 /** The `update` of a notification `session/update`. */
 export interface Update {
   readonly sessionUpdate?: unknown
@@ -14,9 +16,15 @@ export interface Update {
   readonly [key: string]: unknown
 }
 
+export interface TranscriptEntry {
+  readonly update: Update
+  /** The subagent session that the update is about. Undefined for the session itself. */
+  readonly childId?: string | undefined
+}
+
 /** A text of the agent that may go on. Its pieces are joined when it is over: strings that are joined one by one take six times the memory. */
 interface OpenText {
-  readonly first: Update
+  readonly first: TranscriptEntry
   readonly pieces: string[]
   length: number
 }
@@ -86,27 +94,27 @@ export class Transcript {
   }
 
   /** Undefined if the update was dropped. */
-  at(position: number): Update | undefined {
-    if (this.#openText && position === this.#end - 1) return joinedUpdate(this.#openText)
+  at(position: number): TranscriptEntry | undefined {
+    if (this.#openText && position === this.#end - 1) return joinedEntry(this.#openText)
     const json = this.#updates.get(position)
-    return json === undefined ? undefined : JSON.parse(json)
+    return json === undefined ? undefined : decode(json)
   }
 
   /** Does nothing with an update that JSON cannot carry. */
-  add(update: Update, joinsText: boolean): void {
+  add(entry: TranscriptEntry, joinsText: boolean): void {
     const before = this.#bytes
-    const text = textOf(update)
+    const text = textOf(entry.update)
     const last = this.#openText
-    if (joinsText && last && text !== undefined && continues(last, update, text)) {
+    if (joinsText && last && text !== undefined && continues(last, entry, text)) {
       last.pieces.push(text)
       last.length += text.length
       this.#bytes += text.length
     } else {
-      const json = text === undefined ? jsonOf(update) : ''
+      const json = text === undefined ? encode(entry) : ''
       if (json === undefined) return
       this.#closeText()
       if (text === undefined) this.#updates.set(this.#end, json)
-      else this.#openText = { first: update, pieces: [text], length: text.length }
+      else this.#openText = { first: entry, pieces: [text], length: text.length }
       this.#end++
       this.#bytes += text?.length ?? json.length
     }
@@ -129,7 +137,7 @@ export class Transcript {
   #closeText(): void {
     const text = this.#openText
     if (!text) return
-    const json = JSON.stringify(joinedUpdate(text))
+    const json = encode(joinedEntry(text)) as string
     this.#updates.set(this.#end - 1, json)
     this.#bytes += json.length - text.length
     this.#openText = undefined
@@ -143,14 +151,15 @@ export class Transcript {
   }
 }
 
-function joinedUpdate({ first, pieces }: OpenText): Update {
-  return { ...first, content: { type: 'text', text: pieces.join('') } }
+function joinedEntry({ first, pieces }: OpenText): TranscriptEntry {
+  return { ...first, update: { ...first.update, content: { type: 'text', text: pieces.join('') } } }
 }
 
-function continues({ first, length }: OpenText, next: Update, text: string): boolean {
+function continues({ first, length }: OpenText, { update, childId }: TranscriptEntry, text: string): boolean {
   return (
-    first.sessionUpdate === next.sessionUpdate &&
-    first.messageId === next.messageId &&
+    first.childId === childId &&
+    first.update.sessionUpdate === update.sessionUpdate &&
+    first.update.messageId === update.messageId &&
     length + text.length <= MAX_JOINED_LENGTH
   )
 }
@@ -159,7 +168,7 @@ function continues({ first, length }: OpenText, next: Update, text: string): boo
 function textOf(update: Update): string | undefined {
   const { sessionUpdate, messageId, content } = update
   if (sessionUpdate !== 'agent_message_chunk' && sessionUpdate !== 'agent_thought_chunk') return undefined
-  const { type, text, ...others } = (content ?? {}) as { type?: unknown; text?: unknown }
+  const { type, text, ...others } = fieldsOf(content)
   const isPlain = Object.keys(update).length === (messageId === undefined ? 2 : 3) && isEmpty(others)
   return type === 'text' && typeof text === 'string' && isPlain ? text : undefined
 }
@@ -169,10 +178,15 @@ function isEmpty(object: object): boolean {
   return true
 }
 
-function jsonOf(value: unknown): string | undefined {
+function encode({ update, childId }: TranscriptEntry): string | undefined {
   try {
-    return JSON.stringify(value)
+    return JSON.stringify(childId === undefined ? update : [childId, update])
   } catch {
     return undefined
   }
+}
+
+function decode(json: string): TranscriptEntry {
+  const value = JSON.parse(json)
+  return Array.isArray(value) ? { childId: value[0], update: value[1] } : { update: value }
 }

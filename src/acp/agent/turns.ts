@@ -17,6 +17,10 @@ export class RunningTurns {
     this.#protocolVersion = protocolVersion
   }
 
+  get isAnyRunning(): boolean {
+    return this.#workingSessions.size > 0 || this.#prompts.size > 0
+  }
+
   isRunning(sessionId: string): boolean {
     return this.#workingSessions.has(sessionId) || [...this.#prompts.values()].includes(sessionId)
   }

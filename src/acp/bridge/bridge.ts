@@ -26,7 +26,7 @@ import {
 } from '../wire.ts'
 import type { AcpDiagnostic } from './diagnostics.ts'
 import { objectionTo } from './doors.ts'
-import { type SocketHost, serveSocket, TOO_MANY_CONNECTIONS } from './first-message.ts'
+import { type SocketHost, serveSocket, TOO_MANY_AGENTS, TOO_MANY_CONNECTIONS } from './first-message.ts'
 import { accepted, jsonResponse, readJson, textResponse } from './http.ts'
 import { type ConnectionHost, HttpConnection, unknownConnection } from './http-connection.ts'
 import { type AcpBridgeOptions, type BridgeSettings, checkBridgeOptions } from './options.ts'
@@ -222,6 +222,7 @@ class HttpBridge {
       owner,
       (id, agent, host) => new HttpConnection(id, owner, agent, host),
     )
+    if (!connection) return unavailable(TOO_MANY_AGENTS)
     const forgetRequest = onAbort(request.signal, () => connection.close('not_initialized'))
     try {
       const answer = await connection.initialize(message)
@@ -244,7 +245,7 @@ class HttpBridge {
     if (objection !== undefined) return textResponse(403, objection)
     // For a client that has left, no agent is started.
     if (!this.#life.signal.aborted && this.#hasRoom() && !request.signal.aborted) return undefined
-    return textResponse(503, TOO_MANY_CONNECTIONS, { 'retry-after': '15' })
+    return unavailable(TOO_MANY_CONNECTIONS)
   }
 
   #hasRoom(): boolean {
@@ -256,9 +257,10 @@ class HttpBridge {
     message: Message,
     owner: string | undefined,
     create: (id: string, agent: Agent, host: ConnectionHost) => Connection,
-  ): Connection {
+  ): Connection | undefined {
     const id = randomId()
     const agent = this.#agents.agentFor(message, { connectionId: id, request, owner })
+    if (!agent) return undefined
     const connection = create(id, agent, {
       settings: this.#settings,
       registry: this.#registry,
@@ -276,6 +278,10 @@ class HttpBridge {
       // There is no other place to report an error of `onDiagnostic`.
     }
   }
+}
+
+function unavailable(reason: string): Response {
+  return textResponse(503, reason, { 'retry-after': '15' })
 }
 
 /** 128 random bits in hexadecimal. Not `crypto.randomUUID`, which pages without TLS do not have. */

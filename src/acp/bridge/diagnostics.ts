@@ -24,6 +24,8 @@ interface OfStream {
 export type AcpDiagnostic =
   | { readonly type: 'connection_opened'; readonly connectionId: string }
   | { readonly type: 'connection_closed'; readonly connectionId: string; readonly reason: ConnectionEnd }
+  /** An agent exceeded `cancelTimeoutMs`, or was idle and made room for another. `connectionId` is the one that started it. */
+  | { readonly type: 'agent_closed'; readonly connectionId: string; readonly reason: 'frozen' | 'evicted' }
   /** The client has left a stream, has come back in time, or has opened it anew while it was open. */
   | ({ readonly type: 'stream_detached' | 'stream_reclaimed' | 'stream_replaced' } & OfStream)
   /** The client did not come back in time. A turn is cancelled if nobody else can come back to it. */

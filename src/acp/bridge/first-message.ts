@@ -17,13 +17,14 @@ export interface SocketHost {
   readonly signal: AbortSignal
   /** Whether there is room for another connection. There may have been when the socket was opened. */
   hasRoom(): boolean
-  /** A new connection, with an agent for it. `canResume`: its client knows how to come back. */
-  connect(initialize: Message, canResume: boolean): SocketConnection
+  /** A new connection, or undefined if there is no room for its agent. `canResume`: its client knows how to come back. */
+  connect(initialize: Message, canResume: boolean): SocketConnection | undefined
   /** The connection with this id, if the client may resume it. */
   find(id: unknown): SocketConnection | undefined
 }
 
 export const TOO_MANY_CONNECTIONS = 'Too many connections'
+export const TOO_MANY_AGENTS = 'Too many agents'
 const NO_INITIALIZE = 'First message must be initialize'
 
 /** Rejects if the first message has values that cannot be used, like an object that cannot be made a text. */
@@ -47,6 +48,7 @@ export async function serveSocket(webSocket: ServerWebSocket, host: SocketHost):
 
 async function initialize(first: Message, socket: ServerSocket, host: SocketHost): Promise<void> {
   const connection = host.connect(first, termsIn(first.params)?.resume === 1)
+  if (!connection) return socket.close(CLOSE.tryLater, TOO_MANY_AGENTS)
   try {
     await connection.initialize(first, socket)
   } catch {

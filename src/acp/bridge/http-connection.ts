@@ -20,7 +20,7 @@ import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import type { SessionRegistry } from '../../session/index.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
-import { AGENT_GONE } from '../agent/sessions.ts'
+import { AGENT_GONE } from '../agent/responses.ts'
 import {
   isRequest,
   isResponse,
@@ -29,7 +29,8 @@ import {
   sessionOf,
   undeliverable,
 } from '../messages.ts'
-import { ENDS_SESSION, SESSION_EXPIRED } from '../wire.ts'
+import { ruleOf } from '../protocol.ts'
+import { SESSION_EXPIRED } from '../wire.ts'
 import { ClientRequests } from './client-requests.ts'
 import type { AcpDiagnostic, ConnectionEnd } from './diagnostics.ts'
 import { accepted, textResponse } from './http.ts'
@@ -46,9 +47,6 @@ export interface ConnectionHost {
   /** The connection has closed. */
   readonly onClose: () => void
 }
-
-/** Methods that need the header of their session, even where their `params` name none. */
-const NEEDS_SESSION = /^session\/(cancel|close|delete|fork|load|prompt|resume|set_config_option|set_model?)$/
 
 export class HttpConnection implements ClientConnection {
   readonly id: string
@@ -120,14 +118,15 @@ export class HttpConnection implements ClientConnection {
   /** Returns the response if the answer is not for the agent. */
   #checkAnswer(answer: Message, sessionId: string | undefined): Response | undefined {
     const question = this.agent.questions.find(answer.id)
-    const isOther = question?.sessionId !== undefined && question.sessionId !== sessionId
-    return isOther ? otherSession() : undefined
+    if (question?.sessionId === undefined) return undefined
+    // The two differ for a subagent's request.
+    return [question.sessionId, sessionOf(question.message)].includes(sessionId) ? undefined : otherSession()
   }
 
   /** Returns the response if the call is not for the agent. */
   #checkCall(call: Message, sessionId: string | undefined): Response | undefined {
     const named = sessionOf(call)
-    const needsSession = typeof call.method === 'string' && NEEDS_SESSION.test(call.method)
+    const { needsSession } = ruleOf(call)
     const isMissing = named === undefined && sessionId === undefined && needsSession
     if (isMissing || (named !== undefined && named !== sessionId)) return otherSession()
     if (this.#isTooLong(sessionId) || this.#isTooLong(call.id)) return idTooLong()
@@ -192,7 +191,7 @@ export class HttpConnection implements ClientConnection {
     const named = sessionInResult(answer)
     const canHaveStream = named === undefined || this.#sessions.getOrCreate(named) !== undefined
     this.#streamOf(sessionId)?.reply(canHaveStream ? answer : undeliverable(answer.id))
-    if (request?.sessionId !== undefined && ENDS_SESSION.test(`${request.method}`) && 'result' in answer) {
+    if (request?.sessionId !== undefined && ruleOf(request).effect === 'end' && 'result' in answer) {
       this.#sessions.markClosed(request.sessionId)
     }
     return canHaveStream

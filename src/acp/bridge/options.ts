@@ -19,6 +19,13 @@ export interface AgentContext {
 export interface AcpLimits {
   /** Connections of the bridge, default 4096. One more `initialize` is answered 503. */
   maxConnections?: number | undefined
+  /**
+   * Running agents of the bridge; default: `maxConnections`. At the limit, an agent without a connection or a running turn is closed
+   * to make room, the same owner's if possible. If there is none, `initialize` gets a 503.
+   */
+  maxAgents?: number | undefined
+  /** The same for the agents of one owner, default 32. Reaching it never closes another owner's agent. */
+  maxAgentsPerOwner?: number | undefined
   /** Sessions that have a stream, default 1024. A GET or POST for one more is answered 409. */
   maxSessions?: number | undefined
   /**
@@ -94,6 +101,12 @@ export interface AcpBridgeOptions {
    * `terminal`. Any other agent ends with its last connection.
    */
   agentGraceMs?: number | undefined
+  /**
+   * How long an agent may stay completely silent after a client has cancelled a turn or a request, default 10,000 ms; 0 or `Infinity`
+   * = no limit. It is pinged halfway. After that it counts as frozen and is closed, with all its turns and connections. The next
+   * connection starts a new agent.
+   */
+  cancelTimeoutMs?: number | undefined
   /** Messages that each stream keeps for replay, default 8000. */
   ringSize?: number | undefined
   limits?: AcpLimits | undefined
@@ -112,10 +125,8 @@ export type BridgeSettings = ReturnType<typeof checkBridgeOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkBridgeOptions(options: AcpBridgeOptions) {
-  const ms = (
-    name: 'sessionGraceMs' | 'connectionGraceMs' | 'agentGraceMs' | 'heartbeatMs' | 'permissionTimeoutMs',
-    fallback: number,
-  ) => option(options, name, 'number', fallback, 0)
+  const ms = (name: keyof AcpBridgeOptions & `${string}Ms`, fallback: number) =>
+    option(options, name, 'number', fallback, 0)
   const connectAgent = check('connectAgent', check('options', options, 'object').connectAgent, 'function')
   const limits: AcpLimits = option(options, 'limits', 'object') ?? {}
   const list = (name: 'allowedHosts' | 'allowedOrigins') => {
@@ -129,6 +140,7 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     throw wrongType(name, 'an array of strings', values)
   }
   const limit = (name: keyof AcpLimits, fallback: number) => option(limits, name, 'number', fallback)
+  const maxConnections = limit('maxConnections', 4096)
   return {
     connectAgent,
     authorize: option(options, 'authorize', 'function'),
@@ -140,10 +152,13 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     ringSize: option(options, 'ringSize', 'number', 8000, 0),
     heartbeatMs: ms('heartbeatMs', 8000),
     // 0 also means no limit.
+    cancelTimeoutMs: ms('cancelTimeoutMs', 10_000) || Infinity,
     permissionTimeoutMs: ms('permissionTimeoutMs', Infinity) || Infinity,
     onDiagnostic: option(options, 'onDiagnostic', 'function'),
     limits: {
-      maxConnections: limit('maxConnections', 4096),
+      maxConnections,
+      maxAgents: limit('maxAgents', maxConnections),
+      maxAgentsPerOwner: limit('maxAgentsPerOwner', 32),
       maxSessions: limit('maxSessions', 1024),
       maxPendingRequests: limit('maxPendingRequests', 1024),
       maxBodyBytes: limit('maxBodyBytes', 16_777_216),

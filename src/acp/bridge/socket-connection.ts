@@ -15,8 +15,8 @@ import { after } from '../../internal/timer.ts'
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
-import { AGENT_GONE } from '../agent/sessions.ts'
-import { withTerms } from '../initialize-terms.ts'
+import { AGENT_GONE } from '../agent/responses.ts'
+import { termsIn, withTerms } from '../initialize-terms.ts'
 import {
   errorResponse,
   isRequest,
@@ -27,7 +27,7 @@ import {
   sessionOf,
   undeliverable,
 } from '../messages.ts'
-import { ENDS_SESSION } from '../wire.ts'
+import { ruleOf } from '../protocol.ts'
 import type { ConnectionEnd } from './diagnostics.ts'
 import type { ConnectionHost } from './http-connection.ts'
 import { CLOSE, type ServerSocket } from './socket.ts'
@@ -149,7 +149,11 @@ export class SocketConnection implements ClientConnection {
   }
 
   #withTerms(answer: Message): Message {
-    const terms = { resume: this.#id, heartbeatMs: this.#host.settings.heartbeatMs }
+    const terms = {
+      ...termsIn(answer.result),
+      resume: this.#id,
+      heartbeatMs: this.#host.settings.heartbeatMs,
+    }
     const cursor = cursorText(0, this.#stream.epoch)
     return { ...answer, result: withTerms(answer.result, terms), cursor, received: 0 } as Message
   }
@@ -211,7 +215,10 @@ export class SocketConnection implements ClientConnection {
     if (!isRequest(message)) return undefined
     if (message.method === 'initialize') return 'already initialized'
     if (this.#requests.size >= maxPendingRequests) return 'too many requests'
-    return session === undefined || this.#hasRoomFor(session) ? undefined : 'too many sessions'
+    // Reusing an id would get around that limit.
+    if (this.#requests.has(keyOf(message.id))) return 'a request with this id is pending'
+    if (session === undefined || ruleOf(message).effect === 'inspect') return undefined
+    return this.#hasRoomFor(session) ? undefined : 'too many sessions'
   }
 
   #hasRoomFor(session: string): boolean {
@@ -240,7 +247,7 @@ export class SocketConnection implements ClientConnection {
     const created = sessionInResult(answer)
     const hasRoom = created === undefined || this.#hasRoomFor(created)
     this.#stream.reply(hasRoom ? answer : undeliverable(answer.id))
-    if (request && ENDS_SESSION.test(`${request.method}`) && 'result' in answer) {
+    if (request && ruleOf(request).effect === 'end' && 'result' in answer) {
       this.#sessions.delete(`${sessionOf(request)}`)
     }
     return hasRoom

@@ -17,6 +17,7 @@ import { now } from '../../internal/timer.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import {
   errorResponse,
+  fieldsOf,
   isRequest,
   isResponse,
   keyOf,
@@ -26,16 +27,19 @@ import {
   sessionInResult,
   sessionOf,
 } from '../messages.ts'
-import { ENDS_SESSION, HISTORY, OPENS_SESSION } from '../wire.ts'
+import { retentionOf, ruleOf, updateIn } from '../protocol.ts'
+import { Subagents } from '../subagents.ts'
+import { HISTORY, LOGGED_OUT } from '../wire.ts'
+import { AgentSetup, wantsAuthentication } from './agent-setup.ts'
 import type { BridgeConnection, Connected, Wire } from './connection.ts'
-import { explainRefusal, forgottenAgain } from './errors.ts'
+import { explainRefusal, forgottenAgain, providersRefused } from './errors.ts'
 import { MessagePair } from './message-pair.ts'
 import type { ClientSettings } from './options.ts'
 import { delay, isHttpError } from './posts.ts'
 import { AskedQuestions } from './questions.ts'
 import { type UnansweredRequest, UnansweredRequests } from './requests.ts'
 import { ClientState } from './saved-state.ts'
-import { ClientSessions, wantsAuthentication } from './sessions.ts'
+import { ClientSessions } from './sessions.ts'
 
 /** A connection that was lost earlier than this did not work. After so many in a row, the next one would not work either. */
 const STABLE_CONNECTION_MS = 10_000
@@ -65,6 +69,8 @@ export class AcpClient {
   )
   readonly #forgetSignal: () => void
   readonly #sessions: ClientSessions
+  readonly #setup = new AgentSetup((method, params) => this.#ask(method, params))
+  readonly #subagents = new Subagents()
   /** Tells the bridge whose prompts are whose. The next page has another one. */
   readonly #name = `${Math.random()}`
   /** The user's `initialize`. */
@@ -97,7 +103,7 @@ export class AcpClient {
     this.#sessions = new ClientSessions({
       requests: this.#requests,
       questions: this.#questions,
-      ask: (method, params) => this.#ask(method, params),
+      setup: this.#setup,
       deliver: (message) => this.#user.deliver(message),
       forget: (session) => state.forget(session),
     })
@@ -132,7 +138,10 @@ export class AcpClient {
     this.#greeting = message
     try {
       const connected = await this.#wire.connect(this.#nextGreeting(), this.#life.signal)
-      this.#user.deliver(connected.answer)
+      const { answer } = connected
+      this.#user.deliver(
+        termsIn(answer.result) ? { ...answer, result: withTerms(answer.result, undefined) } : answer,
+      )
       this.#use(connected)
     } catch (error) {
       throw explainRefusal(error)
@@ -182,6 +191,12 @@ export class AcpClient {
       const connected = await this.#wire.reconnect(this.#nextGreeting(), signal)
       this.#use(connected)
       if ('error' in connected.answer) throw new Error('the agent refused to be initialized again')
+      const { openRequests } = termsIn(connected.answer.result) ?? {}
+      const isSameAgent = Array.isArray(openRequests)
+      this.#questions.withdrawOrphans(isSameAgent ? openRequests : [], (session) =>
+        this.#sessions.isOpen(session),
+      )
+      this.#setup.reconnected(!isSameAgent, (error) => this.#end(providersRefused(error)))
     } catch (error) {
       void this.#end(explainRefusal(error))
       return
@@ -306,54 +321,78 @@ export class AcpClient {
 
   // From the agent to the user
 
-  /** Takes in a message of the server. `session` is the one whose stream it came on. */
-  #receive(message: Message, session: string | undefined): void {
-    if (isResponse(message) && keyOf(message.id) !== '' && message.id !== null) {
-      const request = this.#requests.take(message.id)
-      // The server repeats answers that the client has not confirmed.
-      if (!request) return
-      if (request.onAnswer) {
-        request.onAnswer(message)
-        return
-      }
-      if ('result' in message) this.#succeeded(request, message)
-      // Else the next page would try to load it, too.
-      else if (OPENS_SESSION.test(`${request.method}`) && !wantsAuthentication(message)) {
-        this.#state.forget(`${request.session}`)
-      }
-    } else if (isRequest(message)) {
-      if (!this.#questions.isNew(message, session)) return
-    } else if (message.method === '$/cancel_request') {
-      this.#questions.cancelled(message.params)
-    } else if (session !== undefined) {
-      const isHistory = message.method === 'session/update' || message.method === OWN_METHODS + HISTORY
+  /** Takes in a message of the server. `about` is the session whose stream it came on, or over WebSocket the one that it names. */
+  #receive(message: Message, about: string | undefined): void {
+    this.#subagents.observe(message)
+    const session =
+      about === undefined || this.#sessions.isOpen(about) ? about : this.#subagents.rootOf(about)
+    if (isResponse(message) && keyOf(message.id) !== '' && message.id !== null) this.#receiveResponse(message)
+    else if (!isRequest(message)) this.#receiveNotification(message, session)
+    else if (this.#questions.isNew(message, session)) this.#user.deliver(message)
+  }
+
+  #receiveResponse(response: Message): void {
+    const request = this.#requests.take(response.id)
+    // The server repeats responses that the client has not confirmed.
+    if (!request) return
+    if (request.onAnswer) {
+      request.onAnswer(response)
+      return
+    }
+    const { session } = request
+    const { effect } = ruleOf(request)
+    if ('result' in response) this.#succeeded(request, response)
+    // Else the next page would try to load it, too.
+    else if (effect === 'open' && !wantsAuthentication(response)) this.#state.forget(`${session}`)
+    // Over HTTP/1.1, a list that checks the status of its sessions would use up the browser's six connections.
+    if (
+      effect === 'inspect' &&
+      session !== undefined &&
+      !this.#sessions.isOpen(session) &&
+      !this.#requests.hasAny(session)
+    ) {
+      this.#connection?.closeSession(session)
+    }
+    this.#user.deliver(response)
+  }
+
+  #receiveNotification(message: Message, session: string | undefined): void {
+    const { method, params } = message
+    if (method === '$/cancel_request') this.#questions.cancelled(params)
+    else if (method === OWN_METHODS + LOGGED_OUT) this.#setup.loggedOut()
+    else if (session !== undefined) {
+      const update = updateIn(message)
+      const isHistory = update ? retentionOf(update) !== 'live' : method === OWN_METHODS + HISTORY
       // The user has this history, and is told to load it if some is missing.
       if (isHistory && this.#sessions.whenReopened(session)) return
-      const isLoss = message.method === `${OWN_METHODS}state_resync_required`
-      if (isLoss && !this.#sessions.isNewLoss(session, message.params)) return
-      if (message.method === `${OWN_METHODS}turn`) this.#requests.found(message.params)
+      const isLoss = method === `${OWN_METHODS}state_resync_required`
+      if (isLoss && !this.#sessions.isNewLoss(session, params)) return
+      if (method === `${OWN_METHODS}turn`) this.#requests.found(params)
+      if (update) this.#sessions.configured(sessionOf(message), update)
     }
     this.#user.deliver(message)
   }
 
-  #succeeded({ method, params, session }: UnansweredRequest, answer: Message): void {
-    if (method === 'authenticate') this.#sessions.authenticated(params)
-    const newSession = sessionInResult(answer)
+  #succeeded(request: UnansweredRequest, response: Message): void {
+    const { params, session } = request
+    const { effect } = ruleOf(request)
+    this.#setup.succeeded(request)
+    const newSession = sessionInResult(response)
     if (newSession !== undefined && newSession !== session && this.#connection?.canCarry(newSession)) {
       this.#sessions.opened(newSession, params)
       this.#state.use(newSession)
       void this.#connection.openSession(newSession)
     }
-    if (session === undefined) return
-    if (OPENS_SESSION.test(`${method}`)) {
+    if (session === undefined || effect === 'create' || effect === 'inspect') return
+    if (effect === 'open') {
       this.#sessions.opened(session, params)
       this.#state.use(session)
-    }
-    if (ENDS_SESSION.test(`${method}`)) {
+    } else if (effect === 'end') {
       this.#sessions.closed(session)
       this.#state.forget(session)
       this.#connection?.closeSession(session)
     }
+    this.#sessions.configured(session, fieldsOf(response.result))
   }
 
   #sessionEnded(session: string, error: unknown): void {

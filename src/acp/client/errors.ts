@@ -8,7 +8,7 @@ export class AcpClientError extends Error {
    * - `unauthorized`, `forbidden`: the server has answered 401, or 403.
    * - `not_found`: there is no ACP server at this URL.
    * - `cross_origin`: the page belongs to another origin, and may not read what the server answers.
-   * - `connection_lost`: the server forgets its connections again and again.
+   * - `connection_lost`: the server forgets its connections again and again, or a restarted agent refuses the provider settings.
    */
   readonly code: 'unauthorized' | 'forbidden' | 'not_found' | 'cross_origin' | 'connection_lost'
   /** The status of the last response; 0 where there was none. */
@@ -68,4 +68,12 @@ export function hiddenConnection(): AcpClientError {
 export function forgottenAgain(cause: unknown): AcpClientError {
   const advice = 'if it runs as several processes, its load balancer must send a client back to the same one'
   return new AcpClientError('connection_lost', `the server forgets its connections: ${advice}`, cause)
+}
+
+export function providersRefused(cause: unknown): AcpClientError {
+  return new AcpClientError(
+    'connection_lost',
+    'the restarted agent refused the provider settings: connect and configure it again',
+    cause,
+  )
 }

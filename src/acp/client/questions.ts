@@ -93,10 +93,19 @@ export class AskedQuestions {
     }
   }
 
-  #withdraw({ id, answer }: AskedQuestion): void {
+  /** After a reconnect: withdraws the questions that neither the bridge still has, nor reopening their session will decide on. */
+  withdrawOrphans(openIds: readonly unknown[], willReopen: (session: string) => boolean): void {
+    for (const question of [...this.#questions.values()]) {
+      const { id, session, isInDoubt } = question
+      const mayComeAgain = openIds.includes(id) || (session !== undefined && willReopen(session))
+      if (isInDoubt && !mayComeAgain) this.#withdraw(question)
+    }
+  }
+
+  #withdraw({ id, answer, isOver }: AskedQuestion): void {
     this.#questions.delete(keyOf(id))
     if (answer) return
     this.#withdrawn.add(keyOf(id))
-    this.#deliver(notification('$/cancel_request', { requestId: id }))
+    if (!isOver) this.#deliver(notification('$/cancel_request', { requestId: id }))
   }
 }

@@ -55,6 +55,10 @@ export class UnansweredRequests {
     return this.#of(session).some(({ method, onAnswer }) => method === 'session/load' && !onAnswer)
   }
 
+  hasAny(session: string): boolean {
+    return this.#of(session).length > 0
+  }
+
   /** Returns the request that has this answer, unless it was answered before. */
   take(id: unknown): UnansweredRequest | undefined {
     const key = keyOf(id)

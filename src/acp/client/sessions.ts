@@ -1,24 +1,17 @@
-import { type Message, ownNotification } from '../messages.ts'
+import { type Fields, fieldsOf, type Message, ownNotification } from '../messages.ts'
+import { SESSION_PARAMS } from '../protocol.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
+import type { AgentSetup } from './agent-setup.ts'
 import type { AskedQuestions } from './questions.ts'
 import type { UnansweredRequests } from './requests.ts'
-
-const RPC_AUTHENTICATION_REQUIRED = -32_000
 
 export interface ClientSessionsHost {
   readonly requests: UnansweredRequests
   readonly questions: AskedQuestions
-  /** Sends a request to the agent that the user does not see. Resolves with the answer, or undefined if there will be none. */
-  ask(method: string, params: object): Promise<Message | undefined>
+  readonly setup: AgentSetup
   deliver(message: Message): void
   /** The next page is not to load the session. */
   forget(session: string): void
-}
-
-/** The parameters that a session was opened with. The agent needs them to open it again. */
-interface SessionParams {
-  readonly cwd?: unknown
-  readonly mcpServers?: unknown
 }
 
 /**
@@ -28,14 +21,11 @@ interface SessionParams {
  */
 export class ClientSessions {
   readonly #host: ClientSessionsHost
-  readonly #opened = new Map<string, SessionParams>()
+  /** The parameters with which to reopen each session. */
+  readonly #opened = new Map<string, Fields>()
   readonly #reopenings = new Map<string, Promise<void>>()
   /** Sessions whose user knows that a message was too large. */
   readonly #toldOfTooLarge = new Set<string>()
-  /** The parameters of the last `authenticate`. An agent that was started anew may want them again. */
-  #credentials: object | undefined
-  /** Settles when the agent of this connection has answered them. */
-  #authentication: Promise<Message | undefined> | undefined
   /** The method that opens a session which the agent has kept. Undefined if it keeps none. */
   #reopensWith: string | undefined
 
@@ -56,12 +46,28 @@ export class ClientSessions {
     else this.#reopensWith = agentCapabilities?.loadSession === true ? 'session/load' : undefined
   }
 
-  authenticated(params: unknown): void {
-    this.#credentials = (params ?? {}) as object
+  opened(session: string, params: unknown): void {
+    const kept = Object.entries(this.#opened.get(session) ?? {}).filter(
+      ([name]) => SESSION_PARAMS[name] === 'sticky',
+    )
+    const given = Object.entries(fieldsOf(params)).filter(
+      ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
+    )
+    this.#opened.set(session, Object.fromEntries([...kept, ...given]))
   }
 
-  opened(session: string, params: unknown): void {
-    this.#opened.set(session, (params ?? {}) as SessionParams)
+  /** Keeps the `configOptions` parameter up to date from a result or an update, so that reopening does not undo later changes. */
+  configured(session: string | undefined, { configOptions: current }: Fields): void {
+    if (session === undefined || !Array.isArray(current)) return
+    const params = this.#opened.get(session)
+    if (!Array.isArray(params?.configOptions)) return
+    const values = new Map(
+      current.map(fieldsOf).map((option) => [option.configId ?? option.id, option.currentValue]),
+    )
+    const configOptions = params.configOptions
+      .map(fieldsOf)
+      .map((option) => ({ ...option, value: values.get(option.configId) ?? option.value }))
+    this.#opened.set(session, { ...params, configOptions })
   }
 
   isOpen(session: string): boolean {
@@ -73,14 +79,13 @@ export class ClientSessions {
     this.#toldOfTooLarge.delete(session)
   }
 
-  /** Resolves when the session is open again, or cannot be opened. Undefined if it is not reopening. */
+  /** Resolves when the session is open again, or cannot be opened. Undefined if calls about it need not wait. */
   whenReopened(session: string | undefined): Promise<void> | undefined {
-    return session === undefined ? undefined : this.#reopenings.get(session)
+    return (session === undefined ? undefined : this.#reopenings.get(session)) ?? this.#host.setup.restoring
   }
 
   /** The bridge has forgotten all sessions. */
   reopenAll(): void {
-    this.#authentication = undefined
     for (const session of this.#opened.keys()) this.reopen(session)
   }
 
@@ -109,15 +114,11 @@ export class ClientSessions {
   async #askAgain(session: string): Promise<Message | undefined> {
     const params = this.#opened.get(session)
     if (!params || !this.#reopensWith) return { error: 'the agent has not kept it' }
-    const { cwd, mcpServers } = params
-    const open = { method: this.#reopensWith, params: { sessionId: session, cwd, mcpServers } }
-    const answer = await this.#host.ask(open.method, open.params)
-    if (!this.#credentials || !wantsAuthentication(answer)) return answer
-    // Not before it is wanted, since a user may have to take part.
-    this.#authentication ??= this.#host.ask('authenticate', this.#credentials)
-    // Undefined: the connection is lost, and the next one opens the session.
-    if (!(await this.#authentication)) return undefined
-    return this.#host.ask(open.method, open.params)
+    const { setup } = this.#host
+    while (setup.restoring) await setup.restoring
+    // Only `session/load` requires the list, so a forked session may have none.
+    const defaults = this.#reopensWith === 'session/load' && { mcpServers: [] }
+    return setup.ask(this.#reopensWith, { ...defaults, ...params, sessionId: session })
   }
 
   #reopened(session: string, isOpen: boolean): void {
@@ -134,9 +135,4 @@ export class ClientSessions {
       requests.failSession(session, SESSION_EXPIRED)
     }
   }
-}
-
-/** The request may succeed when the user has logged in. */
-export function wantsAuthentication(answer: Message | undefined): boolean {
-  return (answer?.error as { code?: unknown } | undefined)?.code === RPC_AUTHENTICATION_REQUIRED
 }

@@ -68,7 +68,7 @@ export class SocketWire implements Wire {
     const connection = new SocketBridgeConnection(this, opened, signal)
     if (connection.id === undefined) return { connection, answer: opened.answer }
     const { cursor: _, received: __, ...answer } = opened.answer
-    return { connection, answer: { ...answer, result: withTerms(answer.result, undefined) } }
+    return { connection, answer }
   }
 
   /**

@@ -1,0 +1,75 @@
+/** A bridge that can be restarted, with one user's pages on either wire. */
+
+import type { AcpBridgeOptions } from '../../src/acp/index.ts'
+import { HandAgent, type Message } from './acp-agent.ts'
+import { scene } from './acp-bridge.ts'
+import { isAnswer, isChunk } from './acp-client.ts'
+import type { WIRES } from './acp-wires.ts'
+
+export const isCall = (name: string) => (message: Message) => message.method === name
+export const isResync = isCall('_resumable_bus/state_resync_required')
+
+/** Agents respond to every request except prompts, extensions, and those for which `intercept` returns true. */
+export function deploy(
+  connect: (typeof WIRES)[number][1],
+  options: Partial<AcpBridgeOptions> = {},
+  intercept: (message: Message, agent: HandAgent) => boolean = () => false,
+) {
+  function createAgent(): HandAgent {
+    const agent = new HandAgent({
+      agentCapabilities: { loadSession: true },
+      write(message) {
+        const { id, method } = message
+        if (
+          intercept(message, agent) ||
+          id === undefined ||
+          typeof method !== 'string' ||
+          /^_|prompt/.test(method)
+        )
+          return
+        const created = { sessionId: 's', models: { currentModelId: 'small' } }
+        agent.answer(message, /new|fork/.test(method) ? created : {})
+      },
+    })
+    return agent
+  }
+  const start = () => scene({ authorize: () => 'ada', ...options }, createAgent)
+  const server = { ...start() }
+  const agent = () => server.agents.at(-1) as HandAgent
+  return {
+    server,
+    agent,
+    update(sessionId: string, sessionUpdate: string, fields: object = {}): void {
+      agent().say({ method: 'session/update', params: { sessionId, update: { sessionUpdate, ...fields } } })
+    },
+    async restart(): Promise<void> {
+      const { bridge } = server
+      Object.assign(server, start())
+      await bridge.close()
+    },
+    /** Connects a page, which then sends `method`, if there is one. */
+    async page(method?: string, params: object = method === 'session/new' ? {} : { sessionId: 's' }) {
+      const { user, network } = connect(server)
+      let calls = 0
+      async function ask(method: string, params: object = {}): Promise<Message> {
+        const id = `call ${++calls}`
+        await user.say({ id, method, params })
+        return user.reads(isAnswer(id))
+      }
+      await ask('initialize', { protocolVersion: 1 })
+      const opened = method && (await ask(method, params))
+      const updates = () =>
+        user.read
+          .filter(isChunk)
+          .map(
+            ({ params }) =>
+              `${params.sessionId} ${params.update.content?.text ?? params.update.sessionUpdate}`,
+          )
+      function goOffline(): void {
+        network.down = () => true
+        network.cut()
+      }
+      return { ...user, network, ask, opened, updates, goOffline }
+    },
+  }
+}
