@@ -29,7 +29,7 @@ const CANCELLED_PERMISSION = { outcome: { outcome: 'cancelled' } }
 
 const RPC_REQUEST_CANCELLED = -32_800
 const RPC_INTERNAL_ERROR = -32_603
-const RPC_INVALID_REQUEST = -32_600
+export const RPC_INVALID_REQUEST = -32_600
 
 export function isMessage(value: unknown): value is Message {
   return typeof value === 'object' && value !== null && !Array.isArray(value)

@@ -1,9 +1,9 @@
-/** The message was not stored: JSON cannot carry it, or the bus has ended. Tell it by its `code`. */
+/** The message was not stored: JSON cannot carry it, it is nested too deeply, or the bus has ended. Tell it by its `code`. */
 export class EventRejectedError extends Error {
   readonly code = 'event_rejected'
 
   constructor() {
-    super('the message was not stored: JSON cannot carry it, or the bus has ended')
+    super('the message was not stored: JSON cannot carry it, it is nested too deeply, or the bus has ended')
     this.name = 'EventRejectedError'
   }
 }

@@ -3,6 +3,7 @@
 import { EventBus } from '../core/bus.ts'
 import type { BusLike } from '../index.ts'
 import { check, option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { AgingBus } from './aging-bus.ts'
 import { BusEventStore, type EventStore } from './store.ts'
 
@@ -34,6 +35,14 @@ export interface BusStoreOptions {
   ttlMs?: undefined
 }
 
+const STORE_OPTIONS: OptionNames<MemoryStoreOptions> = {
+  ringSize: true,
+  maxBytes: true,
+  ttlMs: true,
+  namespace: true,
+  bus: true,
+}
+
 /** Options that only a store in memory has. */
 const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
 
@@ -47,6 +56,7 @@ const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
  * `bus` without `namespace`.
  */
 export function createEventStore(options: MemoryStoreOptions | BusStoreOptions = {}): EventStore {
+  warnOfMisspelledOptions(options, STORE_OPTIONS)
   const namespace = option(options, 'namespace', 'string')
   if (namespace === '') throw new RangeError('namespace must not be empty')
   if (options.bus === undefined) {

@@ -8,6 +8,7 @@
 import type { BusEvent, Frame, StateResyncRequired } from '../index.ts'
 import { check } from '../internal/check.ts'
 import type { Cursor } from '../internal/cursor.ts'
+import { toJson } from '../internal/json-depth.ts'
 import { EventRejectedError, replayFailure } from './errors.ts'
 import { formatEventId, type MessageAddress, parseEventId } from './event-id.ts'
 import { type MessageBus, MessageReader } from './message-reader.ts'
@@ -20,8 +21,8 @@ export interface EventStore {
   /**
    * Keeps a message and returns its id. Messages of one store keep the order of the calls.
    *
-   * Rejects with `EventRejectedError` (`code: 'event_rejected'`) where JSON cannot carry the message or the bus has ended:
-   * then nothing is kept. Rejects with what a bus's `publish` rejects with, and with a `TypeError` for a wrong type.
+   * Rejects with `EventRejectedError` (`code: 'event_rejected'`) where JSON cannot carry the message, it is nested more than
+   * 512 levels deep, or the bus has ended: then nothing is kept. Rejects with what a bus's `publish` rejects with, and with a `TypeError` for a wrong type.
    */
   storeEvent(streamId: string, message: object): Promise<string>
   /** The stream of a message after which nothing is missing. Undefined for every other id. */
@@ -63,7 +64,7 @@ export class BusEventStore implements EventStore {
 
   async storeEvent(streamId: string, message: object): Promise<string> {
     const stream = check('streamId', streamId, 'string')
-    const data = copyOf(check('message', message, 'object'))
+    const data = copyOf(check('message', message, 'object'), toJson)
     if (data === undefined) throw new EventRejectedError()
     const namespace = this.#namespace
     // Read before publishing: if the bus is recreated meanwhile, the id is an old one and unknown, but never a wrong one.
@@ -155,9 +156,12 @@ function isPriming(message: unknown): boolean {
 }
 
 /** A copy as JSON carries it. Undefined where JSON carries no object. */
-function copyOf(message: unknown): object | undefined {
+function copyOf(
+  message: unknown,
+  serialize: (value: unknown) => string = JSON.stringify,
+): object | undefined {
   try {
-    const copy: unknown = JSON.parse(JSON.stringify(message))
+    const copy: unknown = JSON.parse(serialize(message))
     return typeof copy === 'object' && copy !== null ? copy : undefined
   } catch {
     return undefined

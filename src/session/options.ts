@@ -3,6 +3,7 @@
 import type { EventIn } from '../core/bus-like.ts'
 import type { BusLike, ControlFrame, Frame } from '../index.ts'
 import { check, checkBus, option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import type { TransportStream } from '../internal/transport.ts'
 
 export interface SessionOptions<Bus extends BusLike = BusLike> {
@@ -58,12 +59,39 @@ export interface AttachOptions {
   epoch?: string | undefined
 }
 
+const SESSION_OPTIONS: OptionNames<SessionOptions> = {
+  id: true,
+  bus: true,
+  graceMs: true,
+  stallTimeoutMs: true,
+  limits: true,
+  translate: true,
+  onDetach: true,
+  onReclaim: true,
+  onReplace: true,
+  onExpire: true,
+  onCancel: true,
+  onClose: true,
+}
+
+const SESSION_LIMITS: OptionNames<SessionLimits> = {
+  maxReplies: true,
+  maxReplyBytes: true,
+}
+
+const ATTACH_OPTIONS: OptionNames<AttachOptions> = {
+  lastEventId: true,
+  epoch: true,
+}
+
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSessionOptions(options: SessionOptions) {
+  warnOfMisspelledOptions(options, SESSION_OPTIONS)
   const id = check('id', check('options', options, 'object').id, 'string')
   if (id === '') throw new RangeError('id must not be empty')
   const bus = checkBus(options.bus)
   const limits: SessionLimits = option(options, 'limits', 'object') ?? {}
+  warnOfMisspelledOptions(limits, SESSION_LIMITS)
   const hook = <Name extends keyof SessionOptions>(name: Name) => option(options, name, 'function')
   return {
     id,
@@ -96,6 +124,7 @@ export function checkTransport(transport: TransportStream): void {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkAttachOptions(options: AttachOptions) {
+  warnOfMisspelledOptions(options, ATTACH_OPTIONS)
   const lastEventId = option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER)
   return { lastEventId, epoch: option(options, 'epoch', 'string') }
 }

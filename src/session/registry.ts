@@ -1,6 +1,7 @@
 import type { BusLike } from '../index.ts'
 import { check, option } from '../internal/check.ts'
 import { dispose } from '../internal/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import type { SessionOptions } from './options.ts'
 import { ReplyBudget } from './replies.ts'
 import { adopt, ResumableSession, type SessionOwner } from './session.ts'
@@ -10,6 +11,17 @@ export interface SessionRegistryOptions {
   maxSessions?: number | undefined
   /** UTF-8 bytes of the replies that all sessions keep together, default 64 MiB; `Infinity` = no bound. */
   maxReplyBytes?: number | undefined
+  /**
+   * When unsent replies fill `maxReplyBytes`, close the session that holds the most, instead of the one that replies next. A client
+   * that never reads then loses its own session. Default false.
+   */
+  closeLargest?: boolean | undefined
+}
+
+const REGISTRY_OPTIONS: OptionNames<SessionRegistryOptions> = {
+  maxSessions: true,
+  maxReplyBytes: true,
+  closeLargest: true,
 }
 
 /**
@@ -23,9 +35,13 @@ export class SessionRegistry {
 
   /** Throws `TypeError` or `RangeError` naming the option. */
   constructor(options: SessionRegistryOptions = {}) {
+    warnOfMisspelledOptions(options, REGISTRY_OPTIONS)
     this.#maxSessions = option(options, 'maxSessions', 'number', Infinity)
     this.#owner = {
-      budget: new ReplyBudget(option(options, 'maxReplyBytes', 'number', 67_108_864)),
+      budget: new ReplyBudget(
+        option(options, 'maxReplyBytes', 'number', 67_108_864),
+        option(options, 'closeLargest', 'boolean'),
+      ),
       ended: ({ id }) => this.#sessions.delete(id),
     }
   }

@@ -13,6 +13,7 @@
  */
 
 import type { Cursor } from '../internal/cursor.ts'
+import { toJson } from '../internal/json-depth.ts'
 import { utf8 } from '../internal/kept.ts'
 
 export interface SessionReply {
@@ -38,22 +39,39 @@ export interface ReplyLimits {
 /** The bytes that several queues may hold together. */
 export class ReplyBudget {
   readonly #maxBytes: number
+  readonly #closesLargest: boolean
   readonly #queues = new Set<ReplyQueue>()
   #bytes = 0
 
-  constructor(maxBytes: number) {
+  /** The part of the bytes that cannot be dropped, because no transport has taken those replies. */
+  unsentBytes = 0
+
+  constructor(maxBytes: number, closesLargest = false) {
     this.#maxBytes = maxBytes
+    this.#closesLargest = closesLargest
+  }
+
+  /** The queue that must give way to this reservation: the largest, if it holds more unsent bytes than `queue` would. */
+  blockerOf(bytes: number, queue: ReplyQueue): ReplyQueue | undefined {
+    if (!this.#closesLargest || this.#canFit(bytes)) return undefined
+    const largest = [...this.#queues].reduce((a, b) => (b.unsentBytes > a.unsentBytes ? b : a), queue)
+    return largest.unsentBytes > queue.unsentBytes + bytes ? largest : undefined
+  }
+
+  #canFit(bytes: number): boolean {
+    return this.unsentBytes + bytes <= this.#maxBytes
   }
 
   /** Reserves bytes for a queue. To make room it has replies dropped: first of that queue, then of the others. */
   reserve(bytes: number, queue: ReplyQueue): boolean {
+    // A reply that is refused anyway must not cost other sessions theirs.
+    if (!this.#canFit(bytes)) return false
     this.#queues.add(queue)
     const fits = () => this.#bytes + bytes <= this.#maxBytes
     while (!fits() && queue.dropOldest());
     for (const other of fits() ? [] : this.#queues) {
       while (!fits() && other.dropOldest());
     }
-    if (!fits()) return false
     this.#bytes += bytes
     return true
   }
@@ -76,10 +94,31 @@ export class ReplyQueue {
   readonly #replies: QueuedReply[] = []
   #sentCount = 0
   #bytes = 0
+  #unsentBytes = 0
+  readonly #closeSession: () => void
 
-  constructor(limits: ReplyLimits, budget: ReplyBudget) {
+  constructor(limits: ReplyLimits, budget: ReplyBudget, closeSession: () => void) {
+    this.#closeSession = closeSession
     this.#limits = limits
     this.budget = budget
+  }
+
+  get unsentBytes(): number {
+    return this.#unsentBytes
+  }
+
+  #countUnsent(bytes: number): void {
+    this.#unsentBytes += bytes
+    this.budget.unsentBytes += bytes
+  }
+
+  /** Closes the session that keeps a reply of this size out of the budget, if any. Runs that session's hooks. */
+  evictBlocker(bytes: number): void {
+    const { maxReplies, maxReplyBytes } = this.#limits
+    const isFull = this.#replies.length >= maxReplies && !this.#replies[0]?.sending
+    if (isFull || this.#unsentBytes + bytes > maxReplyBytes) return
+    const blocker = this.budget.blockerOf(bytes, this)
+    if (blocker) blocker.#closeSession()
   }
 
   /** False where the reply does not fit, though everything was dropped that may be. */
@@ -90,6 +129,7 @@ export class ReplyQueue {
     }
     if (!this.budget.reserve(reply.bytes, this)) return false
     this.#bytes += reply.bytes
+    this.#countUnsent(reply.bytes)
     this.#replies.push({ ...reply, sending: 0, fence: undefined })
     return true
   }
@@ -104,6 +144,7 @@ export class ReplyQueue {
     const next = this.#replies[this.#sentCount]
     if (next !== reply) return undefined
     this.#sentCount++
+    if (next.sending === 0) this.#countUnsent(-next.bytes)
     next.fence = undefined
     next.sending = ++this.lastSending
     return next.sending
@@ -157,6 +198,7 @@ export class ReplyQueue {
   clear(): void {
     this.#replies.length = this.#sentCount = 0
     this.budget.release(this.#bytes)
+    this.#countUnsent(-this.#unsentBytes)
     this.budget.remove(this)
     this.#bytes = 0
   }
@@ -168,11 +210,12 @@ function isAtOrPast(cursor: Cursor, fence: Cursor): boolean {
 
 /** UTF-8 bytes of a message's JSON. Throws `TypeError` where JSON cannot carry it. */
 export function bytesOf(message: unknown): number {
-  let json: string | undefined
   try {
-    json = JSON.stringify(message)
+    return utf8(toJson(message)).length
   } catch (cause) {
+    const isTooDeep = (cause as { code?: unknown } | undefined)?.code === 'too_deep'
+    if (isTooDeep)
+      throw Object.assign(new TypeError('message is nested too deeply', { cause }), { code: 'too_deep' })
     throw new TypeError('message must be JSON', { cause })
   }
-  return utf8(json ?? 'null').length
 }

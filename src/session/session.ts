@@ -105,7 +105,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     this.id = id
     this.#options = checked
     this.#reached = { epoch: bus.epoch, id: bus.lastEventId }
-    const replies = new ReplyQueue(limits, new ReplyBudget(Infinity))
+    const replies = new ReplyQueue(limits, new ReplyBudget(Infinity), () => this.#end(TOO_MANY_REPLIES))
     this.#replies = replies
     this.#host = {
       bus,
@@ -187,10 +187,11 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
    *
    * Returns false where the session is closed, or is closed by this reply: a reply that no transport has taken is never
    * dropped, so a session that would exceed its limits ends with `reply_limit_exceeded`. Throws `TypeError` for a message
-   * that JSON cannot carry.
+   * that JSON cannot carry, with `code: 'too_deep'` if it is nested more than 512 levels deep.
    */
   reply(message: unknown): boolean {
     const bytes = bytesOf(message)
+    if (!this.#isClosed) this.#replies.evictBlocker(bytes)
     if (this.#isClosed) return false
     const { epoch, lastEventId: id } = this.#options.bus
     if (!this.#replies.add({ message, bytes, at: { epoch, id } })) {

@@ -49,7 +49,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
   it('a connection that needs one agent too many is refused', async () => {
     const { page, server } = deploy(connect, { authorize: () => true, limits: { maxAgents: 1 } })
     await page()
-    await expect(page()).rejects.toThrow(/503|Too many agents/)
+    await expect(page()).rejects.toThrow(/503|1013/)
     expect(server.agents).toHaveLength(1)
   })
 

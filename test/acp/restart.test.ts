@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { HandAgent, Message } from '../support/acp-agent.ts'
 import { isChunk } from '../support/acp-client.ts'
-import { deploy, isCall, isResync } from '../support/acp-deployment.ts'
+import { deploy, isCall, isReopened } from '../support/acp-deployment.ts'
 import { WIRES } from '../support/acp-wires.ts'
 import { fakeClock } from '../support/http-surfaces.ts'
 import { until } from '../support/until.ts'
@@ -20,7 +20,7 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
     update('s', 'config_option_update', { configOptions: [{ id: 'mode', currentValue: 'ask' }] })
     await user.reads(isChunk)
     await restart()
-    await user.reads(isResync)
+    await user.reads(isReopened)
     expect(agent().of('session/load')[0].params).toEqual({
       ...kept,
       sessionId: 's',
@@ -39,7 +39,7 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
     })
     const user = await page('session/new')
     await restart()
-    await user.reads(isResync)
+    await user.reads(isReopened)
     expect(user.updates()).toEqual(['s notice'])
   })
 
@@ -62,7 +62,7 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
         if (who === 'another page') await page(logout, {})
         await user.ask('session/new')
         await restart()
-        await user.reads(who === 'nobody' ? isResync : isCall('_resumable_bus/session_expired'))
+        await user.reads(who === 'nobody' ? isReopened : isCall('_resumable_bus/session_expired'))
         expect(agent().of(login)).toHaveLength(who === 'nobody' ? 1 : 0)
       },
     )
@@ -74,7 +74,7 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
     for (const providerId of 'ab') await user.ask('providers/set', { providerId })
     await user.ask('providers/disable', { providerId: 'b' })
     await restart()
-    await user.reads(isResync)
+    await user.reads(isReopened)
     expect(agent().heard.map(({ method }) => method)).toEqual([
       'initialize',
       'providers/set',

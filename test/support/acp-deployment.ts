@@ -7,7 +7,7 @@ import { isAnswer, isChunk } from './acp-client.ts'
 import type { WIRES } from './acp-wires.ts'
 
 export const isCall = (name: string) => (message: Message) => message.method === name
-export const isResync = isCall('_resumable_bus/state_resync_required')
+export const isReopened = ({ params }: Message) => params?.reason === 'session_reopened'
 
 /** Agents respond to every request except prompts, extensions, and those for which `intercept` returns true. */
 export function deploy(

@@ -25,7 +25,7 @@ const overHttp: Connect = (server, options) => {
 }
 
 /** One end of a WebSocket. */
-class SocketEnd extends EventTarget {
+export class SocketEnd extends EventTarget {
   readyState = 0
   other!: SocketEnd
 

@@ -11,6 +11,7 @@
 
 import { onAbort } from '../../internal/on-abort.ts'
 import { after } from '../../internal/timer.ts'
+import { limitDepth } from '../depth-limit.ts'
 import { isMessage, isResponse, keyOf, type Message, type MessageStream } from '../messages.ts'
 
 export interface AgentListener {
@@ -18,7 +19,7 @@ export interface AgentListener {
   onInitialized(answer: Message): void
   /** If a promise is returned, the next message is read once that has settled. */
   onMessage(message: Message): Promise<void> | undefined
-  /** The agent has sent something that is no JSON-RPC message. */
+  /** The agent has sent something that is no JSON-RPC message, or is nested too deeply. */
   onInvalidMessage(): void
   /** Called once, if the agent had started and is not closed before. */
   onGone(): void
@@ -159,8 +160,9 @@ export class AgentPeer {
     this.#listener.onGone()
   }
 
-  #receive(value: unknown): Promise<void> | undefined {
-    if (!isMessage(value)) {
+  #receive(received: unknown): Promise<void> | undefined {
+    const value = isMessage(received) ? limitDepth(received, (error) => this.send(error)) : undefined
+    if (!value) {
       this.#listener.onInvalidMessage()
       return undefined
     }

@@ -90,7 +90,10 @@ class HttpBridge {
 
   constructor(settings: BridgeSettings) {
     this.#settings = settings
-    this.#registry = new SessionRegistry({ maxReplyBytes: settings.limits.maxTotalReplyBytes })
+    this.#registry = new SessionRegistry({
+      maxReplyBytes: settings.limits.maxTotalReplyBytes,
+      closeLargest: true,
+    })
     this.#agents = new Agents({ settings, report: (diagnostic) => this.#report(diagnostic) })
   }
 

@@ -36,7 +36,7 @@ export type AcpDiagnostic =
   | ({ readonly type: 'invalid_last_event_id'; readonly value: string } & OfStream)
   /** The user did not answer within `permissionTimeoutMs`. */
   | ({ readonly type: 'permission_timeout' } & OfStream)
-  /** The agent sent something that no stream can carry: no JSON, an answer to nothing, or a session too many. */
+  /** A message cannot be passed on: no JSON, nested too deeply, an answer to nothing, or a session too many. */
   | ({ readonly type: 'message_dropped' } & OfStream)
   /** `authorize` or `connectAgent` threw. */
   | { readonly type: 'callback_error'; readonly error: unknown }

@@ -2,6 +2,7 @@
 
 import { onAbort } from '../../internal/on-abort.ts'
 import { after } from '../../internal/timer.ts'
+import { limitDepth } from '../depth-limit.ts'
 import { termsIn } from '../initialize-terms.ts'
 import { isRequest, type Message } from '../messages.ts'
 import { RESUME_METHOD } from '../socket-wire.ts'
@@ -37,6 +38,7 @@ export async function serveSocket(webSocket: ServerWebSocket, host: SocketHost):
   stopTimer()
   forgetBridge()
   if (!first || host.signal.aborted) return
+  if (!limitDepth(first, (error) => socket.send(error))) return socket.close(CLOSE.tooLarge, 'too_deep')
   if (first.method === RESUME_METHOD) {
     const { resume } = (first.params ?? {}) as { resume?: unknown }
     if (!host.find(resume)?.resume(first, socket)) socket.fail(first.id, 'Unknown connection')

@@ -1,5 +1,7 @@
 /** Bodies of requests and responses of the bridge. */
 
+import { isTooDeep } from '../../internal/json-depth.ts'
+import { tooDeepResponse } from '../depth-limit.ts'
 import { JSON_TYPE } from '../wire.ts'
 
 /** Plain text: why a request is refused. */
@@ -41,6 +43,7 @@ export async function readJson(request: Request, maxBytes: number): Promise<{ va
       }
       text += decoder.decode(value, { stream: true })
     }
+    if (isTooDeep(text)) return jsonResponse(400, tooDeepResponse(null))
     return { value: JSON.parse(text + decoder.decode()) }
   } catch {
     reader?.cancel().catch(() => {})

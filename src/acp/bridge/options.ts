@@ -1,6 +1,7 @@
 /** The options of a bridge: checked when it is created, with every default filled in. */
 
 import { check, option, wrongType } from '../../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
 import type { MessageStream } from '../messages.ts'
 import type { AcpDiagnostic } from './diagnostics.ts'
 
@@ -121,14 +122,48 @@ export interface AcpBridgeOptions {
   onDiagnostic?: ((diagnostic: AcpDiagnostic) => void) | undefined
 }
 
+const BRIDGE_OPTIONS: OptionNames<AcpBridgeOptions> = {
+  connectAgent: true,
+  authorize: true,
+  allowedHosts: true,
+  allowedOrigins: true,
+  sessionGraceMs: true,
+  connectionGraceMs: true,
+  agentGraceMs: true,
+  cancelTimeoutMs: true,
+  ringSize: true,
+  limits: true,
+  heartbeatMs: true,
+  permissionTimeoutMs: true,
+  onDiagnostic: true,
+}
+
+const BRIDGE_LIMITS: OptionNames<AcpLimits> = {
+  maxConnections: true,
+  maxAgents: true,
+  maxAgentsPerOwner: true,
+  maxSessions: true,
+  maxPendingRequests: true,
+  maxBodyBytes: true,
+  maxIdLength: true,
+  maxTranscriptBytes: true,
+  maxTotalTranscriptBytes: true,
+  maxRingBytes: true,
+  maxReplies: true,
+  maxReplyBytes: true,
+  maxTotalReplyBytes: true,
+}
+
 export type BridgeSettings = ReturnType<typeof checkBridgeOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkBridgeOptions(options: AcpBridgeOptions) {
   const ms = (name: keyof AcpBridgeOptions & `${string}Ms`, fallback: number) =>
     option(options, name, 'number', fallback, 0)
+  warnOfMisspelledOptions(options, BRIDGE_OPTIONS)
   const connectAgent = check('connectAgent', check('options', options, 'object').connectAgent, 'function')
   const limits: AcpLimits = option(options, 'limits', 'object') ?? {}
+  warnOfMisspelledOptions(limits, BRIDGE_LIMITS)
   const list = (name: 'allowedHosts' | 'allowedOrigins') => {
     const values = options[name]
     if (

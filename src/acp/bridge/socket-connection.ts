@@ -16,6 +16,7 @@ import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import { AGENT_GONE } from '../agent/responses.ts'
+import { limitDepth } from '../depth-limit.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import {
   errorResponse,
@@ -184,13 +185,18 @@ export class SocketConnection implements ClientConnection {
 
   // Messages of the client
 
-  #receive(message: Message): void {
+  #receive(received: Message): void {
     const { maxPendingRequests } = this.#host.settings.limits
     if (this.#agent.backlog >= maxPendingRequests) {
       this.#socket?.close(CLOSE.tryLater, 'maxPendingRequests')
       return
     }
     this.#receivedCount++
+    const message = limitDepth(received, (error) => this.#stream.reply(error))
+    if (!message) {
+      this.#host.report({ type: 'message_dropped', connectionId: this.#id })
+      return
+    }
     const objection = this.#objectionTo(message)
     if (objection !== undefined) {
       if (isRequest(message)) this.#stream.reply(errorResponse(message.id, objection))

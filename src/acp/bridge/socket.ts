@@ -1,7 +1,7 @@
 /** A WebSocket that a client has opened, as the bridge reads it: its text frames as messages, which wait until they are taken. */
 
 import type { WebSocketLike } from '../../session/index.ts'
-import { batchRefusal, errorResponse, isMessage, type Message } from '../messages.ts'
+import { batchRefusal, errorResponse, isMessage, type Message, RPC_INVALID_REQUEST } from '../messages.ts'
 import type { BridgeSettings } from './options.ts'
 
 /** The socket of a server: one of `ws`, or the platform's. */
@@ -27,7 +27,6 @@ export const CLOSE = {
 const OPEN = 1
 
 const RPC_PARSE_ERROR = -32_700
-const RPC_INVALID_REQUEST = -32_600
 
 export class ServerSocket {
   readonly webSocket: ServerWebSocket
@@ -35,6 +34,8 @@ export class ServerSocket {
   readonly closed: Promise<number>
   readonly #limits: BridgeSettings['limits']
   readonly #waiting: Message[] = []
+  /** Errors that were sent since the send buffer was last empty. */
+  #unreadRefusals = 0
   #listener: ((message: Message) => void) | undefined
 
   constructor(webSocket: ServerWebSocket, limits: BridgeSettings['limits']) {
@@ -79,6 +80,14 @@ export class ServerSocket {
     this.close(CLOSE.failed, reason)
   }
 
+  /** These errors bypass the stream and its limits, so they would pile up for a client that never reads. */
+  #refuse(error: Message): void {
+    if (!this.webSocket.bufferedAmount) this.#unreadRefusals = 0
+    if (++this.#unreadRefusals > this.#limits.maxPendingRequests)
+      this.close(CLOSE.tryLater, 'maxPendingRequests')
+    else this.send(error)
+  }
+
   #receive(data: unknown): void {
     // Messages that still come on a socket after the bridge has closed it were not received.
     if (this.webSocket.readyState > OPEN) return
@@ -89,7 +98,7 @@ export class ServerSocket {
       return
     }
     const message = parseClientFrame(data)
-    if ('refusal' in message) this.send(message.refusal)
+    if ('refusal' in message) this.#refuse(message.refusal)
     else if (this.#listener) this.#listener(message.value)
     else if (this.#waiting.push(message.value) > maxPendingRequests) {
       this.close(CLOSE.tryLater, 'maxPendingRequests')

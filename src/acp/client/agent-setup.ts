@@ -32,7 +32,7 @@ export class AgentSetup {
   succeeded(request: Message): void {
     const { effect } = ruleOf(request)
     const params = fieldsOf(request.params)
-    const call: Call = [`${request.method}`, params]
+    const call: Call = [request.method as string, params]
     if (effect === 'login') this.#login = call
     else if (effect === 'logout') this.loggedOut()
     else if (effect === 'configure-provider') this.#providers.set(keyOf(params.providerId), call)

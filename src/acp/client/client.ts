@@ -11,9 +11,10 @@
  * - *Over*: `#end` is the only way there.
  */
 
-import { backoff } from '../../client/internal.ts'
+import { backoff, callSafely } from '../../client/internal.ts'
 import { onAbort } from '../../internal/on-abort.ts'
 import { now } from '../../internal/timer.ts'
+import { limitDepth, tooDeepError } from '../depth-limit.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import {
   errorResponse,
@@ -121,14 +122,22 @@ export class AcpClient {
     return this.#ended
   }
 
-  async #write(message: Message): Promise<void> {
+  async #write(written: Message): Promise<void> {
     this.#life.signal.throwIfAborted()
+    const message = this.#limitDepth(written, (error) => this.#user.deliver(error))
+    if (!message) return
     try {
       await (this.#connection ? this.#post(message) : this.#initialize(message))
     } catch (error) {
       void this.#end(error)
       throw error
     }
+  }
+
+  #limitDepth(message: Message, respond: (error: Message) => void): Message | undefined {
+    const limited = limitDepth(message, respond)
+    if (limited !== message) callSafely(() => this.#settings.onError?.(tooDeepError()))
+    return limited
   }
 
   // Connections
@@ -322,7 +331,11 @@ export class AcpClient {
   // From the agent to the user
 
   /** Takes in a message of the server. `about` is the session whose stream it came on, or over WebSocket the one that it names. */
-  #receive(message: Message, about: string | undefined): void {
+  #receive(received: Message, about: string | undefined): void {
+    const message = this.#limitDepth(received, (refusal) =>
+      this.#send(refusal, about).catch((error) => this.#end(error)),
+    )
+    if (!message) return
     this.#subagents.observe(message)
     const session =
       about === undefined || this.#sessions.isOpen(about) ? about : this.#subagents.rootOf(about)

@@ -120,6 +120,8 @@ class HttpBridgeConnection implements BridgeConnection {
    */
   openSession(session: string): Promise<void> {
     const known = this.#sessions.get(session)
+    // A stream that is still closing would not bring the response.
+    if (known && this.#closedAt.has(session)) return known.whenRead.then(() => this.openSession(session))
     if (known) return known.whenOpen
     let hasOpened = false
     let onOpen = () => {}

@@ -1,9 +1,26 @@
 /** The client of ACP over HTTP. */
 
 import { checkUrl } from '../../client/internal.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { httpWire } from './http-connection.ts'
 import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
+
+const HTTP_OPTIONS: OptionNames<AcpHttpStreamOptions> = {
+  headers: true,
+  signal: true,
+  state: true,
+  retryMs: true,
+  maxRetryMs: true,
+  maxRetries: true,
+  connectTimeoutMs: true,
+  idleTimeoutMs: true,
+  onRetry: true,
+  onError: true,
+  fetch: true,
+  credentials: true,
+  maxBufferSize: true,
+}
 
 /**
  * The client side of {@link createAcpBridge}, for `client().connect(stream)` of `@agentclientprotocol/sdk` or anything else
@@ -29,6 +46,7 @@ import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
  * @throws TypeError or RangeError naming the option.
  */
 export function createAcpHttpStream(url: string | URL, options: AcpHttpStreamOptions = {}): AcpClientStream {
+  warnOfMisspelledOptions(options, HTTP_OPTIONS)
   const settings = checkClientOptions(checkUrl(url, options.fetch), options)
   return new AcpClient(settings, httpWire(settings)).stream
 }

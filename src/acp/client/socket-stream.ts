@@ -2,6 +2,7 @@
 
 import type { SseOptions } from '../../client/internal.ts'
 import { check, option } from '../../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
 import type { WebSocketConstructor } from './socket.ts'
@@ -30,6 +31,20 @@ export interface AcpWebSocketStreamOptions
   headers?: SseOptions['headers']
 }
 
+const SOCKET_OPTIONS: OptionNames<AcpWebSocketStreamOptions> = {
+  headers: true,
+  signal: true,
+  state: true,
+  retryMs: true,
+  maxRetryMs: true,
+  maxRetries: true,
+  connectTimeoutMs: true,
+  idleTimeoutMs: true,
+  onRetry: true,
+  onError: true,
+  WebSocket: true,
+}
+
 /**
  * ACP over WebSocket, in the place of {@link createAcpHttpStream} or of the SDK's `createWebSocketStream`. One socket carries all
  * sessions. `url` may begin with `http` or `ws`. The first message must be `initialize`.
@@ -49,6 +64,7 @@ export function createAcpWebSocketStream(
   url: string | URL,
   options: AcpWebSocketStreamOptions = {},
 ): AcpClientStream {
+  warnOfMisspelledOptions(options, SOCKET_OPTIONS)
   const settings = checkClientOptions(socketUrl(url), options)
   const WebSocket = option(options, 'WebSocket', 'function') ?? globalThis.WebSocket
   if (!WebSocket) throw new TypeError('WebSocket: this platform has none, so pass the one of the package ws')

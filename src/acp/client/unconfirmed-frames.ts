@@ -16,7 +16,8 @@ export class UnconfirmedFrames {
 
   /** The bridge has received so many messages in all. False for a number that cannot be. */
   confirm(received: unknown): boolean {
-    const count = Number(received) - this.#confirmedCount
+    if (typeof received !== 'number') return false
+    const count = received - this.#confirmedCount
     if (!(Number.isInteger(count) && count >= 0 && count <= this.#frames.length)) return false
     this.#frames.splice(0, count)
     this.#confirmedCount += count
