@@ -1,18 +1,19 @@
 /** A fetch handler as a Node handler, which takes the same care of slow and lost clients as a stream of a bus. */
 
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import { Buffer } from 'node:buffer'
+import type { Server, ServerResponse } from 'node:http'
 import type { Http2ServerResponse } from 'node:http2'
 import type { Socket } from 'node:net'
 import process from 'node:process'
 import { check } from '../internal/check.ts'
 import { type ChunkSource, sourceOf } from '../internal/chunk-source.ts'
+import { forwardable, withoutHopByHop } from '../internal/forwarding.ts'
 import { onAbort } from '../internal/on-abort.ts'
 import { after } from '../internal/timer.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,
   discardUnreadBody,
-  isDiscarded,
   isEventStream,
   isGone,
   type NodeRequest,
@@ -23,6 +24,7 @@ import {
   untilItsTurn,
   writeHead,
 } from './exchange.ts'
+import { requestOf } from './request.ts'
 
 export type FetchHandler = (request: Request) => Response | Promise<Response>
 
@@ -88,76 +90,11 @@ async function responseTo(handler: FetchHandler, request: Request | undefined): 
   try {
     const response = await handler(request)
     // By its shape, since a framework's own Response may be of another realm.
-    if (typeof response?.headers?.get === 'function' && !response.bodyUsed) return response
+    if (typeof response?.headers?.get === 'function' && !response.bodyUsed) return forwardable(response)
   } catch {
     // The message may be secret. A handler that wants it in a log writes it there itself.
   }
   return new Response(null, { status: 500 })
-}
-
-/** Undefined if a `Request` cannot have the URL or a header. */
-export function requestOf(req: NodeRequest, signal: AbortSignal): Request | undefined {
-  const { method = 'GET', url = '/', headers } = req
-  const scheme = (req.socket as { encrypted?: boolean } | undefined)?.encrypted ? 'https' : 'http'
-  const host = headers[':authority'] ?? headers.host ?? 'localhost'
-  const body = method === 'GET' || method === 'HEAD' ? null : requestBody(req as IncomingMessage)
-  const init = { method, headers: requestHeaders(req), body, duplex: 'half', signal }
-  try {
-    // Not `new URL(url, base)`: for that, `//other/path` names another host. Here it is a path.
-    const absolute = url.startsWith('/') ? `${scheme}://${host}${url}` : url
-    return new Request(absolute, init as RequestInit)
-  } catch {
-    return undefined
-  }
-}
-
-function requestBody(req: IncomingMessage): BodyInit {
-  return parsedBody(req) ?? unreadBody(req)
-}
-
-/**
- * After a body parser, as `express.json()`, the stream is at its end, and `req.body` has what was in it. A form comes back as
- * a form where its fields are plain, everything else as JSON.
- */
-function parsedBody(req: IncomingMessage & { body?: unknown }): BodyInit | undefined {
-  const { body, headers, readableEnded } = req
-  const wasEmpty = !headers['transfer-encoding'] && !Number(headers['content-length'])
-  if (!readableEnded || wasEmpty || body === undefined) return undefined
-  if (typeof body === 'string' || body instanceof Uint8Array) return body as BodyInit
-  const isForm = headers['content-type']?.startsWith('application/x-www-form-urlencoded')
-  return isForm ? new URLSearchParams(body as Record<string, string>) : JSON.stringify(body)
-}
-
-/** Read as the handler asks for it. A body that it leaves unread does not cost the connection. */
-function unreadBody(req: IncomingMessage): ReadableStream {
-  const chunks = req.iterator({ destroyOnReturn: false })
-  return new ReadableStream(
-    {
-      async pull(controller) {
-        if (isDiscarded(req))
-          throw new Error('the body of the request was not read before the response began')
-        const { done, value } = await chunks.next()
-        if (done) controller.close()
-        else controller.enqueue(new Uint8Array(value))
-      },
-      async cancel() {
-        await chunks.return?.()
-      },
-    },
-    { highWaterMark: 0 },
-  )
-}
-
-function requestHeaders({ rawHeaders, headers: { host, ':authority': authority } }: NodeRequest) {
-  const headers: [string, string][] = []
-  // Handlers that look at the host need not know of HTTP/2 (RFC 9113, § 8.3.1).
-  if (host === undefined && typeof authority === 'string') headers.push(['host', authority])
-  for (let at = 0; at < rawHeaders.length; at += 2) {
-    const name = rawHeaders[at] as string
-    // HTTP/2 carries method and path as headers of such names.
-    if (!name.startsWith(':')) headers.push([name, rawHeaders[at + 1] as string])
-  }
-  return headers
 }
 
 async function sendResponse(
@@ -169,7 +106,7 @@ async function sendResponse(
   const { status, statusText, headers, body } = response
   const reader = body?.getReader()
   if (statusText && req.httpVersionMajor < 2) res.statusMessage = statusText
-  writeHead(res, status, headers)
+  writeHead(res, status, req.httpVersionMajor < 2 ? headers : withoutHopByHop(headers))
   if (!reader || req.method === 'HEAD') {
     await reader?.cancel()
     res.end()
@@ -199,7 +136,8 @@ async function sendBody(
     if (isStream) queueMicrotask(() => queueMicrotask(() => (hasWaited = true)))
     const { done, value } = await reading
     if (gone.aborted || done) return
-    const isReady = res.write(value)
+    // A socket may hold a chunk beyond the next read, for which the source may reuse its buffer.
+    const isReady = res.write(typeof value === 'string' ? value : Buffer.copyBytesFrom(value))
     flush?.()
     if (!isReady) await untilDrained(res, gone)
     // The socket is written to with the next tick. Until then, the body gathers what comes, and it leaves as one chunk.

@@ -3,8 +3,9 @@
 import { type IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { check } from '../internal/check.ts'
+import { forwardable } from '../internal/forwarding.ts'
 import { writeHead } from './exchange.ts'
-import { requestOf } from './to-node-handler.ts'
+import { requestOf } from './request.ts'
 
 /** Decides on a request for a WebSocket: returns a function that takes the open socket, or the response that refuses it. */
 export type UpgradeHandler<Socket> = (
@@ -64,10 +65,11 @@ async function decide<Socket>(
   try {
     const answer = await handler(request)
     if (typeof answer === 'function') return answer
-    const { status, headers } = answer
+    const response = forwardable(answer)
+    const { status, headers } = response
     // The status of `Response.error()`, which no server can send.
     if (status === 0) throw new TypeError('no response')
-    return { status, headers, text: await answer.text() }
+    return { status, headers, text: await response.text() }
   } catch {
     return { status: 500, headers: new Headers(), text: '' }
   }

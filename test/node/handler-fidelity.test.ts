@@ -1,0 +1,83 @@
+import zlib from 'node:zlib'
+import express from 'express'
+import { expect, test } from 'vitest'
+import { resumable } from '../../src/fetch/index.ts'
+import { toNodeHandler } from '../../src/node/index.ts'
+import { handle, textOf } from '../support/http-fetch-handler.ts'
+import { serve, type TestServer } from '../support/http-server.ts'
+
+const urlOf = ({ port }: TestServer) => `http://127.0.0.1:${port}/`
+
+test.each([
+  ['host/admin?', '/public', 400],
+  ['host\\admin#', '/public', 400],
+  ['user@host', '/public', 400],
+  ['host', '/public/../admin', 400],
+  ['host', '/public/%2E./admin', 400],
+  ['host', '/public\\..\\admin', '/public%5C..%5Cadmin'],
+  ['[::1]:80', '/public?to=/../', '/public'],
+  ['', '/public', '/public'],
+])('the handler sees the path that middleware saw: Host %s, %s', async (host, path, expected) => {
+  const server = await handle((request) => new Response(new URL(request.url).pathname))
+  const { client, text } = await textOf(server, { path, headers: [['Host', host]] })
+  expect(text || client.status).toBe(expected)
+})
+
+test.each(['tag=a&tag=b', 'tag[]=a', 'user[name]=Änn&user[ids]=1&user[ids]=2', 'rows[0][a]=1&rows[1][a]='])(
+  'a parsed form keeps its fields, under headers that describe it: %s',
+  async (form) => {
+    const echo = toNodeHandler(({ body, headers }) => new Response(body, { headers }))
+    const server = await serve(express().use(express.urlencoded({ extended: true }), echo) as never, {
+      readsBody: true,
+    })
+    const response = await fetch(urlOf(server), {
+      method: 'POST',
+      headers: { 'content-type': 'application/x-www-form-urlencoded', 'content-encoding': 'gzip' },
+      body: new Uint8Array(zlib.gzipSync(form)),
+    })
+    expect(decodeURIComponent(await response.text())).toBe(form)
+  },
+)
+
+const ENCODED = {
+  gzip: zlib.gzipSync('hello'),
+  br: zlib.brotliCompressSync('hello'),
+  zstd: Buffer.from('28b52ffd200529000068656c6c6f', 'hex'),
+  unknown: Buffer.from('olleh'),
+}
+
+test.each(Object.entries(ENCODED))(
+  'a proxied response keeps Content-Encoding only if it is still encoded: %s',
+  async (coding, body) => {
+    const upstream = await handle(
+      () => new Response(new Uint8Array(body), { headers: { 'content-encoding': coding } }),
+    )
+    const direct = await (await fetch(urlOf(upstream))).text()
+    const proxy = () => fetch(urlOf(upstream))
+    const request = new Request('http://host/', { headers: { 'idempotency-key': 'k' } })
+    for (const response of [await fetch(urlOf(await handle(proxy))), await resumable(proxy)(request)]) {
+      expect([await response.text(), response.headers.get('content-encoding')]).toEqual([
+        direct,
+        direct === 'hello' ? null : coding,
+      ])
+    }
+  },
+)
+
+test('a handler may reuse its buffer', async () => {
+  const buffer = new Uint8Array(2)
+  let next = 48
+  const pull = (body: ReadableStreamDefaultController) =>
+    next < 51 ? body.enqueue(buffer.fill(next++)) : body.close()
+  const server = await handle(() => new Response(new ReadableStream({ pull }, { highWaterMark: 0 })))
+  expect((await textOf(server)).text).toBe('001122')
+})
+
+test('a client receives the 413 for a body that it is still sending', async () => {
+  const server = await handle(resumable(() => new Response('ok'), { maxRequestBytes: 1000 }))
+  const blob = new Blob([new Uint8Array(8_000_000)])
+  for (const body of [blob, blob.stream()]) {
+    const init = { method: 'POST', headers: { 'idempotency-key': 'k' }, body, duplex: 'half' }
+    expect(await (await fetch(urlOf(server), init)).json()).toMatchObject({ code: 'request_too_large' })
+  }
+})
