@@ -1,12 +1,17 @@
 /** Bytes as text, for logs that store JSON. */
 
 export function toBase64(bytes: Uint8Array): string {
+  return btoa(toBinaryString(bytes))
+}
+
+/** One character for each byte. */
+export function toBinaryString(bytes: Uint8Array): string {
   let text = ''
   // In pieces, since a call with more than about 100,000 arguments overflows the stack.
   for (let at = 0; at < bytes.length; at += 8192) {
-    text += String.fromCharCode(...bytes.subarray(at, at + 8192))
+    text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192))
   }
-  return btoa(text)
+  return text
 }
 
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {

@@ -1,6 +1,6 @@
 /**
- * The last bytes of an answer. Small pieces are copied into blocks, so that an answer of many tokens is a few objects in memory,
- * and a reader that is behind gets many of them at once.
+ * The last bytes of a response. Chunks are copied into blocks: a handler may reuse its buffer, a response of many tokens is a
+ * few objects in memory, and a reader that is behind gets many of them at once.
  */
 
 interface Block {
@@ -12,7 +12,9 @@ interface Block {
 }
 
 const MAX_BLOCK = 16_384
-/** The first block of an answer. The next ones are twice as large each, since most answers are short. */
+/** A larger chunk is split, so that a slow reader shows progress and a stalled one pins little. */
+const MAX_CHUNK = 65_536
+/** The first block of a response. The next ones are twice as large each, since most responses are short. */
 const MIN_BLOCK = 1024
 
 export class RecentBytes {
@@ -30,21 +32,22 @@ export class RecentBytes {
   /** Appends bytes that belong at an offset. If that leaves a gap, what was in front of it is dropped. */
   append(at: number, bytes: Uint8Array<ArrayBuffer>): void {
     if (at !== this.end) this.clear()
-    this.end = at + bytes.length
+    this.end = at
+    if (bytes.length <= MAX_CHUNK) this.#copy(bytes)
+    else
+      for (let from = 0; from < bytes.length; from += MAX_CHUNK)
+        this.#copy(bytes.subarray(from, from + MAX_CHUNK))
+  }
+
+  #copy(bytes: Uint8Array): void {
     let last = this.#blocks.at(-1)
     if (!last || last.length + bytes.length > last.bytes.length) {
       const size = Math.min(MAX_BLOCK, 2 * (last?.bytes.length ?? MIN_BLOCK / 2))
-      // A large piece is kept without a copy, unless its buffer is much larger: all of that would stay in memory.
-      const isLarge = bytes.length > size / 2 && bytes.length * 2 > bytes.buffer.byteLength
-      last = {
-        at,
-        bytes: isLarge ? bytes : new Uint8Array(Math.max(size, bytes.length)),
-        length: isLarge ? bytes.length : 0,
-      }
+      last = { at: this.end, bytes: new Uint8Array(bytes.length > size / 2 ? bytes.length : size), length: 0 }
       this.#blocks.push(last)
       this.size += last.bytes.length
-      if (isLarge) return
     }
+    this.end += bytes.length
     last.bytes.set(bytes, last.length)
     last.length += bytes.length
   }

@@ -3,6 +3,7 @@
  *
  * The log is a bus, in memory or shared by several processes. Its events, in the order in which a run has them:
  *
+ *     cancel    a stop that has overtaken its request; it ends the run if its sender has access to that
  *     claim     a process wants to run the handler; the first one does
  *     released  there is no answer to keep, so that claim is void, and the next one counts
  *     head      status and headers of the answer
@@ -11,25 +12,36 @@
  *               dropped its first events
  *     taken     how far the readers in a process are that does not run the handler; no offset: they have left
  *     end       complete, or why not; the first one counts, and nothing after it does
- *
- * An `end` in front of every claim is a stop that has overtaken its request.
  */
 
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusEvent, Frame } from '../core/event.ts'
 import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { now } from '../internal/timer.ts'
+import { after, settlesWithin } from '../internal/timer.ts'
+import { type Identity, mayAccess } from './access.ts'
 import { fromBase64 } from './base64.ts'
 import { Changes } from './changes.ts'
 import { RecentBytes } from './recent-bytes.ts'
 import type { RunErrorCode } from './wire.ts'
 
-export interface Claim {
+/** Bytes that a run with a response costs beside its body: 5,900 were measured for a finished one. */
+export const RUN_COST = 8192
+/** How long readers in this process wait for a shared log that makes no progress. */
+export const LOG_STALL_MS = 1000
+/** How often, and at what interval, the last events of a run are retried. */
+export const LOG_RETRIES = 60
+export const LOG_RETRY_MS = 1000
+const MAX_CANCELS = 8
+
+/** The optional members are digests, which runs stored by earlier releases lack. */
+export interface Claim extends Identity {
   /** The process that runs the handler. */
   readonly processId: string
-  readonly owner: string
   /** The run id that clients see. */
   readonly token: string
+  readonly route?: string
+  readonly body?: string
+  readonly name?: string | undefined
 }
 
 export interface Head {
@@ -61,8 +73,12 @@ export interface RunOptions {
 export class Run {
   readonly id: string
   readonly bus: BusLike
-  claim: (Claim & { readonly id: number }) | undefined
+  claim: Claim | undefined
   head: Head | undefined
+  /** The `Set-Cookie` headers for the starter. They are never stored in the log. */
+  cookies: readonly string[] = []
+  /** The senders of stops that arrived before any claim. */
+  cancels: readonly Identity[] = []
   end: RunEnd | undefined
   /** The last bytes of the body. */
   readonly recent = new RecentBytes()
@@ -74,8 +90,8 @@ export class Run {
   readonly news = new Changes()
   /** A reader took bytes, came or left. */
   readonly moves = new Changes()
-  /** When a reader last did so. */
-  movedAt = 0
+  /** Bytes from this offset on are not trimmed, since the shared log still needs them. */
+  pinnedFrom = Infinity
   /** Called once, with the first `end`. */
   onEnd: (() => void) | undefined
   /** Requests, readers and the writer in this process, which need the run. */
@@ -91,6 +107,7 @@ export class Run {
   /** The offset of the slowest reader here, as the other processes know it. */
   #reportedTaken: number | undefined
   #cost = 0
+  #lastEventId = 0
 
   constructor(id: string, bus: BusLike, options: RunOptions) {
     this.id = id
@@ -136,6 +153,54 @@ export class Run {
     return event
   }
 
+  /** Resolves with true if this claim is the first. */
+  async tryClaim(claim: Claim): Promise<boolean> {
+    try {
+      const { id } = await this.publish('claim', claim)
+      await this.until(() => this.#lastEventId >= id || this.end)
+      return this.claim?.token === claim.token
+    } catch (error) {
+      // The log may have stored the claim nevertheless. Later requests would wait for a handler that never runs.
+      void this.release(claim)
+      throw error
+    }
+  }
+
+  /** Frees the key. */
+  release({ token }: Claim): Promise<void> {
+    return this.#announce('released', { token })
+  }
+
+  /** Resolves with true when the present claim has a response or has ended, and with false if it is released. */
+  async responds(): Promise<boolean> {
+    const { claim } = this
+    await this.until(() => this.head || this.end || this.claim !== claim)
+    return this.claim === claim
+  }
+
+  isCancelledFor(starter: Identity): boolean {
+    return this.cancels.some((sender) => mayAccess(starter, sender))
+  }
+
+  /** Rejects if the handler runs in another process, and the log is unavailable. */
+  async stop(): Promise<void> {
+    if (this.end) return
+    await (this.isRemote ? this.publish('end', { how: 'run_stopped' }) : this.finish('run_stopped'))
+  }
+
+  /** Ends a run whose handler is in this process. If the log is unavailable, other processes learn of it later. */
+  async finish(how: RunEnd): Promise<void> {
+    if (this.isShared)
+      await settlesWithin(LOG_STALL_MS, this.#announce('end', { how, writer: this.#options.processId }))
+    this.endWith(how)
+  }
+
+  setHead(head: Head | undefined): void {
+    this.head ??= head
+    this.#countCost()
+    this.#tell()
+  }
+
   /** Adds bytes that belong at an offset of the body, and gives them to the readers here. */
   append(at: number, bytes: Uint8Array<ArrayBuffer>): void {
     if (this.end) return
@@ -159,7 +224,6 @@ export class Run {
 
   /** A reader came, left or took bytes. */
   moved(): void {
-    this.movedAt = now()
     this.moves.tell()
     if (this.claim && this.isRemote && !this.end) this.#reportTaken()
   }
@@ -172,7 +236,7 @@ export class Run {
 
   /** Drops the oldest bytes, but keeps the last `minBytes`. */
   trim(minBytes: number): void {
-    this.recent.trim(minBytes)
+    this.recent.trim(Math.max(minBytes, this.written - this.pinnedFrom))
     this.#countCost()
   }
 
@@ -181,6 +245,8 @@ export class Run {
     if (this.end) return
     this.end = how
     this.onEnd?.()
+    // It holds the request and its body.
+    this.onEnd = undefined
     this.#tell()
     this.moves.tell()
   }
@@ -197,6 +263,16 @@ export class Run {
     this.moves.tell()
   }
 
+  /** Publishes an event that other requests wait for. Resolves after the first attempt, and retries in the background. */
+  async #announce(type: 'end' | 'released', data: object, retries = LOG_RETRIES): Promise<void> {
+    try {
+      await this.publish(type, data)
+    } catch {
+      if (retries > 0) after(LOG_RETRY_MS, () => void this.#announce(type, data, retries - 1))
+      else this.endWith('run_failed')
+    }
+  }
+
   #read(): void {
     for (;;) {
       const frame = this.#log.next()
@@ -205,7 +281,7 @@ export class Run {
     }
     if (this.#log.hasEnded) {
       this.isReady = true
-      this.endWith('writer_lost')
+      if (this.isRemote) this.endWith('writer_lost')
     }
     this.#tell()
   }
@@ -222,22 +298,39 @@ export class Run {
     }
     if (frame.id === undefined) return
     const { id, type, data } = frame as BusEvent<string, never>
+    this.#lastEventId = id
     this.#isWhole ??= id === 1
-    if (type === 'repeat' && !this.#isWhole) {
-      Object.assign(this, data as Pick<Run, 'claim' | 'head'>)
-      this.#isWhole = true
-    }
+    if (type === 'repeat') this.#isWhole = true
     if (this.end || !this.#isWhole) return
-    if (type === 'taken') this.#moveRemoteReader(data)
-    else if (type === 'claim') this.claim ??= { id, ...(data as Claim) }
-    else if (type === 'released')
-      this.claim = this.claim?.token === (data as Claim).token ? undefined : this.claim
-    else if (type === 'head') this.head = data
-    else if (type === 'bytes') {
-      const { at, bytes } = data as { at: number; bytes: string }
-      // Bytes after a `repeat` are already here, unless this process has just joined.
-      if (at >= this.written) this.append(at, fromBase64(bytes))
-    } else if (type === 'end') this.endWith((data as { how: RunEnd }).how)
+    // If the backend loses a log, a retry can claim the key again while the first handler still writes.
+    const { writer } = data as { writer?: string }
+    if (writer && this.claim && writer !== this.claim.processId) return
+    if (type === 'bytes') this.#appendStored(data)
+    else if (type === 'taken') this.#moveRemoteReader(data)
+    else if (type === 'head') this.setHead(data)
+    else if (type === 'repeat') {
+      const { claim, head } = data as Pick<Run, 'claim' | 'head'>
+      this.claim ??= claim
+      this.setHead(head)
+    } else if (type === 'released') {
+      if (this.claim?.token === (data as Claim).token) this.claim = undefined
+    } else if (type === 'end') {
+      const { how } = data as { how: RunEnd }
+      // Other processes take this one for dead while it cannot reach the log.
+      if (how !== 'writer_lost' || this.isRemote) this.endWith(how)
+    } else {
+      if (type === 'claim') this.claim ??= data
+      if (type === 'cancel') this.cancels = [...this.cancels, data].slice(-MAX_CANCELS)
+      if (this.claim && this.isCancelledFor(this.claim)) this.endWith('run_stopped')
+    }
+  }
+
+  #appendStored({ at, bytes }: { at: number; bytes: string }): void {
+    // The process of the handler had these bytes before the log did.
+    if (!this.claim || (!this.isRemote && this.isReady)) return
+    // Bytes after a `repeat` are already here, unless this process has just joined.
+    const fresh = fromBase64(bytes).subarray(Math.max(0, this.written - at))
+    if (fresh.length > 0) this.append(Math.max(at, this.written), fresh)
   }
 
   #moveRemoteReader({ processId, at }: { processId: string; at?: number }): void {
@@ -265,8 +358,9 @@ export class Run {
   }
 
   #countCost(): void {
-    const difference = this.recent.size - this.#cost
-    this.#cost = this.recent.size
+    const cost = this.recent.size + (this.head && !this.isClosed ? RUN_COST : 0)
+    const difference = cost - this.#cost
+    this.#cost = cost
     if (difference !== 0) this.#options.onCost(difference)
   }
 }

@@ -2,51 +2,38 @@
  * The runs that this process knows, and the bounds on their memory.
  *
  * A run stays while somebody uses it: a request, a reader, or the handler's answer that is being written. Then it is idle,
- * and goes after `keepMs`, or sooner where others need the room.
+ * and goes after `keepMs`, or sooner where others need the room. Runs without a response have a bound of their own, so that
+ * refused and unknown requests evict nobody's data.
  */
 
 import { EventBus } from '../core/bus.ts'
-import type { BusLike } from '../core/bus-like.ts'
 import { freshEpoch } from '../core/options.ts'
 import { after, now } from '../internal/timer.ts'
+import { type Caller, logIdIn } from './access.ts'
 import { Changes } from './changes.ts'
+import type { Limits, OpenLog } from './options.ts'
 import { Processes } from './processes.ts'
-import { type Claim, Run } from './run.ts'
-import { tellEnd } from './writing.ts'
+import { RUN_COST, Run } from './run.ts'
 
-export interface RunsOptions {
-  readonly maxBytes: number
-  readonly maxTotalBytes: number
-  readonly keepMs: number
-  readonly open: ((id: string) => BusLike | Promise<BusLike>) | undefined
-}
-
-/** Bytes that a run costs beside its body: 5,900 were measured for a finished one. */
-const RUN_COST = 8192
 /** Bytes that come on top while its handler is writing, for the request, its signal and the stream. */
 const WRITER_COST = 8192
 /** How far the handler may be ahead of its readers while memory is short. */
 const SHORT_WINDOW = 65_536
-/** How long the end of the process waits for a shared log that may be away. Other processes notice by themselves that this one is gone. */
-const FAREWELL_MS = 1000
 /** Keys of dropped runs that are remembered, so that a late repeat does not start a second run. */
 const MAX_SPENT = 100_000
-/** Names that are remembered without `open`. */
-const MAX_NAMES = 10_000
-/** How many runs of one name are looked at. They may have different owners. */
-const RUNS_PER_NAME = 64
+/** Idle runs without a response, such as stops that wait for their request. */
+const MAX_EMPTY = 1000
+/** Bounds of the time after which a reader that takes nothing no longer holds a run. Within them, it is `keepMs`. */
+const MIN_READER_STALL_MS = 1000
+const MAX_READER_STALL_MS = 15_000
 
-interface NamedRun {
-  readonly id: string
-  readonly owner: string
-  /** The run id that clients see. */
-  readonly token: string
-}
+type RunCallback<T> = (run: Run | undefined) => Promise<T> | T
 
 export class Runs {
   /** The name of this process in the logs. */
   readonly processId = freshEpoch()
-  readonly #options: RunsOptions
+  readonly #options: Limits
+  readonly #openLog: OpenLog | undefined
   readonly #runs = new Map<string, Promise<Run>>()
   readonly #used = new Set<Run>()
   /** Called when the last run in use is released. */
@@ -54,30 +41,47 @@ export class Runs {
   /** Runs that nobody uses, the oldest first, with the function that cancels their timer. */
   readonly #idle = new Map<Run, () => void>()
   readonly #spent = new Set<string>()
-  readonly #names = new Map<string, EventBus>()
+  /** The idle runs without a response. */
+  readonly #empty = new Set<Run>()
   /** Handlers' answers that wait until memory is free. */
   readonly #waiting = new Set<Run>()
   readonly #processes: Processes | undefined
   #totalBytes = 0
-  #tokens = 0
   #isDrained = false
 
-  constructor(options: RunsOptions) {
+  constructor(options: Limits, open: OpenLog | undefined) {
     this.#options = options
-    const { open } = options
+    this.#openLog = open
     if (open) this.#processes = new Processes(this.processId, () => open('processes'))
   }
 
-  /** A run id for clients. It is no secret: to read a run takes its key or its name, and the right owner. */
-  newToken(): string {
-    return `${this.processId}_${this.#tokens++}`
+  get readerStallMs(): number {
+    return Math.max(MIN_READER_STALL_MS, Math.min(this.#options.keepMs, MAX_READER_STALL_MS))
+  }
+
+  get freeBytes(): number {
+    return Math.max(0, this.#options.maxTotalBytes - this.#totalBytes)
+  }
+
+  /** Like `with`, for the run that a request names by its run id or its key. */
+  withRunOf<T>(caller: Caller, callback: RunCallback<T>): Promise<T> {
+    const { token } = caller.command
+    if (token) return this.with(logIdIn(token) ?? caller.unscopedLogId, callback)
+    return this.with(caller.logId, async (run) => {
+      if (!this.#openLog || run?.claim || caller.isAnonymous) return callback(run)
+      const isStoredUnscoped = await this.with(
+        caller.unscopedLogId,
+        (earlier) => earlier?.claim ?? earlier?.end,
+      )
+      return isStoredUnscoped ? this.with(caller.unscopedLogId, callback) : callback(run)
+    })
   }
 
   /**
    * Calls back with the run of this id, which may have no claim yet, and keeps it until the callback's promise settles.
    * Undefined means that the run was dropped, and must not start again.
    */
-  async with<T>(id: string, callback: (run: Run | undefined) => Promise<T> | T): Promise<T> {
+  async with<T>(id: string, callback: RunCallback<T>): Promise<T> {
     if (this.#spent.has(id)) return callback(undefined)
     let opening = this.#runs.get(id)
     if (!opening) {
@@ -98,8 +102,7 @@ export class Runs {
   /** Keeps a run until the returned function is called. */
   use(run: Run): () => void {
     if (run.uses++ === 0) {
-      this.#idle.get(run)?.()
-      this.#idle.delete(run)
+      this.#leaveIdle(run)
       this.#used.add(run)
       this.#processes?.add(run)
     }
@@ -111,39 +114,39 @@ export class Runs {
     }
   }
 
-  /** Keeps a run, and counts the memory of its handler, until `write` settles. */
-  async whileWriting(run: Run, write: () => Promise<void>): Promise<void> {
+  /** Like `use`, and counts the memory of the handler and its request. */
+  useForWriting(run: Run, requestBytes: number): () => void {
     const release = this.use(run)
-    this.#grow(WRITER_COST)
-    try {
-      await write()
-    } finally {
-      this.#grow(-WRITER_COST)
+    this.#grow(WRITER_COST + requestBytes)
+    return () => {
+      this.#grow(-WRITER_COST - requestBytes)
       release()
     }
   }
 
-  /** Whether memory is short, after idle runs have gone. */
-  get isFull(): boolean {
-    this.#makeRoom()
-    return this.#totalBytes > this.#options.maxTotalBytes
+  /** Whether a new response fits. Evicts idle runs if necessary. */
+  admits(requestBytes: number): boolean {
+    const needed = RUN_COST + requestBytes
+    return needed <= this.#options.maxTotalBytes && this.#makeRoom(needed)
   }
 
-  /** Whether the handler's answer may go on after the byte `written`. */
-  hasRoom(run: Run, written: number): boolean {
-    return written - run.taken < this.#windowOf(run)
+  /** Whether the handler may write more. */
+  hasRoom(run: Run): boolean {
+    return run.written - run.taken < this.#windowOf(run)
   }
 
   /** Settles when `hasRoom` is true, or the run has ended. */
-  async room(run: Run, written: number): Promise<void> {
-    const since = now()
-    while (!run.end && !this.hasRoom(run, written)) {
-      if (this.isFull) this.#waiting.add(run)
-      // Not from now on: it may have been woken to look for free memory.
-      const waitedMs = now() - Math.max(since, run.movedAt)
-      const cancel = after(Math.max(0, this.#options.keepMs - waitedMs), () => {
+  async room(run: Run): Promise<void> {
+    let since = now()
+    let { taken } = run
+    while (!run.end && !this.hasRoom(run)) {
+      if (!this.#makeRoom()) this.#waiting.add(run)
+      if (run.taken !== taken) since = now()
+      taken = run.taken
+      const cancel = after(Math.max(0, since + this.#options.keepMs - now()), () => {
+        since = now()
         if (run.readers.size > 0) run.forgetRemoteReaders()
-        else void tellEnd(run, 'run_stopped')
+        else void run.finish('run_stopped')
       })
       await run.moves.next()
       cancel()
@@ -170,54 +173,27 @@ export class Runs {
     while (this.#used.size > 0 && !isLate) await this.#quiet.next()
     cancel()
     const written = [...this.#used].filter((run) => run.claim && !run.isRemote && !run.end)
-    await settledWithin(FAREWELL_MS, Promise.all(written.map((run) => tellEnd(run, 'writer_lost'))))
-    for (const run of written) run.endWith('writer_lost')
-    if (!this.#options.open) return
+    await Promise.all(written.map((run) => run.finish('writer_lost')))
+    if (!this.#openLog) return
     this.#isDrained = true
     for (const run of this.#idle.keys()) this.#drop(run)
-  }
-
-  async stop(run: Run): Promise<void> {
-    if (!run.end) await run.publish('end', { how: 'run_stopped' })
-  }
-
-  /** Remembers that a run has this name. */
-  async name(name: string, { id, claim }: Run): Promise<void> {
-    const { owner, token } = claim as Claim
-    await this.#withBusOf(name, (bus) =>
-      bus.publish({ type: 'run', data: { id, owner, token } satisfies NamedRun }),
-    )
-  }
-
-  /** The last runs of a name, the newest first. */
-  async named(name: string): Promise<NamedRun[]> {
-    const runs: NamedRun[] = []
-    // Names that were never given must not push out those that were.
-    if (!this.#options.open && !this.#names.has(name)) return runs
-    await this.#withBusOf(name, async (bus) => {
-      for await (const frame of bus.subscribe({ from: { last: RUNS_PER_NAME } })) {
-        if (frame.type === 'replay_complete') break
-        if (frame.type === 'run') runs.unshift(frame.data as NamedRun)
-      }
-    })
-    return runs
   }
 
   async #open(id: string): Promise<Run> {
     try {
       // The run keeps its bytes itself, so a log that nobody else reads keeps nothing. Nor does it need an epoch of its own.
-      const bus = (await this.#options.open?.(id)) ?? new EventBus({ ringSize: 0, epoch: 'run' })
+      const bus = (await this.#openLog?.(id)) ?? new EventBus({ ringSize: 0, epoch: 'run' })
       const { maxBytes } = this.#options
       const run = new Run(id, bus, {
         processId: this.processId,
-        isShared: this.#options.open !== undefined,
+        isShared: this.#openLog !== undefined,
         maxBytes,
         onCost: (bytes) => this.#grow(bytes),
       })
-      this.#grow(RUN_COST)
-      // Not every run comes to the questions about memory that a handler's answer asks: a stop for an unknown key does not.
-      this.#makeRoom()
       await run.until(() => run.isReady)
+      // This process wrote the run, and gave up on storing its end.
+      if (!run.isRemote && !run.end) void run.finish('writer_lost')
+      if (run.head) this.#makeRoom()
       return run
     } catch (error) {
       this.#runs.delete(id)
@@ -225,12 +201,15 @@ export class Runs {
     }
   }
 
-  /** Drops idle runs, the oldest first, while memory is short. */
-  #makeRoom(): void {
+  /** Drops idle runs, the oldest first, until `bytes` more fit. Returns whether they do. */
+  #makeRoom(bytes = 0): boolean {
+    const limit = this.#options.maxTotalBytes - bytes
+    if (this.#totalBytes <= limit) return true
     for (const run of this.#idle.keys()) {
-      if (this.#totalBytes <= this.#options.maxTotalBytes) return
-      this.#drop(run)
+      if (run.head) this.#drop(run)
+      if (this.#totalBytes <= limit) return true
     }
+    return false
   }
 
   #wakeNext(): void {
@@ -239,7 +218,7 @@ export class Runs {
   }
 
   #windowOf(run: Run): number {
-    if (!this.isFull) return this.#options.maxBytes
+    if (this.#makeRoom()) return this.#options.maxBytes
     run.trim(Math.max(SHORT_WINDOW, run.written - run.taken))
     return run.readers.size > 0 ? Math.min(SHORT_WINDOW, this.#options.maxBytes) : 0
   }
@@ -249,61 +228,43 @@ export class Runs {
     this.#used.delete(run)
     if (this.#used.size === 0) this.#quiet.tell()
     if (run.isClosed) return
-    if (this.#isDrained || (!run.claim && !run.end)) this.#drop(run)
-    else
-      this.#idle.set(
-        run,
-        after(this.#options.keepMs, () => this.#drop(run)),
-      )
+    const hasState = run.claim || run.end || (run.cancels.length > 0 && !run.isShared)
+    if (this.#isDrained || !hasState) {
+      this.#drop(run)
+      return
+    }
+    const { keepMs, maxTotalBytes } = this.#options
+    this.#idle.set(
+      run,
+      after(keepMs, () => this.#drop(run)),
+    )
+    if (!run.head) this.#empty.add(run)
+    const [oldest] = this.#empty
+    if (oldest && this.#empty.size > Math.min(MAX_EMPTY, Math.ceil(maxTotalBytes / RUN_COST)))
+      this.#drop(oldest)
     // This run can be dropped now, for one that waits.
     this.#wakeNext()
   }
 
-  #drop(run: Run): void {
-    this.#processes?.delete(run)
+  #leaveIdle(run: Run): void {
     this.#idle.get(run)?.()
     this.#idle.delete(run)
+    this.#empty.delete(run)
+  }
+
+  #drop(run: Run): void {
+    this.#processes?.delete(run)
+    this.#leaveIdle(run)
     this.#runs.delete(run.id)
     // A shared log still has the run. In memory, nothing else prevents that a late repeat runs the handler again.
-    if (run.claim && !this.#options.open) remember(this.#spent, run.id)
+    if (run.claim && !this.#openLog) remember(this.#spent, run.id)
     run.close()
-    this.#grow(-RUN_COST)
   }
 
   #grow(difference: number): void {
     this.#totalBytes += difference
     if (difference < 0) this.#wakeNext()
   }
-
-  /** Calls back with the runs of a name. A shared log is closed afterwards, since an open one may keep the process alive. */
-  async #withBusOf(name: string, callback: (bus: BusLike) => unknown): Promise<void> {
-    const bus = await this.#busOf(name)
-    try {
-      await callback(bus)
-    } finally {
-      if (this.#options.open) await bus.close()
-    }
-  }
-
-  #busOf(name: string): BusLike | Promise<BusLike> {
-    const { open } = this.#options
-    if (open) return open(name)
-    const bus = this.#names.get(name) ?? new EventBus({ ringSize: RUNS_PER_NAME })
-    // Moved to the end of the map, so that the name that was not used for longest is dropped first.
-    this.#names.delete(name)
-    this.#names.set(name, bus)
-    if (this.#names.size > MAX_NAMES) this.#names.delete(this.#names.keys().next().value as string)
-    return bus
-  }
-}
-
-/** Settles with the promise, or after `ms`. */
-async function settledWithin(ms: number, promise: Promise<unknown>): Promise<void> {
-  let cancel = () => {}
-  const timeout = new Promise<void>((resolve) => {
-    cancel = after(ms, resolve, 'awaited')
-  })
-  await Promise.race([promise, timeout]).finally(cancel)
 }
 
 function remember(ids: Set<string>, id: string): void {

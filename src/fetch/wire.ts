@@ -15,6 +15,8 @@ export type Verb = 'start' | 'resume' | 'stop'
 
 export const KEY_HEADER = 'idempotency-key'
 export const RUN_HEADER = 'resumable-run'
+/** Set on the handler's request. If that is forwarded to a service on the same shared log, the key names another run there. */
+export const VIA_HEADER = 'resumable-via'
 
 /** Why the rest of an answer cannot be had. It is the `code` of the error that the client's body fails with. */
 export type RunErrorCode =
@@ -28,6 +30,17 @@ export type RunErrorCode =
   | 'run_stopped'
   /** The process that ran the handler is gone. */
   | 'writer_lost'
+
+/** Why a request was refused without calling the handler. */
+export type RequestErrorCode =
+  /** 400: a malformed `Resumable-Run` header, or a body that `nameOf` cannot parse. */
+  | 'invalid_request'
+  /** 413: the body exceeds `maxRequestBytes`. */
+  | 'request_too_large'
+  /** 422: the key was used with another body, or by another caller. */
+  | 'key_reused'
+  /** 503: memory is full, or the shared log is unavailable. Retrying is safe. */
+  | 'unavailable'
 
 /** The bytes of an end mark. */
 export function endMark(digits: string): Uint8Array<ArrayBuffer> {

@@ -1,5 +1,5 @@
 /** Copies chunks, which have `size` bytes in all, into one. */
-export function joinBytes(chunks: readonly Uint8Array[], size: number): Uint8Array {
+export function joinBytes(chunks: readonly Uint8Array[], size: number): Uint8Array<ArrayBuffer> {
   const joined = new Uint8Array(size)
   let at = 0
   for (const chunk of chunks) {

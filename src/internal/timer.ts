@@ -25,3 +25,12 @@ export function after(ms: number, callback: () => void, awaited?: 'awaited'): ()
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => after(ms, resolve, 'awaited'))
 }
+
+/** Resolves with true when the promise resolves, or with false after `ms` milliseconds. Rejects if the promise does. */
+export async function settlesWithin(ms: number, promise: Promise<unknown>): Promise<boolean> {
+  let cancel = () => {}
+  const timeout = new Promise<boolean>((resolve) => {
+    cancel = after(ms, () => resolve(false), 'awaited')
+  })
+  return Promise.race([promise.then(() => true), timeout]).finally(cancel)
+}

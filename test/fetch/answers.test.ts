@@ -248,33 +248,6 @@ describe('the body fails with a code', () => {
   })
 })
 
-test.each(['head', 'bytes'])('a run fails at once if its log is away from the %s on', async (type) => {
-  const signals: AbortSignal[] = []
-  let isAway = false
-  const open = () => {
-    const bus = new EventBus()
-    const publish = bus.publish.bind(bus)
-    bus.publish = (input) => {
-      isAway ||= input.type === type
-      if (isAway) throw new Error('the log is away')
-      return publish(input)
-    }
-    return bus
-  }
-  const handler = ({ signal }: Request) => {
-    signals.push(signal)
-    // It never ends by itself.
-    const body = new ReadableStream({ start: (controller) => controller.enqueue('lost') })
-    return new Response(body)
-  }
-  const { fetch } = fetchWire(resumable(handler, { open }))
-  const answer = resumingFetch({ fetch })(URL, { method: 'POST' }).then((response) => response.text())
-  expect(await codeOf(answer)).toBe('run_failed')
-  expect(signals.map(({ aborted }) => aborted)).toEqual([true])
-  // Else the end is published again and again.
-  isAway = false
-})
-
 test('where the log refuses the claim and yet has it, the next request runs the handler', async () => {
   let calls = 0
   let claims = 0

@@ -92,15 +92,18 @@ describe('a name', () => {
     const wrapped = resumable(handler, { nameOf: () => 'chat' })
     await wrapped(ask('ann'))
     for (let other = 0; other < 10_000; other++) await wrapped.replay(new Request(URL), `${other}`)
-    expect((await wrapped.replay(new Request(URL), 'chat')).status).toBe(200)
+    expect((await wrapped.replay(ask('ann'), 'chat')).status).toBe(200)
   })
 
   test('may be a number in the body, and is text in the URL that asks for it', async () => {
     const { calls, handler } = scripted()
     const wrapped = resumable(handler, { nameOf: async (request) => (await request.json()).id })
     await wrapped(ask('ann', {}, '{"id":7}'))
-    expect((await wrapped.replay(new Request(URL), '7')).status).toBe(200)
-    await expect(wrapped(ask('ann', { 'idempotency-key': 'l' }, '{"id":{}}'))).rejects.toThrow(/nameOf/)
+    expect((await wrapped.replay(ask('ann'), '7')).status).toBe(200)
+    for (const body of ['{"id":{}}', '{', 'null', '']) {
+      const response = await wrapped(ask('ann', { 'idempotency-key': 'l' }, body))
+      expect([response.status, (await response.json()).code]).toEqual([400, 'invalid_request'])
+    }
     expect(calls).toHaveLength(1)
   })
 

@@ -30,7 +30,11 @@ const MAY_IMPORT: Record<string, Allowance> = {
 }
 
 /** Packages that the build puts into the package itself, with their notice. */
-const BUNDLED = ['client/block-parser.ts imports eventsource-parser']
+const BUNDLED = [
+  'client/block-parser.ts imports eventsource-parser',
+  'fetch/digest.ts imports @noble/hashes/sha2.js',
+  'fetch/digest.ts imports @noble/hashes/utils.js',
+]
 
 const files = readSources()
 const outsideNode = files.filter((file) => !['node', 'redis', 'sqlite'].includes(file.unit))

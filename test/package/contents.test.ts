@@ -46,6 +46,17 @@ describe('the tarball', () => {
     }
   })
 
+  test.each(['js', 'cjs'])(
+    'holds the license of the bundled hash function in fetch.%s',
+    async (extension) => {
+      const words = async (...path: string[]) =>
+        (await readFile(join(...path), 'utf8')).replace(/[\s*]+/g, ' ').trim()
+      expect(await words(project().packageDirectory, `dist/fetch.${extension}`)).toContain(
+        await words(ROOT, 'node_modules/@noble/hashes/LICENSE'),
+      )
+    },
+  )
+
   test('holds the notice of the parser beside its code, and nothing of its types', async () => {
     const notice = await readFile(join(ROOT, 'node_modules/eventsource-parser/LICENSE'), 'utf8')
     const words = (text: string) => text.replace(/[\s*]+/g, ' ').trim()

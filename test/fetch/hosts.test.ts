@@ -1,0 +1,58 @@
+import { expect, test, vi } from 'vitest'
+import { resumable } from '../../src/fetch/index.ts'
+import { scripted } from '../support/fetch-answers.ts'
+import { keyed, outcome } from '../support/fetch-requests.ts'
+import { streamOf } from '../support/fetch-wire.ts'
+
+test('a proxied request keeps its class, its body and the properties of middleware', async () => {
+  class HostRequest extends Request {
+    declare user: string
+    get path() {
+      return new URL(this.url).pathname
+    }
+  }
+  const proxy = new Proxy(Object.assign(new HostRequest(keyed({}, 'hi')), { user: 'ann' }), {
+    get(target, name) {
+      const value = Reflect.get(target, name)
+      return typeof value === 'function' ? value.bind(target) : value
+    },
+  })
+  const route = resumable(
+    async (request: HostRequest) => new Response(`${request.path} ${request.user} ${await request.text()}`),
+  )
+  expect(await outcome(route(proxy))).toBe('200 /chat ann hi')
+})
+
+test.each(['end', 'fail'] as const)(
+  'waitUntil lasts beyond a disconnect, until the body’s %s',
+  async (how) => {
+    const { calls, handler } = scripted()
+    const route = resumable((request, _tasks: Promise<void>[]) => handler(request), {
+      waitUntil: (finished, _request, tasks) => tasks.push(finished),
+    })
+    const tasks: Promise<void>[] = []
+    await (await route(keyed(), tasks)).body?.cancel()
+    const onFinished = vi.fn()
+    const finished = Promise.all(tasks).then(onFinished)
+    await new Promise(setImmediate)
+    expect(onFinished).not.toHaveBeenCalled()
+    calls[0]?.[how]()
+    await finished
+  },
+)
+
+test.each([10, 16_384, 200_000])('a handler may reuse a buffer of %i bytes', async (size) => {
+  const buffer = new Uint8Array(size)
+  let next = 48
+  const pull = (body: ReadableStreamDefaultController) =>
+    next < 51 ? body.enqueue(buffer.fill(next++)) : body.close()
+  const route = resumable(() => new Response(new ReadableStream({ pull }, { highWaterMark: 0 })))
+  await outcome(route(keyed()))
+  expect(await (await route(keyed())).text()).toBe([...'012'].map((digit) => digit.repeat(size)).join(''))
+})
+
+test('a run retains no hop-by-hop header', async () => {
+  const headers = { connection: 'x-hop', 'x-hop': '1', 'transfer-encoding': 'chunked', 'x-kept': '1' }
+  const response = await resumable(() => new Response(streamOf(['a']), { headers }))(keyed())
+  expect(Object.keys(headers).filter((name) => response.headers.has(name))).toEqual(['x-kept'])
+})

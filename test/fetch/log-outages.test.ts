@@ -1,0 +1,113 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { type Resumable, resumable } from '../../src/fetch/index.ts'
+import { type BusLike, EventBus, type PublishInput } from '../../src/index.ts'
+import { scripted, textReader } from '../support/fetch-answers.ts'
+import { keyed, outcome } from '../support/fetch-requests.ts'
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
+afterEach(() => void vi.useRealTimers())
+
+/** Shared logs that can fail, at once or after a timeout. */
+function backend(timeoutMs = 0) {
+  const logs = new Map<string, EventBus>()
+  const state = { isDown: false, openLogs: [] as EventBus[], stored: [] as PublishInput[] }
+  async function reach() {
+    if (!state.isDown) return
+    if (timeoutMs) await new Promise((resolve) => setTimeout(resolve, timeoutMs))
+    throw Object.assign(new Error('down'), { code: 'backend_unavailable' })
+  }
+  async function open(id: string) {
+    await reach()
+    const log = logs.get(id) ?? new EventBus()
+    logs.set(id, log)
+    return {
+      subscribe: log.subscribe.bind(log),
+      async publish(input: PublishInput) {
+        await reach()
+        state.stored.push(input)
+        if (input.type === 'run') state.openLogs.push(log)
+        return log.publish(input)
+      },
+      close() {
+        state.openLogs = state.openLogs.filter((other) => other !== log)
+      },
+    } as unknown as BusLike
+  }
+  return Object.assign(state, { open })
+}
+
+test.each([0, 10_000])(
+  'a response reaches its reader during an outage, and the log afterwards (timeout %i ms)',
+  async (ms) => {
+    const log = backend(ms)
+    const { calls, handler } = scripted()
+    const text = (await resumable(handler, { open: log.open })(keyed())).text()
+    calls[0]?.write('before ')
+    await vi.advanceTimersByTimeAsync(0)
+    log.isDown = true
+    calls[0]?.write('x'.repeat(200_000))
+    calls[0]?.end()
+    await vi.advanceTimersByTimeAsync(1000)
+    expect(await text).toBe(`before ${'x'.repeat(200_000)}`)
+    log.isDown = false
+    await vi.advanceTimersByTimeAsync(11_000)
+    expect(await (await resumable(handler, { open: log.open })(keyed())).text()).toBe(await text)
+    expect(calls).toHaveLength(1)
+  },
+)
+
+test('the process of a run still replays and stops it during an outage', async () => {
+  const log = backend()
+  const { calls, handler } = scripted()
+  const route = resumable(handler, { open: log.open, nameOf: () => 'chat' })
+  await route(keyed())
+  log.isDown = true
+  calls[0]?.write('text')
+  expect(await textReader(await route.replay(keyed(), 'chat')).next()).toBe('text')
+  await route.stop(keyed(), 'chat')
+  expect(calls[0]?.request.signal.aborted).toBe(true)
+})
+
+test.each([
+  [false, '503 unavailable'],
+  [true, '200 hi'],
+])('with failOpen: %s, a new request during an outage gets %s', async (failOpen, expected) => {
+  const log = backend()
+  log.isDown = true
+  const route = resumable((request) => new Response(request.body), { open: log.open, failOpen })
+  expect(await outcome(route(keyed({}, 'hi')))).toBe(expected)
+  expect(await outcome(route(keyed({ range: 'bytes=1-' })))).toBe('503 unavailable')
+})
+
+test('failOpen does not call a handler again that has thrown', async () => {
+  const handler = vi.fn(() => Promise.reject(new Error('failed')))
+  await expect(resumable(handler, { open: backend().open, failOpen: true })(keyed())).rejects.toThrow(
+    'failed',
+  )
+  expect(handler).toHaveBeenCalledOnce()
+})
+
+test('the logs of a name stay open, and so do not expire, until the run has finished', async () => {
+  const log = backend()
+  const { calls, handler } = scripted()
+  await resumable(handler, { open: log.open, nameOf: () => 'chat' })(keyed())
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(log.openLogs).toHaveLength(2)
+  calls[0]?.end()
+  await vi.advanceTimersByTimeAsync(0)
+  expect(log.openLogs).toEqual([])
+})
+
+test('a log holds no credential, key, name or cookie', async () => {
+  const log = backend()
+  const handler = () => new Response('text', { headers: { 'set-cookie': 'PRIVATE' } })
+  const route = resumable(handler, { open: log.open, nameOf: () => 'PRIVATE' })
+  expect(await outcome(route(keyed({ cookie: 'PRIVATE', 'idempotency-key': 'PRIVATE' })))).toBe('200 text')
+  expect(JSON.stringify(log.stored)).not.toContain('PRIVATE')
+})
+
+test('a gateway can forward its request unchanged to a service on the same log', async () => {
+  const { open } = backend()
+  const service: Resumable<[]> = resumable(() => new Response('hello'), { open })
+  expect(await outcome(resumable(service, { open })(keyed()))).toBe('200 hello')
+})
