@@ -7,11 +7,19 @@ import { resyncFor } from '../core/replay.ts'
 import type { BusLike, ReplayComplete } from '../index.ts'
 import { checkAgainst } from '../internal/bus-hooks.ts'
 import type { BytePump, EndReason } from '../internal/byte-pump.ts'
+import { warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { type Cursor, parseCursor } from '../last-event-id/index.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
 import { type ClientCursor, EventStream } from './event-stream.ts'
-import { checkServerOptions, retryBlock, type SseStreamOptions, type StreamSettings } from './options.ts'
+import {
+  checkServerOptions,
+  retryBlock,
+  type SseStreamOptions,
+  STREAM_OPTIONS,
+  type StreamSettings,
+} from './options.ts'
+import { cursorOnBus } from './view.ts'
 
 interface SseRequest {
   readonly method?: string | undefined
@@ -39,9 +47,10 @@ export function answerSse(
   options: SseStreamOptions,
   bytes: Bytes,
 ): SseAnswer {
+  warnOfMisspelledOptions(options, STREAM_OPTIONS)
   const { settings, headers } = checkServerOptions(options)
   const { signal, from, filter, warnings, label, maxQueuedBytes } = options
-  const { client, queueSize } = readQuery(request.url, lastEventId, options)
+  const { client, queueSize } = readQuery(request.url, lastEventId, bus.epoch, options)
   const { cursor } = client
   const sentCursor = cursor !== undefined || client.invalid !== undefined
   const isBad = queueSize !== null && !isQueueSize(queueSize)
@@ -109,17 +118,19 @@ function headAnswer({ method }: SseRequest, headers: Headers): SseAnswer {
   return { status: 204, headers }
 }
 
-/** The cursor, and the queue size that the client asks for, both as they came. The header wins, even an invalid one. */
+/** The cursor and the queue size that the client asks for. The header wins, even an invalid one. */
 function readQuery(
   url: string | undefined,
   lastEventId: unknown,
-  { lastEventIdParam = 'lastEventId', maxQueuedParam }: SseStreamOptions,
+  epoch: string,
+  { lastEventIdParam = 'lastEventId', maxQueuedParam, view }: SseStreamOptions,
 ): { client: ClientCursor; queueSize: string | null } {
   const query = new URLSearchParams(url?.replace(/#.*/s, '').replace(/^[^?]*/, ''))
   let invalid: string | undefined
-  const cursor = parseCursor(lastEventId || query.get(lastEventIdParam), (value) => {
+  const sent = parseCursor(lastEventId || query.get(lastEventIdParam), (value) => {
     invalid = value
   })
+  const cursor = sent && view !== undefined ? cursorOnBus(sent, epoch, view) : sent
   const queueSize = maxQueuedParam === undefined ? null : query.get(maxQueuedParam)
   return { client: { cursor, invalid }, queueSize }
 }

@@ -17,6 +17,7 @@ import type { Kept } from '../internal/kept.ts'
 import { cursorBlock, frameBlock } from '../sse/block.ts'
 import type { StreamSettings } from './options.ts'
 import type { SerialisedSnapshot } from './snapshot-source.ts'
+import { viewEpoch } from './view.ts'
 
 /** One frame, ready to be written. */
 export interface EncodedFrame {
@@ -52,6 +53,8 @@ export class FrameEncoder {
   /** The key under which an event's encoding for this stream is kept, and the epoch that the key is for. */
   #key = ''
   #keyEpoch: string | undefined
+  /** The last result of `viewEpoch`. */
+  #hashed: { readonly epoch: string; readonly hash: string } | undefined
 
   constructor(bus: BusLike, settings: StreamSettings, encode: Bytes['encode']) {
     this.#bus = bus
@@ -140,6 +143,8 @@ export class FrameEncoder {
   }
 
   #encodingsOf(kept: Kept): Encodings {
+    // There may be a view per user, and the ring would retain a copy of each event for each one. The JSON is still shared.
+    if (this.#settings.view !== undefined) return {}
     kept.wire ??= { own: {} }
     const wire = kept.wire as KeptEncodings
     const { format } = this.#settings
@@ -151,7 +156,10 @@ export class FrameEncoder {
   }
 
   #epochInId(epoch: string): string | undefined {
-    return this.#settings.cursor === 'id' ? undefined : epoch
+    const { cursor, view } = this.#settings
+    if (view === undefined) return cursor === 'id' ? undefined : epoch
+    if (this.#hashed?.epoch !== epoch) this.#hashed = { epoch, hash: viewEpoch(epoch, view) }
+    return this.#hashed.hash
   }
 }
 

@@ -3,6 +3,7 @@
 import type { AnyEvents, EventOf, Frame, SubscribeOptions } from '../index.ts'
 import type { EndReason } from '../internal/byte-pump.ts'
 import { check, checkSignal, type Kind, wrongType } from '../internal/check.ts'
+import type { OptionNames } from '../internal/misspelled-options.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
 
@@ -48,6 +49,12 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   snapshot?: SnapshotOption | undefined
   /**
+   * Names what `snapshot` and `filter` depend on, such as the user's team or role; any string. If it differs from the view of the
+   * client's last connection, the client gets `state_resync_required` and a fresh snapshot. Only a hash of it is sent, in place of
+   * the epoch in the ids. `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
+   */
+  view?: string | undefined
+  /**
    * `'epoch'` (default) writes `id: <epoch>:<id>`, which survives a restart of the bus; `'id'` the bare id. `false` writes no
    * ids and no cursor blocks: a client that reconnects gets what comes from then on.
    */
@@ -88,6 +95,34 @@ export interface SseStreamOptions<Events = AnyEvents>
   onOpen?: ((opened: StreamOpened) => void) | undefined
   /** The stream is over; once per response. What it throws is reported as `callback_error`. */
   onClose?: ((closed: StreamClosed) => void) | undefined
+}
+
+export const STREAM_OPTIONS: OptionNames<SseStreamOptions> = {
+  from: true,
+  filter: true,
+  label: true,
+  warnings: true,
+  maxQueued: true,
+  maxQueuedBytes: true,
+  signal: true,
+  snapshot: true,
+  view: true,
+  cursor: true,
+  cursorBlocks: true,
+  data: true,
+  event: true,
+  heartbeatMs: true,
+  heartbeatEvent: true,
+  retryMs: true,
+  stallTimeoutMs: true,
+  closeTimeoutMs: true,
+  headers: true,
+  format: true,
+  lastEventIdParam: true,
+  maxQueuedParam: true,
+  onLimit: true,
+  onOpen: true,
+  onClose: true,
 }
 
 /** The options that every kind of stream has. They mean what they mean in `SseStreamOptions`. */
@@ -137,6 +172,7 @@ const RULES = {
   onOpen: 'function',
   onClose: 'function',
   snapshot: 'function or object',
+  view: 'string',
   lastEventIdParam: 'string',
   maxQueuedParam: 'string',
   heartbeatEvent: /^[^\r\n\0]+$/,
@@ -161,6 +197,7 @@ export function checkServerOptions(options: SseStreamOptions): {
   }
   checkSignal(options.signal)
   checkSnapshotOption(options)
+  checkViewOption(options)
   const { headers, retryMs, data = 'envelope', ...rest } = options
   const heartbeatMs = (options.heartbeatMs ?? 8000) || Infinity
   const settings = {
@@ -194,6 +231,14 @@ function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void
     throw new TypeError(
       'snapshot must be a function beside filter: a projection would show what the filter hides',
     )
+  }
+}
+
+function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): void {
+  if (view === undefined) return
+  if (snapshot === undefined) throw new TypeError('view requires snapshot')
+  if (format !== undefined || cursor === 'id') {
+    throw new TypeError("view cannot be combined with format or cursor: 'id', whose ids do not carry it")
   }
 }
 

@@ -3,7 +3,10 @@
 import { controlFrame, type SnapshotFrame } from '../core/event.ts'
 import { checkSnapshot, type PlacedSnapshot, type ProjectedState, type Snapshot } from '../core/snapshot.ts'
 import type { BusLike } from '../index.ts'
-import { type Kept, payloadJson } from '../internal/kept.ts'
+import { reportOnce } from '../internal/bus-hooks.ts'
+import { MAX_STATE_DEPTH, toJson } from '../internal/json-depth.ts'
+import { findJsonLoss } from '../internal/json-loss.ts'
+import type { Kept } from '../internal/kept.ts'
 
 /** A projection, which every stream may share, or a function that makes a snapshot for one request. */
 export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snapshot>)
@@ -27,7 +30,21 @@ export async function takeSnapshot(bus: BusLike, option: SnapshotOption): Promis
     return snapshotOf(option)
   }
   const { epoch } = bus
-  return serialise(checkSnapshot(await option(), epoch))
+  const snapshot = checkSnapshot(await option(), epoch)
+  const serialised = await serialise(snapshot)
+  reportJsonLoss(bus, snapshot.data)
+  return serialised
+}
+
+/** Snapshot functions are usually created per request, so a loss is reported once per bus. */
+const busesWithLoss = /* @__PURE__ */ new WeakSet<BusLike>()
+
+function reportJsonLoss(bus: BusLike, state: unknown): void {
+  if (busesWithLoss.has(bus)) return
+  const loss = findJsonLoss(state)
+  if (!loss) return
+  busesWithLoss.add(bus)
+  reportOnce(bus, loss)
 }
 
 /** The last snapshot of a projection, or the reason why JSON cannot carry its state. */
@@ -52,7 +69,6 @@ function snapshotOf(projection: ProjectedState): Promise<SerialisedSnapshot> {
 /** Makes the JSON before it returns: the state may be changed in place before it is sent. */
 async function serialise({ data, lastEventId, epoch }: PlacedSnapshot): Promise<SerialisedSnapshot> {
   const frame = controlFrame('snapshot', data)
-  const kept: Kept = {}
-  payloadJson(frame as never, kept)
+  const kept: Kept = { data: toJson(data, MAX_STATE_DEPTH) }
   return { frame, kept, lastEventId, epoch }
 }

@@ -3,6 +3,7 @@
 import { BytePump, type EndReason, type Source } from '../internal/byte-pump.ts'
 import { check } from '../internal/check.ts'
 import { cursorText } from '../internal/cursor.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { type TransportStream, transportClosedError } from '../internal/transport.ts'
 import { cursorBlock } from '../sse/block.ts'
 import type { Bytes } from './encoder.ts'
@@ -15,6 +16,16 @@ export interface SseTransportOptions extends CommonStreamOptions {
   cursor?: false | undefined
   /** `false`: the transport has no `cursor`, so that a session writes no cursor blocks. */
   cursorBlocks?: boolean | undefined
+}
+
+const TRANSPORT_OPTIONS: OptionNames<SseTransportOptions> = {
+  epoch: true,
+  cursor: true,
+  cursorBlocks: true,
+  heartbeatMs: true,
+  retryMs: true,
+  stallTimeoutMs: true,
+  headers: true,
 }
 
 /** Text that waits to be sent. */
@@ -44,6 +55,7 @@ export function openTransport(
   { encode }: Bytes,
   closeTimeoutMs = Infinity,
 ): OpenTransport {
+  warnOfMisspelledOptions(options, TRANSPORT_OPTIONS)
   const { settings, headers } = checkServerOptions(options)
   const { cursor, cursorBlocks } = settings
   const { epoch } = options
