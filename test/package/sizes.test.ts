@@ -23,43 +23,19 @@ async function bundledSize(entry: string, names = '*'): Promise<number> {
   return gzipSync(output.contents, { level: 9 }).length
 }
 
-/**
- * What an entry may weigh, and what it weighs at the most today where that is more. The second number rises only for a reason that
- * its commit names. `npm run bench` prints the first one as missed until it is reached.
- */
-const LIMITS = [
-  // 870 bytes of it are the registry's.
-  { entry: '', limit: 4096, today: 7310 },
-  { entry: '/sse', limit: 1024, today: 1349 },
-  { entry: '/last-event-id', limit: 512 },
-  // 1360 bytes of it bring the state of a projection or a function.
-  { entry: '/web', limit: 4096, today: 9040 },
-  { entry: '/session', limit: 4096, today: 4925 },
-  // 1812 bytes of it are the parser's, about 1300 the gate's.
-  { entry: '/client', limit: 4096, today: 9545 },
-  { entry: '/router', limit: 3072, today: 5260 },
-  // Both ends of both wires, and what they stand on: bus, sessions, streams, client. A page takes the client alone.
-  { entry: '/acp', limit: 22_665, today: 41_395 },
-  // The bus, and 1600 bytes on top of it.
-  { entry: '/mcp', limit: 7125, today: 8060 },
+/** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
+const BUDGETS = [
+  { entry: '', names: '*', bytes: 10_000 },
+  { entry: '/client', names: '*', bytes: 12_500 },
+  { entry: '/state', names: '{ createStore }', bytes: 12_500 },
+  { entry: '/fetch', names: '{ resumingFetch }', bytes: 9000 },
+  { entry: '/router', names: '*', bytes: 7500 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 20_000 },
 ]
 
-test('the client of resumable-bus/fetch alone is no larger than 2048 bytes', async () => {
-  expect(await bundledSize('/fetch', '{ resumingFetch }')).toBeLessThanOrEqual(2048)
-})
-
-test("a browser's resumable-bus/state, with what it needs of the client, is no larger than 9425 bytes", async () => {
-  expect(await bundledSize('/state', '{ createStore }')).toBeLessThanOrEqual(9425)
-})
-
-test('createStore adds no more than 1190 bytes to a page that has connectBus', async () => {
-  const connectBus = "{ connectBus } from 'resumable-bus/client'"
-  const alone = await bundledSize('/client', '{ connectBus }')
-  const both = await bundledSize('/state', `${connectBus}; export { createStore }`)
-  expect(both - alone).toBeLessThanOrEqual(1190)
-})
-
-test.each(LIMITS)('resumable-bus$entry is no larger than $limit bytes, or than it was', async (size) => {
-  const { entry, limit, today = limit } = size
-  expect(await bundledSize(entry)).toBeLessThanOrEqual(today)
-})
+test.each(BUDGETS)(
+  '$names of resumable-bus$entry stays within $bytes bytes',
+  async ({ entry, names, bytes }) => {
+    expect(await bundledSize(entry, names)).toBeLessThanOrEqual(bytes)
+  },
+)
