@@ -2,6 +2,7 @@
 
 import { isGatewayStatus, RetryPolicy, throwIfAborted } from '../../client/internal.ts'
 import { after } from '../../internal/timer.ts'
+import { RUN_HEADER } from '../wire.ts'
 import { sendWatched } from './header-watchdog.ts'
 import type { Settings } from './options.ts'
 import { isFinalRefusal, type Reply } from './reply.ts'
@@ -68,7 +69,8 @@ export async function firstResponse(
 }
 
 async function mayBeDisconnect({ response, isOurs, status }: Reply): Promise<boolean> {
-  if (!response || isOurs) return false
+  // Even an empty run header shows that the response came through `resumable`.
+  if (!response || isOurs || response.headers.has(RUN_HEADER)) return false
   return isGatewayStatus(status) || isTruncated(response)
 }
 

@@ -19,8 +19,8 @@ const MAX_ENDPOINTS = 1000
  * Creates a `fetch` for your own endpoints, to be given to any client library.
  *
  * Each POST gets an `Idempotency-Key` unless it has one. Its response resumes after the last byte when the connection breaks or
- * is silent for 15 seconds. If it cannot, the call or the body fails with an error that has the HTTP `status` and a `code`: a
- * `RunErrorCode`, or `http_error` if something else refused the resume, as with 401. A response that does not come from
+ * is silent for 15 seconds. If it cannot, the call or the body fails with an error that has the HTTP `status` and a `code`: the
+ * server's, or `http_error` if something else refused the resume, as with 401. A response that does not come from
  * `resumable` is returned unchanged.
  *
  * @throws TypeError or RangeError naming the option.

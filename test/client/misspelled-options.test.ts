@@ -1,0 +1,26 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { connectBus, connectSse, createResyncGate } from '../../src/client/index.ts'
+import { resumingFetch } from '../../src/fetch/index.ts'
+import { EventBus } from '../../src/index.ts'
+import { createStore } from '../../src/state/index.ts'
+import { sseResponse, sseTransport } from '../../src/web/index.ts'
+
+const URL = 'http://127.0.0.1/'
+const signal = AbortSignal.abort()
+const head = new Request(URL, { method: 'HEAD' })
+
+test.each<[string, string, (options: object) => unknown]>([
+  ['lastEventID', 'lastEventId', (options) => connectBus(URL, { signal, ...options })],
+  ['header', 'headers', (options) => connectSse(URL, { signal, ...options })],
+  ['onresync', 'onResync', createResyncGate],
+  ['lazzy', 'lazy', (options) => createStore(URL, { signal, initial: 0, reduce: () => 0, ...options })],
+  ['onabort', 'onAbort', resumingFetch],
+  ['fitler', 'filter', (options) => sseResponse(new EventBus(), head, options)],
+  ['heartbeat', 'heartbeatMs', (options) => sseTransport(head, options)],
+])('%s gives one warning that suggests %s', (typo, intended, call) => {
+  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+  onTestFinished(() => warn.mockRestore())
+  call({ [typo]: 1, unrelated: 1 })
+  call({ [typo]: 1 })
+  expect(warn.mock.calls).toEqual([[expect.stringContaining(`"${intended}"`)]])
+})
