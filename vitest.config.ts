@@ -12,7 +12,7 @@ const lua = {
 const LONG_FETCH_TESTS = 'test/fetch/{clients,processes}.test.ts'
 
 /** Folders with a project of their own. */
-const OTHER_FOLDERS = ['package', 'runtimes', 'demo', 'agents']
+const OTHER_FOLDERS = ['package', 'runtimes', 'demo', 'hosts', 'agents']
 
 const unitTests = readdirSync(new URL('test', import.meta.url), { withFileTypes: true })
   .filter((entry) => entry.isDirectory() && !OTHER_FOLDERS.includes(entry.name))
@@ -63,7 +63,12 @@ export default defineConfig({
         extends: true,
         test: {
           name: 'all',
-          include: ['test/runtimes/**/*.test.ts', 'test/demo/**/*.test.ts', LONG_FETCH_TESTS],
+          include: [
+            'test/runtimes/**/*.test.ts',
+            'test/demo/**/*.test.ts',
+            'test/hosts/*.test.ts',
+            LONG_FETCH_TESTS,
+          ],
           testTimeout: 120_000,
           hookTimeout: 120_000,
           fileParallelism: false,

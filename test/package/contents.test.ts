@@ -92,8 +92,9 @@ describe('the manifest', () => {
     ]) {
       expect.soft(manifest[field], field).toBeUndefined()
     }
+    // `prepare` runs for a git dependency, but not for a tarball.
     const scripts = Object.keys(manifest.scripts as object)
-    expect(scripts.filter((name) => /^(pre|post)?install$/.test(name) || name === 'prepare')).toEqual([])
+    expect(scripts.filter((name) => /^(pre|post)?install$/.test(name))).toEqual([])
   })
 
   test('says what the contract says', () => {
@@ -124,9 +125,5 @@ test('every entry has the right types for each module format', async () => {
   expect(Object.keys(result.entrypoints)).toEqual(
     expect.arrayContaining(entriesOf(project()).map((e) => `.${e}`)),
   )
-  // `node10` knows no `exports` map. No Node that the package supports resolves that way.
-  const problems = result.problems.filter(
-    (problem) => !('resolutionKind' in problem && problem.resolutionKind === 'node10'),
-  )
-  expect(problems).toEqual([])
+  expect(result.problems).toEqual([])
 })

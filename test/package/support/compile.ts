@@ -3,7 +3,13 @@
 import { relative } from 'node:path'
 import ts from 'typescript'
 
-export type Resolution = 'node16' | 'bundler'
+const RESOLUTIONS = {
+  node10: { module: ts.ModuleKind.CommonJS, moduleResolution: ts.ModuleResolutionKind.Node10 },
+  node16: { module: ts.ModuleKind.Node16, moduleResolution: ts.ModuleResolutionKind.Node16 },
+  bundler: { module: ts.ModuleKind.ESNext, moduleResolution: ts.ModuleResolutionKind.Bundler },
+}
+
+export type Resolution = keyof typeof RESOLUTIONS
 
 export interface Compilation {
   readonly directory: string
@@ -61,12 +67,10 @@ export function textOf({ file, line, code, message }: Fault): string {
 }
 
 function optionsOf({ resolution, nodeTypes, options }: Compilation): ts.CompilerOptions {
-  const node16 = resolution === 'node16'
   return {
     target: ts.ScriptTarget.ES2022,
     lib: ['lib.es2022.d.ts', 'lib.dom.d.ts'],
-    module: node16 ? ts.ModuleKind.Node16 : ts.ModuleKind.ESNext,
-    moduleResolution: node16 ? ts.ModuleResolutionKind.Node16 : ts.ModuleResolutionKind.Bundler,
+    ...RESOLUTIONS[resolution],
     types: nodeTypes ? ['node'] : [],
     strict: true,
     exactOptionalPropertyTypes: true,
