@@ -45,9 +45,12 @@ const TYPES = [
   '@types/ws',
 ]
 
+/** The programs of these pages need their framework's own build, which test/hosts runs. */
+const HOST_PAGES = ['docs/nextjs.md', 'docs/nestjs.md']
+
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))
-const snippets = snippetsOf(fences)
+const snippets = snippetsOf(fences).filter(({ page }) => !HOST_PAGES.includes(page))
 const project = usePackedProject()
 
 beforeAll(async () => {
