@@ -101,7 +101,7 @@ export async function startChat({ port }) {
 
   const server = createServer((req, res) => {
     if (!isLocal(req)) return plain(res, 403, 'This chat is for pages of its own on this machine.')
-    const { pathname } = new URL(req.url, 'http://localhost')
+    const [pathname] = req.url.split('?', 1)
     if (pathname === '/cut' && req.method === 'POST') {
       for (const socket of carrying) socket.resetAndDestroy()
       return plain(res, 204)

@@ -79,7 +79,7 @@ describeInBrowser('the page of the chat example', () => {
     await page.locator('.connections .stop').waitFor(PATIENCE)
     await page.reload()
     await page.locator('.connections', { hasText: 'No answer' }).waitFor(PATIENCE)
-    expect(await page.locator('.assistant').allTextContents()).not.toContain(LAST_WORDS)
+    expect((await page.locator('.assistant').allTextContents()).join()).not.toContain(LAST_WORDS)
   })
 
   it.each([390, 1280])('fits a window %i pixels wide, and can be read', async (width) => {

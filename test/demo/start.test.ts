@@ -174,7 +174,9 @@ describe('the set-up before it', () => {
   function clone({ builds = true } = {}) {
     mkdirSync(join(folder, 'src'))
     writeFileSync(join(folder, 'src', 'index.ts'), '')
-    cpSync(join(root, 'examples'), join(folder, 'examples'), { recursive: true })
+    for (const path of ['examples/live', 'examples/shared']) {
+      cpSync(join(root, path), join(folder, path), { recursive: true })
+    }
     for (const name of ['package.json', 'package-lock.json', 'tsup.config.ts', 'tsconfig.json']) {
       cpSync(join(root, name), join(folder, name))
     }

@@ -28,7 +28,8 @@ const PAGE = `
   import { createRoot } from 'react-dom/client'
   import { resumingFetch } from './src/fetch/resuming-fetch.ts'
 
-  const transport = new DefaultChatTransport({ api: '/chat', fetch: resumingFetch() })
+  globalThis.chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
+  const transport = new DefaultChatTransport({ api: '/chat', fetch: chatFetch })
   function Chat() {
     globalThis.chat = useChat({ id: 'chat', resume: true, transport })
     return null
@@ -36,6 +37,7 @@ const PAGE = `
   createRoot(document.body).render(<Chat />)
 `
 
+declare const chatFetch: { stop(): void }
 declare const chat: {
   readonly status: string
   readonly error?: { readonly message: string }
@@ -161,7 +163,10 @@ describeInBrowser('useChat', () => {
     const { page, signals } = await scene()
     await ask(page)
     await shows(page, WORDS.slice(0, HALF).join(''))
-    await page.evaluate(() => chat.stop())
+    await page.evaluate(() => {
+      chatFetch.stop()
+      return chat.stop()
+    })
     await vi.waitFor(() => expect(signals[0]?.aborted).toBe(true), 20_000)
     await settles(page)
     expect(await lastText(page)).toEqual(['ready', WORDS.slice(0, HALF).join('')])

@@ -6,11 +6,10 @@ import { createRoot } from 'react-dom/client'
 import { resumingFetch } from 'resumable-bus/fetch'
 import { connections, listedFetch } from './connections.js'
 
-const transport = new DefaultChatTransport({
-  api: '/api/chat',
-  // In a page of your own: `fetch: resumingFetch()`.
-  fetch: resumingFetch({ fetch: listedFetch }),
-})
+// `useChat` aborts its request on unmount. With 'detach', that leaves the response running.
+// Your own page needs no `fetch` option: this one lists the requests.
+const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: listedFetch })
+const transport = new DefaultChatTransport({ api: '/api/chat', fetch: chatFetch })
 
 /** A body that cannot go on fails with a code. */
 const FAILURES = {
@@ -36,6 +35,7 @@ function Chat({ id, saved }) {
   }
   const onStop = () => {
     hasActed.current = true
+    chatFetch.stop()
     stop()
   }
   // The answer may have ended after the messages were loaded, and before the stream was asked for.
