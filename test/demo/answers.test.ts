@@ -19,7 +19,7 @@ const WORDS = wordsOf(2000)
 /** An empty page of an origin of its own, whose global `post` is a `resumingFetch()`. */
 async function openPage(browser: Browser): Promise<Page> {
   const { outputFiles } = await build({
-    entryPoints: [fileURLToPath(new URL('../../src/fetch/resuming-fetch.ts', import.meta.url))],
+    entryPoints: [fileURLToPath(new URL('../../src/fetch/index.ts', import.meta.url))],
     bundle: true,
     format: 'iife',
     globalName: 'client',
