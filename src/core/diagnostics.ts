@@ -7,7 +7,7 @@ export type RejectionReason =
   /** Not a non-empty string, or with CR, LF or NUL. */
   | 'invalid_type'
   | 'reserved_type'
-  /** With a byte cap: JSON cannot carry it. */
+  /** With a byte cap or a backend: it has no JSON, or is nested more than 512 levels deep. */
   | 'not_serialisable'
   /** The next id would be past `Number.MAX_SAFE_INTEGER`. */
   | 'ids_exhausted'

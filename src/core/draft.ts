@@ -15,8 +15,11 @@ export type Rejection = Extract<Diagnostic, { type: 'event_rejected' }> & { read
 /** A type must fit into the `event:` line of an event stream. */
 const VALID_TYPE = /^[^\r\n\0]+$/
 
-/** The type that was accepted last. Most publishers use few types, and one that is the same need not be checked again. */
-let acceptedType: unknown
+/**
+ * The type that was accepted last. Most publishers use few types, and one that is the same need not be checked again.
+ * It starts as a valid type, so that nothing invalid ever equals it.
+ */
+let acceptedType = 'message'
 
 /** Reads each key of the input once. With `measured` it makes the event's JSON, too, and refuses what JSON cannot carry. */
 export function draftOf(input: unknown, measured: boolean): Draft | Rejection {

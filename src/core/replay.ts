@@ -13,6 +13,7 @@ import {
   type ReplayComplete,
   type StateResyncRequired,
 } from './event.ts'
+import { lossOf } from './lost-event.ts'
 import type { RingView } from './ring.ts'
 import type { ReplayRun } from './subscription.ts'
 
@@ -99,6 +100,11 @@ export class Replay implements ReplayRun {
     while (!this.done && this.position < this.#head) {
       const id = this.position + 1
       const event = (this.#ring as RingView)(id)
+      const loss = lossOf(event)
+      if (loss) {
+        this.position = id
+        return { value: loss, done: false }
+      }
       const passed = this.#subscriber === undefined || this.#subscriber.passes(event)
       // The filter is user code, and may have ended the subscription: then this event was not handed out.
       if (this.done) break

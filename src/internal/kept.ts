@@ -6,6 +6,8 @@
  * it may differ from the event, so its JSON is made anew.
  */
 
+import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from './json-depth.ts'
+
 /** A frame, which may be one that a user wrote by hand. */
 interface Envelope {
   readonly id?: unknown
@@ -60,15 +62,15 @@ export function keptOf(frame: object): Kept {
   return Slot.of(frame)
 }
 
-/** JSON of `data` alone. Throws what `JSON.stringify` throws. */
+/** JSON of `data` alone. Throws what `toJson` throws. */
 export function payloadJson(frame: Envelope, kept: Kept = keptOf(frame)): string {
-  kept.data ??= JSON.stringify(frame.data) ?? 'null'
+  kept.data ??= toJson(frame.data, frame.type === 'snapshot' ? MAX_STATE_DEPTH : MAX_JSON_DEPTH)
   return kept.data
 }
 
 /**
  * JSON of the whole frame, keys in the order of the envelope. It is built around the JSON of `data`, which `payloadJson`
- * uses too, so that a payload's `toJSON` is called once for both. Throws what `JSON.stringify` throws.
+ * uses too, so that a payload's `toJSON` is called once for both. Throws what `toJson` throws.
  */
 export function envelopeJson(frame: Envelope, kept: Kept = keptOf(frame)): string {
   const { id, v, type, data } = frame
@@ -80,10 +82,15 @@ export function envelopeJson(frame: Envelope, kept: Kept = keptOf(frame)): strin
   return `${head}"v":1,"type":${JSON.stringify(type)},"data":${payloadJson(frame, kept)}${kept.tail}`
 }
 
-/** UTF-8 bytes of an event's JSON. */
+/** UTF-8 bytes of an event's JSON; 0 if it has none. */
 export function sizeOf(event: Envelope): number {
   const kept = keptOf(event)
-  kept.bytes ??= utf8Length(envelopeJson(event, kept))
+  try {
+    kept.bytes ??= utf8Length(envelopeJson(event, kept))
+  } catch {
+    // A stored event may exceed the nesting limit, and must not keep its log from opening.
+    kept.bytes = 0
+  }
   return kept.bytes
 }
 
@@ -111,7 +118,7 @@ function tailJson({
   _meta,
   ...extra
 }: Envelope): string {
-  return JSON.stringify({ originatorClientId, system, path, _meta, ...extra })
+  return toJson({ originatorClientId, system, path, _meta, ...extra }, MAX_JSON_DEPTH + 1)
     .slice(1)
     .replace(/^"/, ',"')
 }

@@ -2,7 +2,7 @@
 
 import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
-import { check, option } from '../internal/check.ts'
+import { check, checkName, option } from '../internal/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 
@@ -47,7 +47,7 @@ export function checkRedisOptions(options: RedisBusOptions) {
   warnOfMisspelledOptions(options, REDIS_OPTIONS)
   const client = check('client', check('options', options, 'object').client, 'object')
   checkClient(client)
-  if (check('key', options.key, 'string') === '') throw new RangeError('key must not be empty')
+  checkName('key', options.key)
   const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
   const ttlMs = option(options, 'ttlMs', 'number', 0, 0)
   return {

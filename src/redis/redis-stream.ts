@@ -5,6 +5,7 @@ import type { BusEvent } from '../core/event.ts'
 import { freshEpoch } from '../core/options.ts'
 import type { PlacedSnapshot } from '../core/snapshot.ts'
 import { readCursor } from '../internal/cursor.ts'
+import { MAX_STATE_DEPTH, toJson } from '../internal/json-depth.ts'
 import { stamp } from '../internal/kept.ts'
 import type { EpochBounds } from './event-window.ts'
 import type { CheckedRedisOptions } from './options.ts'
@@ -148,7 +149,7 @@ export class RedisStream {
       mark,
       name,
       lastEventId,
-      JSON.stringify(data),
+      toJson(data, MAX_STATE_DEPTH),
       this.#statesTtlMs,
     )
   }

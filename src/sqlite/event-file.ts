@@ -5,12 +5,12 @@
 
 import type { BusEvent } from '../core/event.ts'
 import type { StoredState } from '../core/snapshot.ts'
-import { stamp } from '../internal/kept.ts'
 import { after } from '../internal/timer.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'
 import { LastEvent } from './last-event.ts'
 import { bootId, isSameBoot, uptimeMs } from './machine.ts'
+import { parseEvents } from './parse-events.ts'
 import { TABLES_VERSION, Tables } from './tables.ts'
 import { type KeptState, type LogReader, type OpenLog, WriteQueue } from './write-queue.ts'
 
@@ -124,7 +124,7 @@ export class EventFile {
       this.queue.storeAll()
       this.#dropExpired()
       const { log: number, epoch, has_ended } = this.#tables.openLog(key, ttlMs)
-      const events = this.#eventsOf(number)
+      const events = parseEvents(this.#tables.eventsOf(number), epoch)
       const firstId = events[0]?.id ?? 1
       const log = this.#logs.get(key) ?? {
         key,
@@ -150,7 +150,9 @@ export class EventFile {
       this.queue.storeAll()
       const stored = this.#tables.readState(log.number, state.name)
       const lastEventId = stored?.lastEventId ?? 0
-      const events = this.#eventsOf(log.number).filter(({ id }) => id > lastEventId)
+      const events = parseEvents(this.#tables.eventsOf(log.number), log.epoch).filter(
+        ({ id }) => id > lastEventId,
+      )
       log.states.add(state)
       // Events are missing where the log was written to without the projection.
       if (lastEventId + events.length !== log.lastId) return undefined
@@ -220,19 +222,11 @@ export class EventFile {
     const { isNew, log, id } = this.#lastEvent
     if (isNew) return false
     // The note may be a little older than the last event, and its own may have left the ring already.
-    return id === 0 || this.#tables.hasRowOf(log, id) || (this.#eventsOf(log).at(-1)?.id ?? 0) >= id
-  }
-
-  /** Throws `SyntaxError` where they are not the events that were written. */
-  #eventsOf(log: number): BusEvent[] {
-    const events = this.#tables
-      .eventsOf(log)
-      .flatMap(parseEvents)
-      .sort((one, other) => one.id - other.id)
-    const firstId = events[0]?.id ?? 1
-    const gap = events.findIndex((event, at) => event.id !== firstId + at)
-    if (gap >= 0) throw new SyntaxError(`event ${firstId + gap} is missing`)
-    return events
+    return (
+      id === 0 ||
+      this.#tables.hasRowOf(log, id) ||
+      (parseEvents(this.#tables.eventsOf(log), '').at(-1)?.id ?? 0) >= id
+    )
   }
 
   /** From now on, each commit waits for the disk, and so does what was committed before. */
@@ -308,14 +302,6 @@ export class EventFile {
   #closeDatabase(): void {
     if (this.#isOwn) this.#database.close()
   }
-}
-
-function parseEvents(json: string): BusEvent[] {
-  const events = JSON.parse(json) as BusEvent[]
-  if (!Array.isArray(events) || !events.every((event) => typeof event?.type === 'string')) {
-    throw new SyntaxError('a row has no events')
-  }
-  return events.map((event) => Object.freeze(stamp(event)))
 }
 
 /** The name of a file in error messages. */

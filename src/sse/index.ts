@@ -59,7 +59,7 @@ const EPOCH = /^[\w-]{1,64}$/
  * a frame that came from a bus is made once, however often it is formatted; a frame written by hand is encoded each time.
  *
  * @throws TypeError for a wrong option; a frame whose id is not an integer from 0 to 2^53 − 1, or whose type has CR, LF or
- * NUL. Throws what `JSON.stringify` throws for the data.
+ * NUL. Throws what `JSON.stringify` throws for the data, and a `RangeError` with `code: 'too_deep'` beyond 512 levels of nesting.
  */
 export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
   warnOfMisspelledOptions(options, FRAME_OPTIONS)

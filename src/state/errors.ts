@@ -16,3 +16,8 @@ export function notStored(): Error {
     'If the bus never drops any, let load return null'
   return Object.assign(new Error(message), { code: 'state_not_stored' })
 }
+
+export function eventSkipped(id: number): Error {
+  const message = `the projection skipped event ${id}: it is nested too deeply, or was stored without a type`
+  return Object.assign(new Error(message), { code: 'event_skipped' })
+}

@@ -3,7 +3,13 @@
  * change the state unnoticed. Freezes what JSON is made of: arrays and plain objects.
  */
 export function freezeState<State>(state: State): State {
-  if (isPlain(state) && !Object.isFrozen(state)) Object.values(Object.freeze(state)).forEach(freezeState)
+  // Not recursive: a state that was parsed from JSON may have any depth.
+  const pending: unknown[] = [state]
+  while (pending.length > 0) {
+    const value = pending.pop()
+    if (!isPlain(value) || Object.isFrozen(value)) continue
+    for (const child of Object.values(Object.freeze(value))) pending.push(child)
+  }
   return state
 }
 

@@ -14,6 +14,7 @@
 import { backoff } from '../client/internal.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
+import { lossOf } from '../core/lost-event.ts'
 import {
   checkSnapshot,
   type PlacedSnapshot,
@@ -26,12 +27,13 @@ import {
 } from '../core/snapshot.ts'
 import { type BusHooks, hooksOf, reportOnce } from '../internal/bus-hooks.ts'
 import { check, checkBus, checkName, option } from '../internal/check.ts'
+import { MAX_STATE_DEPTH, toJson } from '../internal/json-depth.ts'
 import { envelopeJson } from '../internal/kept.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { runSoon } from '../internal/run-soon.ts'
 import { SubscriptionReader } from '../internal/subscription-reader.ts'
 import { after } from '../internal/timer.ts'
-import { notStored } from './errors.ts'
+import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState } from './next-state.ts'
 import { StateSaver } from './state-saver.ts'
@@ -208,7 +210,7 @@ class BusProjection<State> implements Projection<State> {
     const present = this.#present()
     if (!present) return undefined
     try {
-      return { json: JSON.stringify(present.data) ?? 'null', lastEventId: present.lastEventId }
+      return { json: toJson(present.data, MAX_STATE_DEPTH), lastEventId: present.lastEventId }
     } catch (error) {
       reportOnce(this.#bus, error)
       return undefined
@@ -269,11 +271,23 @@ class BusProjection<State> implements Projection<State> {
   #readOn(reader: SubscriptionReader): void {
     while (reader === this.#reader) {
       const frame = reader.next()
-      if (frame?.type === 'state_resync_required') this.#onGap()
+      if (frame?.type === 'state_resync_required') this.#onResync(frame as StateResyncRequired)
       else if (frame?.id !== undefined) this.#reduce(frame)
       else if (!frame && reader.subscription.isReplaying) return
       else if (!frame) this.#follow()
     }
+  }
+
+  #onResync({ data }: StateResyncRequired): void {
+    if (data.reason === 'not_serialisable') this.#skip(data.earliestAvailableId - 1)
+    else this.#onGap()
+  }
+
+  /** One unusable event must not cost everybody the state. Clients do not get it either. */
+  #skip(id: number): void {
+    this.#lastEventId = id
+    if (this.#isFollowing) this.#saver?.noteChange()
+    reportOnce(this.#bus, eventSkipped(id))
   }
 
   /** The ring does not have every event after the state, or the state is of another epoch. */
@@ -322,8 +336,13 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #reduce(event: BusEvent): void {
+    const sent = asSent(event)
+    if (!sent) {
+      this.#skip(event.id)
+      return
+    }
     try {
-      const value = nextState(this.#options, this.#value, asSent(event))
+      const value = nextState(this.#options, this.#value, sent)
       this.#value = value
       this.#lastEventId = event.id
       if (this.#isFollowing) this.#saver?.noteChange()
@@ -388,12 +407,14 @@ class BusProjection<State> implements Projection<State> {
 /**
  * The event as pages get it. The publisher's own may have keys that JSON leaves out, and may be changed by the publisher
  * later. Then the state would differ from that of the pages. An event that JSON cannot carry stays as it is.
+ * Undefined for one that is lost, or so deeply nested that a state containing it could not be sent.
  */
-function asSent(event: BusEvent): BusEvent {
+function asSent(event: BusEvent): BusEvent | undefined {
+  if (lossOf(event)) return undefined
   try {
     return JSON.parse(envelopeJson(event))
-  } catch {
-    return event
+  } catch (error) {
+    return (error as { code?: unknown } | undefined)?.code === 'too_deep' ? undefined : event
   }
 }
 

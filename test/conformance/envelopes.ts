@@ -1,5 +1,9 @@
 import { expect, it } from 'vitest'
-import type { PublishInput } from '../../src/index.ts'
+import type { BusEvent, PublishInput } from '../../src/index.ts'
+import { formatSseFrame } from '../../src/sse/index.ts'
+import { createProjection } from '../../src/state/index.ts'
+import { sseResponse } from '../../src/web/index.ts'
+import { nested, nestedJson } from '../support/nested.ts'
 import { nextFrame, publishEvent, type World } from './world.ts'
 
 export function envelopes({ open }: World): void {
@@ -34,6 +38,39 @@ export function envelopes({ open }: World): void {
         data: { text: 'hé😀' },
       },
     ))
+
+  it.each<[string, PublishInput]>([
+    ['lone surrogates', { type: 'a\ud800', data: { '\udc00': '\ud800' }, path: '\udfff' }],
+    ['control characters', { type: ' a\u2028"\\', data: '\0\r\n\ufeff', 'a\0': 1 }],
+    ['a long type', { type: 'a'.repeat(200_000), data: 1 }],
+    ['toJSON', { type: 'a', data: { toJSON: () => [1] } }],
+    ['512 levels of nesting', { type: 'a', data: nested(512), extra: nested(512) }],
+  ])('survive storage and UTF-8 with %s', async (_, input) => {
+    const { replayed } = await seen(input)
+    const block = await new Response(formatSseFrame(replayed as BusEvent)).text()
+    expect(block.split('\ndata: ')[1]).toBe(`${JSON.stringify({ id: 1, v: 1, ...input })}\n\n`)
+  })
+
+  it('are refused beyond 512 levels of nesting by a bus that serialises them', async () => {
+    const { bus } = await open({ maxRingBytes: 1_000_000 })
+    for (const value of [nested(513), nested(100_000), { toJSON: () => nested(513) }]) {
+      expect(await bus.publish({ type: 'a', data: value })).toBeUndefined()
+      expect(await bus.publish({ type: 'a', extra: value })).toBeUndefined()
+    }
+    expect(bus.stats()).toMatchObject({ rejected: 6, lastEventId: 0 })
+  })
+
+  it('never keep a new client from the state, however deeply they are nested', async () => {
+    const { bus } = await open()
+    const snapshot = createProjection<unknown[]>(bus, {
+      initial: [],
+      reduce: (list, { data }) => [...list, data],
+    })
+    for (const depth of [3900, 512, 513, 100_000]) await bus.publish({ type: 'a', data: nested(depth) })
+    await bus.end()
+    const response = sseResponse(bus, new Request('http://localhost/'), { snapshot })
+    expect(await response.text()).toContain(`"type":"snapshot","data":[${nestedJson(512)}]}`)
+  })
 
   it('have the named keys in their order, and any further key after them', () =>
     expectEnvelope(
