@@ -29,6 +29,8 @@ export interface ProjectedState<State = unknown> {
 
 /** A bus that keeps states of projections with its events, as that of `./sqlite`. */
 export interface StateKeeper {
+  /** The last event that the log has kept of an earlier epoch. 0 for the epoch of another log. */
+  inheritedFrom(epoch: string): number
   /**
    * Returns the state that was stored under that name, or undefined where events after it are gone. Until `forget` is called,
    * `read` is asked for the present one, as often as it must be stored. `store` and `forget` have it stored now.

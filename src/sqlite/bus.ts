@@ -141,6 +141,11 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     return this.ended || this.#log.hasEnded
   }
 
+  /** For `createProjection`. */
+  inheritedFrom(epoch: string): number {
+    return this.#log.earlierEpochs?.get(epoch) ?? 0
+  }
+
   /** For `createProjection`. Throws `SqliteBusError` where the file cannot be read. */
   keepState(name: string, read: () => StateText | undefined): ReturnType<StateKeeper['keepState']> {
     const log = this.#log

@@ -126,12 +126,14 @@ export class EventFile {
       const { log: number, epoch, has_ended } = this.#tables.openLog(key, ttlMs)
       const events = parseEvents(this.#tables.eventsOf(number), epoch)
       const firstId = events[0]?.id ?? 1
+      const lastId = firstId + events.length - 1
       const log = this.#logs.get(key) ?? {
         key,
         number,
         epoch,
         firstId,
-        lastId: firstId + events.length - 1,
+        lastId,
+        earlierEpochs: this.#tables.earlierEpochs(number, lastId),
         hasEnded: has_ended === 1,
         readers: new Set(),
         states: new Set(),

@@ -1,10 +1,11 @@
 /**
- * All SQL of the package. Four tables, beside whatever else is in the database:
+ * All SQL of the package. Five tables, beside whatever else is in the database:
  *
  *     resumable_bus_file     one row: the version of the tables, and when they were last written
  *     resumable_bus_logs     one row for each key
  *     resumable_bus_events   the events, as JSON
  *     resumable_bus_states   what projections have made of them
+ *     resumable_bus_epochs   the earlier epochs of each log; files of version 1 may lack it, and get it when they are opened
  *
  * The last event of a log stays, also where its ring keeps none: it shows which id comes next.
  */
@@ -50,6 +51,13 @@ const TABLES = `
     json TEXT NOT NULL,
     PRIMARY KEY (log, name)
   ) STRICT;
+  CREATE TABLE IF NOT EXISTS resumable_bus_epochs (
+    log INTEGER NOT NULL,
+    epoch TEXT NOT NULL,
+    -- The last event of that epoch that the log has kept. NULL until the log is next opened.
+    last_id INTEGER,
+    PRIMARY KEY (log, epoch)
+  ) STRICT, WITHOUT ROWID;
 `
 
 /**
@@ -243,9 +251,24 @@ export class Tables {
   }
 
   renewEpochs(): void {
+    this.#run(
+      'INSERT OR IGNORE INTO resumable_bus_epochs (log, epoch) SELECT log, epoch FROM resumable_bus_logs',
+    )
     for (const { log } of this.#all<LogRow>('SELECT log FROM resumable_bus_logs')) {
       this.#run('UPDATE resumable_bus_logs SET epoch = ? WHERE log = ?', freshEpoch(), log)
     }
+  }
+
+  /** The last event that a log has kept of each earlier epoch. To be called before the log grows past `lastId`. */
+  earlierEpochs(log: number, lastId: number): Map<string, number> {
+    const rows = this.#all<{ epoch: Uint8Array; last_id: number | null }>(
+      'SELECT CAST(epoch AS BLOB) AS epoch, last_id FROM resumable_bus_epochs WHERE log = ?',
+      log,
+    )
+    if (rows.some(({ last_id }) => last_id === null)) {
+      this.#run('UPDATE resumable_bus_epochs SET last_id = ? WHERE log = ? AND last_id IS NULL', lastId, log)
+    }
+    return new Map(rows.map(({ epoch, last_id }) => [decodeText(epoch), last_id ?? lastId]))
   }
 
   /** The log of a key, which is made where there is none. */
@@ -312,6 +335,7 @@ export class Tables {
       for (const log of logs) {
         this.deleteEvents(log, 0, PLACES - 1)
         this.#run('DELETE FROM resumable_bus_states WHERE log = ?', log)
+        this.#run('DELETE FROM resumable_bus_epochs WHERE log = ?', log)
         this.#run('DELETE FROM resumable_bus_logs WHERE log = ?', log)
       }
     })

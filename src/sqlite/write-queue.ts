@@ -29,6 +29,8 @@ export interface OpenLog {
   /** Its number in the tables. */
   readonly number: number
   readonly epoch: string
+  /** The last event that it has kept of each earlier epoch. Missing if an older copy of the package opened the file. */
+  readonly earlierEpochs?: ReadonlyMap<string, number>
   /** The id of the last event that was taken, stored or not. */
   lastId: number
   /** The oldest event in the file. */

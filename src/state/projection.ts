@@ -37,7 +37,7 @@ import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState } from './next-state.ts'
 import { StateSaver } from './state-saver.ts'
-import { storedOn, takeName } from './storage.ts'
+import { carriedOver, inheritedFrom, jsonLossReporter, storedOn, takeName } from './storage.ts'
 
 /** How long it takes until `load` is called again: about a second at first, then longer. */
 const MIN_RETRY_MS = 1000
@@ -141,6 +141,7 @@ class BusProjection<State> implements Projection<State> {
   readonly #saver: StateSaver<State> | undefined
   /** Stores the state in the file of the bus. */
   #storeInFile = () => {}
+  readonly #reportJsonLoss: (state: State) => void
 
   constructor(bus: BusLike, options: ProjectionOptions<State>) {
     this.#value = freezeState(options.initial)
@@ -149,6 +150,8 @@ class BusProjection<State> implements Projection<State> {
     this.#hooks = hooksOf(bus)
     this.#options = options
     const { storeAs, save } = options
+    this.#reportJsonLoss = jsonLossReporter(bus)
+    if (save || storeAs !== undefined) this.#reportJsonLoss(options.initial)
     if (save) this.#saver = new StateSaver(bus, { read: () => this.#present(), save })
     this.#withdrawals = [
       takeName(bus, storeAs),
@@ -220,7 +223,9 @@ class BusProjection<State> implements Projection<State> {
   /** The state to be stored. Undefined while an old one is there, and for `initial`, which the next version may have changed. */
   #present(): PlacedSnapshot<State> | undefined {
     const isInitial = this.#lastEventId === 0 && this.#value === this.#options.initial
-    return this.#isFollowing && !isInitial ? this.#last() : undefined
+    if (!this.#isFollowing || isInitial) return undefined
+    this.#reportJsonLoss(this.#value)
+    return this.#last()
   }
 
   #last(): PlacedSnapshot<State> {
@@ -239,9 +244,8 @@ class BusProjection<State> implements Projection<State> {
       (loaded) => {
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()
-        // An `EventBus` begins anew with each process, so all its events come after a state of the last one.
         const isOfLastProcess = this.#bus.inheritedId === undefined && snapshot.epoch !== epoch
-        this.#goOnFrom(isOfLastProcess ? { data: snapshot.data, lastEventId: 0, epoch } : snapshot)
+        this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot)
       },
       (error) => this.#retryAfter(error),
     )
@@ -312,9 +316,12 @@ class BusProjection<State> implements Projection<State> {
    * anew; but not one of `load` whose events were all taken over, since that may be more than the events make.
    */
   #inherited(): PlacedSnapshot<State> {
-    const { epoch, earliestAvailableId, inheritedId = 0 } = this.#bus
-    const isKept = this.#options.load !== undefined && inheritedId > 0 && this.#lastEventId <= inheritedId
-    if (earliestAvailableId === 1 && !isKept) return { data: this.#options.initial, lastEventId: 0, epoch }
+    const { epoch, earliestAvailableId } = this.#bus
+    const inheritedId = inheritedFrom(this.#bus, this.epoch)
+    const isKept = this.#options.load !== undefined && this.#lastEventId <= inheritedId
+    if (inheritedId === 0 || (earliestAvailableId === 1 && !isKept)) {
+      return { data: this.#options.initial, lastEventId: 0, epoch }
+    }
     return { data: this.#value, lastEventId: Math.min(this.#lastEventId, inheritedId), epoch }
   }
 

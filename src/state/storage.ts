@@ -1,7 +1,10 @@
 /** Stores the states of projections on buses whose events outlive the process. */
 
+import type { EventBus } from '../core/bus.ts'
 import type { BusLike } from '../core/bus-like.ts'
-import type { PlacedSnapshot, RemoteStateKeeper } from '../core/snapshot.ts'
+import type { PlacedSnapshot, RemoteStateKeeper, StateKeeper } from '../core/snapshot.ts'
+import { reportOnce } from '../internal/bus-hooks.ts'
+import { findJsonLoss } from '../internal/json-loss.ts'
 import type { ProjectionOptions } from './projection.ts'
 
 /** `load` and `save` for a bus on Redis, where a failover may take back events that are in the state already. */
@@ -59,4 +62,35 @@ function hasEventsAfter(
 ): boolean {
   if (state.epoch === epoch) return state.lastEventId + 1 >= earliestAvailableId
   return inheritedId > 0 && Math.min(state.lastEventId, inheritedId) + 1 >= earliestAvailableId
+}
+
+/** The last event that a bus has in common with a state of another epoch. */
+export function inheritedFrom(bus: BusLike & Partial<StateKeeper>, epoch: string): number {
+  return bus.inheritedFrom?.(epoch) ?? bus.inheritedId ?? 0
+}
+
+/**
+ * Places a state of an earlier process before the first event of an in-memory bus. A state older than `startAfterId` keeps its
+ * id, so that the missing events are noticed.
+ */
+export function carriedOver<State>(
+  bus: BusLike & Partial<Pick<EventBus, 'stats'>>,
+  { data, lastEventId }: PlacedSnapshot<State>,
+): PlacedSnapshot<State> {
+  const startAfterId = bus.stats ? bus.lastEventId - bus.stats().published : 0
+  return { data, lastEventId: Math.min(lastEventId, startAfterId), epoch: bus.epoch }
+}
+
+/** Returns a function that reports the first state that would not survive being stored as JSON. It never throws. */
+export function jsonLossReporter(bus: BusLike): (state: unknown) => void {
+  let loss: unknown
+  return (state) => {
+    if (loss) return
+    try {
+      loss = findJsonLoss(state)
+    } catch (error) {
+      loss = error
+    }
+    if (loss) reportOnce(bus, loss)
+  }
 }
