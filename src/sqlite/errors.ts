@@ -63,12 +63,21 @@ const REASONS: readonly Reason[] = [
 
 /** For a transaction of the user that is open: whatever is written in it is gone if that is rolled back. */
 export function transactionError(name: string): SqliteBusError {
-  return new SqliteBusError('file_in_use', `${name} has a transaction open, which must end first`)
+  return new SqliteBusError(
+    'file_in_use',
+    `${name} has a transaction or an iterator open, which must end first`,
+  )
+}
+
+/** Whether a transaction or a statement on the same connection caused the error. Only the messages tell. */
+export function isConnectionBusy(error: unknown): boolean {
+  return /within a transaction|statements in progress|table is locked|connection is busy/.test(String(error))
 }
 
 /** Turns what an SQLite library threw into our error. `name` is what the user calls the file. */
 export function errorOf(error: unknown, name: string): SqliteBusError {
   if (error instanceof SqliteBusError) return error
+  if (isConnectionBusy(error)) return transactionError(name)
   const { code, errcode, rawCode, errno } = Object(error) as Record<string, unknown>
   const extended = Number(errcode ?? rawCode ?? errno)
   const plain = extended & 0xff

@@ -6,6 +6,7 @@
 import type { BusEvent } from '../core/event.ts'
 import type { StoredState } from '../core/snapshot.ts'
 import { after } from '../internal/timer.ts'
+import { Connection } from './connection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'
 import { LastEvent } from './last-event.ts'
@@ -13,6 +14,8 @@ import { bootId, isSameBoot, uptimeMs } from './machine.ts'
 import { parseEvents } from './parse-events.ts'
 import { TABLES_VERSION, Tables } from './tables.ts'
 import { type KeptState, type LogReader, type OpenLog, WriteQueue } from './write-queue.ts'
+
+const CLOSE_RETRY_MS = 1000
 
 export type Durability = 'process' | 'machine'
 
@@ -45,6 +48,7 @@ export class EventFile {
   /** Opened here, and not by the user. */
   readonly #isOwn: boolean
   readonly #database: SqliteDatabase
+  readonly #connection: Connection
   readonly #tables: Tables
   /** Undefined where the database is in memory. */
   readonly #lastEvent: LastEvent | undefined
@@ -52,10 +56,14 @@ export class EventFile {
   /** The age of the file when the machine was started; below 0 where the file is younger. */
   #ageAtBoot = 0
   #isSynced = false
+  #cancelCloseRetry = () => {}
   #cancelExpiry = () => {}
+  /** Set while the file has no bus, but the user's transaction or iterator keeps it from closing. */
+  retryClose: (() => void) | undefined
 
   /** Throws `SqliteBusError`, and then holds nothing. */
   static open(source: FileSource, durability: Durability): EventFile {
+    for (const file of openFiles().values()) file.retryClose?.()
     const file = EventFile.#opened(source) ?? new EventFile(source)
     if (durability === 'machine') file.syncCommits()
     return file
@@ -80,13 +88,14 @@ export class EventFile {
     this.name = nameOf(source)
     this.#isOwn = typeof source === 'string'
     this.#database = typeof source === 'string' ? openDatabase(source) : source
-    this.#tables = new Tables(this.#database)
-    if (this.#tables.isInTransaction) throw transactionError(this.name)
+    this.#connection = new Connection(this.#database, !this.#isOwn)
+    this.#tables = new Tables(this.#connection)
+    if (this.#connection.isBusy) throw transactionError(this.name)
     let lastEvent: LastEvent | undefined
     try {
       this.path = pathOf(this.#database)
       this.#checkPath()
-      this.#tables.lock()
+      this.#connection.lock()
       if (this.path) lastEvent = new LastEvent(`${this.path}-last`)
       this.#lastEvent = lastEvent
       this.#begin()
@@ -94,7 +103,7 @@ export class EventFile {
       this.#id = idOf(source)
     } catch (error) {
       lastEvent?.close()
-      this.#tables.close()
+      this.#connection.release()
       this.#closeDatabase()
       throw errorOf(error, this.name)
     }
@@ -207,7 +216,7 @@ export class EventFile {
     // Some containers count their own time, and begin anew on a machine that goes on. The file does not get younger by that.
     const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : 0
     this.#ageAtBoot = before ? before.age_ms - uptimeBefore : -uptimeMs()
-    tables.transaction(() => {
+    this.#connection.transaction(() => {
       tables.create()
       if (mayLackEvents) tables.renewEpochs()
       tables.expireOpenLogs(this.#age)
@@ -215,7 +224,7 @@ export class EventFile {
     })
     if (mayLackEvents || !before) this.#lastEvent?.clear()
     // This commit has waited for the disk: events that are lost with the machine leave a trace.
-    tables.syncCommits(false)
+    this.#connection.syncsCommits = false
   }
 
   /** False where events are missing, or may be: without the file that names the last one, this is not known. */
@@ -234,8 +243,9 @@ export class EventFile {
   /** From now on, each commit waits for the disk, and so does what was committed before. */
   syncCommits(): void {
     if (this.#isSynced) return
+    if (this.#connection.isBusy) throw transactionError(this.name)
     try {
-      this.#tables.syncCommits(true)
+      this.#connection.syncsCommits = true
       this.#writeState(true)
       this.#isSynced = true
     } catch (error) {
@@ -277,7 +287,7 @@ export class EventFile {
     this.#cancelExpiry = after(Math.max(next - this.#age, 1), () => {
       try {
         // The user may roll it back.
-        if (!this.#tables.isInTransaction) this.#dropExpired()
+        if (!this.#connection.isBusy) this.#dropExpired()
       } catch {
         // They are dropped when the next log is opened.
       }
@@ -285,18 +295,29 @@ export class EventFile {
   }
 
   #closeUnused(): void {
+    const isRetry = this.retryClose !== undefined
+    this.retryClose = undefined
+    this.#cancelCloseRetry()
     if (this.#logs.size > 0) return
     this.#cancelExpiry()
+    this.queue.storeRest()
+    if (!this.#connection.canRelease) {
+      this.retryClose = () => this.#closeUnused()
+      this.#cancelCloseRetry = after(CLOSE_RETRY_MS, this.retryClose)
+      // Most transactions and loops are over by the end of the turn.
+      if (!isRetry) queueMicrotask(() => this.retryClose?.())
+      return
+    }
     this.queue.close()
     openFiles().delete(this.#id)
     try {
-      this.#tables.syncCommits(true)
+      this.#connection.syncsCommits = true
       this.#writeState(true)
     } catch {
       // As if the process had died. The next one finds what is stored.
     }
     this.#lastEvent?.close()
-    this.#tables.close()
+    this.#connection.release()
     this.#closeDatabase()
   }
 

@@ -1,5 +1,5 @@
 /**
- * All SQL of the package. Five tables, beside whatever else is in the database:
+ * The schema and its queries. Five tables, beside whatever else is in the database:
  *
  *     resumable_bus_file     one row: the version of the tables, and when they were last written
  *     resumable_bus_logs     one row for each key
@@ -8,16 +8,17 @@
  *     resumable_bus_epochs   the earlier epochs of each log; files of version 1 may lack it, and get it when they are opened
  *
  * The last event of a log stays, also where its ring keeps none: it shows which id comes next.
+ * Every name has `main.`, since a temporary or attached table of the same name would match otherwise.
  */
 
 import { freshEpoch } from '../core/options.ts'
-import type { SqliteDatabase, SqliteStatement } from './database.ts'
+import type { Connection } from './connection.ts'
 
 /** Of the tables. A file with a higher one is refused. */
 export const TABLES_VERSION = 1
 
 const TABLES = `
-  CREATE TABLE IF NOT EXISTS resumable_bus_file (
+  CREATE TABLE IF NOT EXISTS main.resumable_bus_file (
     version INTEGER NOT NULL,
     -- 1: events may be written that are not on the disk yet, and would be lost with this run of the machine.
     unsynced INTEGER NOT NULL,
@@ -27,7 +28,7 @@ const TABLES = `
     uptime_ms INTEGER NOT NULL,
     age_ms INTEGER NOT NULL
   ) STRICT;
-  CREATE TABLE IF NOT EXISTS resumable_bus_logs (
+  CREATE TABLE IF NOT EXISTS main.resumable_bus_logs (
     log INTEGER PRIMARY KEY,
     key TEXT NOT NULL UNIQUE,
     epoch TEXT NOT NULL,
@@ -36,14 +37,14 @@ const TABLES = `
     -- The age of the file at which the log goes. NULL: it is open, or stays.
     expires_at INTEGER
   ) STRICT;
-  CREATE INDEX IF NOT EXISTS resumable_bus_expiry ON resumable_bus_logs (expires_at) WHERE expires_at IS NOT NULL;
-  CREATE TABLE IF NOT EXISTS resumable_bus_events (
+  CREATE INDEX IF NOT EXISTS main.resumable_bus_expiry ON resumable_bus_logs (expires_at) WHERE expires_at IS NOT NULL;
+  CREATE TABLE IF NOT EXISTS main.resumable_bus_events (
     -- Of the log's number and the id of the last of these events: see placeOf.
     place INTEGER PRIMARY KEY,
     -- One event or several with consecutive ids, as an array.
     json TEXT NOT NULL
   ) STRICT;
-  CREATE TABLE IF NOT EXISTS resumable_bus_states (
+  CREATE TABLE IF NOT EXISTS main.resumable_bus_states (
     log INTEGER NOT NULL,
     name TEXT NOT NULL,
     -- The last event that is in it.
@@ -51,7 +52,7 @@ const TABLES = `
     json TEXT NOT NULL,
     PRIMARY KEY (log, name)
   ) STRICT;
-  CREATE TABLE IF NOT EXISTS resumable_bus_epochs (
+  CREATE TABLE IF NOT EXISTS main.resumable_bus_epochs (
     log INTEGER NOT NULL,
     epoch TEXT NOT NULL,
     -- The last event of that epoch that the log has kept. NULL until the log is next opened.
@@ -108,134 +109,39 @@ export interface LogRow {
 }
 
 export class Tables {
-  readonly #database: SqliteDatabase
-  readonly #statements = new Map<string, SqliteStatement>()
-  /** The settings that the database had, as SQL. */
-  readonly #settingsBefore: string[] = []
+  readonly connection: Connection
 
   /** Every method throws what the library throws. */
-  constructor(database: SqliteDatabase) {
-    this.#database = database
-  }
-
-  /** Takes the file for this process, until `close`, which is to be called also where this throws. */
-  lock(): void {
-    // A file that is in use stays so: some libraries would block the process for five seconds.
-    this.#set('busy_timeout', 0)
-    // Before the first read: it then keeps the lock that this takes, and the system frees it with the process.
-    this.#set('locking_mode', 'EXCLUSIVE')
-    this.#set('journal_mode', 'WAL')
-    this.#set('synchronous', 'FULL')
-  }
-
-  /** Lets others have the file, and gives the database its settings back: it may be the user's, and stay open. */
-  close(): void {
-    if (this.#settingsBefore.length > 0) this.#unlock()
-    for (const statement of this.#statements.values()) statement.finalize?.()
-    this.#statements.clear()
-  }
-
-  #set(name: string, value: string | number): void {
-    const [row] = this.#all<object>(`PRAGMA ${name}`)
-    // Its column is not always called as the setting.
-    this.#settingsBefore.push(`PRAGMA ${name} = ${Object.values(row ?? {})[0]}`)
-    this.#database.exec(`PRAGMA ${name} = ${value}`)
-  }
-
-  #unlock(): void {
-    try {
-      // SQLite keeps an exclusive lock until the file has left the WAL.
-      this.#database.exec('PRAGMA journal_mode = DELETE')
-      this.#database.exec('PRAGMA locking_mode = NORMAL')
-      // The lock goes with the next read.
-      this.#all('SELECT name FROM sqlite_schema LIMIT 1')
-    } catch {
-      // A damaged file, say. The lock goes with the database.
-    }
-    for (const setting of this.#settingsBefore) {
-      try {
-        this.#database.exec(setting)
-      } catch {
-        // In a transaction of the user, or closed.
-      }
-    }
+  constructor(connection: Connection) {
+    this.connection = connection
   }
 
   /** Our texts are read as bytes. */
   get hasUtf8(): boolean {
-    return this.#all<{ encoding: string }>('PRAGMA encoding')[0]?.encoding === 'UTF-8'
+    return this.connection.all<{ encoding: string }>('PRAGMA encoding')[0]?.encoding === 'UTF-8'
   }
 
   /** The version of the tables that are there. */
   get version(): number | undefined {
-    const isThere = "SELECT name FROM sqlite_schema WHERE name = 'resumable_bus_file'"
-    if (this.#all(isThere).length === 0) return undefined
-    return this.#all<FileRow>('SELECT version FROM resumable_bus_file')[0]?.version
+    const isThere = "SELECT name FROM main.sqlite_schema WHERE name = 'resumable_bus_file'"
+    if (this.connection.all(isThere).length === 0) return undefined
+    return this.connection.all<FileRow>('SELECT version FROM main.resumable_bus_file')[0]?.version
   }
 
   create(): void {
-    this.#database.exec(TABLES)
-  }
-
-  /** The user of a database has a transaction open. Never throws. */
-  get isInTransaction(): boolean {
-    const database = this.#database
-    // `libsql` would end the process.
-    if (database.open === false) return false
-    try {
-      return database.inTransaction ?? database.isTransaction ?? this.#refusesToBegin
-    } catch {
-      // `node:sqlite`, where the user has closed it.
-      return false
-    }
-  }
-
-  /** The same for a library that does not tell, as `node:sqlite` before Node 22.16. */
-  get #refusesToBegin(): boolean {
-    try {
-      this.#run('BEGIN')
-    } catch (error) {
-      return /within a transaction/.test(String(error))
-    }
-    this.#run('ROLLBACK')
-    return false
-  }
-
-  /** Runs `write` in one transaction: all of it is done, or nothing. It may be the user's. */
-  transaction(write: () => void): void {
-    if (this.isInTransaction) {
-      write()
-      return
-    }
-    this.#run('BEGIN IMMEDIATE')
-    try {
-      write()
-      this.#run('COMMIT')
-    } catch (error) {
-      try {
-        this.#run('ROLLBACK')
-      } catch {
-        // SQLite has rolled it back already, as it does on a full disk.
-      }
-      throw error
-    }
-  }
-
-  /** Whether each commit waits for the disk. Without that it survives the process, but maybe not the machine. */
-  syncCommits(waits: boolean): void {
-    this.#database.exec(`PRAGMA synchronous = ${waits ? 'FULL' : 'NORMAL'}`)
+    this.connection.exec(TABLES)
   }
 
   readFile(): FileRow | undefined {
     const sql =
-      'SELECT version, unsynced, CAST(boot AS BLOB) AS boot, uptime_ms, age_ms FROM resumable_bus_file'
-    const [row] = this.#all<FileRow & { boot: Uint8Array | null }>(sql)
+      'SELECT version, unsynced, CAST(boot AS BLOB) AS boot, uptime_ms, age_ms FROM main.resumable_bus_file'
+    const [row] = this.connection.all<FileRow & { boot: Uint8Array | null }>(sql)
     return row && { ...row, boot: row.boot && decodeText(row.boot) }
   }
 
   writeFile({ unsynced, boot, uptime_ms, age_ms }: Omit<FileRow, 'version'>): void {
-    this.#run(
-      'INSERT OR REPLACE INTO resumable_bus_file (rowid, version, unsynced, boot, uptime_ms, age_ms) VALUES (1, ?, ?, ?, ?, ?)',
+    this.connection.run(
+      'INSERT OR REPLACE INTO main.resumable_bus_file (rowid, version, unsynced, boot, uptime_ms, age_ms) VALUES (1, ?, ?, ?, ?, ?)',
       TABLES_VERSION,
       unsynced,
       boot,
@@ -246,27 +152,31 @@ export class Tables {
 
   /** Whether the structure of the file holds together. Reads all of it. */
   get isSound(): boolean {
-    const [row] = this.#all<{ quick_check: string }>('PRAGMA quick_check(1)')
+    const [row] = this.connection.all<{ quick_check: string }>('PRAGMA main.quick_check(1)')
     return row?.quick_check === 'ok'
   }
 
   renewEpochs(): void {
-    this.#run(
-      'INSERT OR IGNORE INTO resumable_bus_epochs (log, epoch) SELECT log, epoch FROM resumable_bus_logs',
+    this.connection.run(
+      'INSERT OR IGNORE INTO main.resumable_bus_epochs (log, epoch) SELECT log, epoch FROM main.resumable_bus_logs',
     )
-    for (const { log } of this.#all<LogRow>('SELECT log FROM resumable_bus_logs')) {
-      this.#run('UPDATE resumable_bus_logs SET epoch = ? WHERE log = ?', freshEpoch(), log)
+    for (const { log } of this.connection.all<LogRow>('SELECT log FROM main.resumable_bus_logs')) {
+      this.connection.run('UPDATE main.resumable_bus_logs SET epoch = ? WHERE log = ?', freshEpoch(), log)
     }
   }
 
   /** The last event that a log has kept of each earlier epoch. To be called before the log grows past `lastId`. */
   earlierEpochs(log: number, lastId: number): Map<string, number> {
-    const rows = this.#all<{ epoch: Uint8Array; last_id: number | null }>(
-      'SELECT CAST(epoch AS BLOB) AS epoch, last_id FROM resumable_bus_epochs WHERE log = ?',
+    const rows = this.connection.all<{ epoch: Uint8Array; last_id: number | null }>(
+      'SELECT CAST(epoch AS BLOB) AS epoch, last_id FROM main.resumable_bus_epochs WHERE log = ?',
       log,
     )
     if (rows.some(({ last_id }) => last_id === null)) {
-      this.#run('UPDATE resumable_bus_epochs SET last_id = ? WHERE log = ? AND last_id IS NULL', lastId, log)
+      this.connection.run(
+        'UPDATE main.resumable_bus_epochs SET last_id = ? WHERE log = ? AND last_id IS NULL',
+        lastId,
+        log,
+      )
     }
     return new Map(rows.map(({ epoch, last_id }) => [decodeText(epoch), last_id ?? lastId]))
   }
@@ -275,16 +185,16 @@ export class Tables {
   openLog(key: string, ttlMs: number): LogRow {
     const columns = 'log, CAST(epoch AS BLOB) AS epoch, has_ended, ttl_ms, expires_at'
     const read = () =>
-      this.#all<LogRow & { epoch: Uint8Array }>(
-        `SELECT ${columns} FROM resumable_bus_logs WHERE key = ?`,
+      this.connection.all<LogRow & { epoch: Uint8Array }>(
+        `SELECT ${columns} FROM main.resumable_bus_logs WHERE key = ?`,
         key,
       )[0]
     let row = read()
     while (!row) {
       const log = 1 + Math.floor(Math.random() * (LOG_NUMBERS - 1))
       // Does nothing where another log has that number.
-      this.#run(
-        'INSERT OR IGNORE INTO resumable_bus_logs (log, key, epoch) VALUES (?, ?, ?)',
+      this.connection.run(
+        'INSERT OR IGNORE INTO main.resumable_bus_logs (log, key, epoch) VALUES (?, ?, ?)',
         log,
         key,
         freshEpoch(),
@@ -293,63 +203,71 @@ export class Tables {
     }
     // Most logs have no time to live. Their row is not written again.
     if (row.ttl_ms !== ttlMs || row.expires_at !== null) {
-      this.#run('UPDATE resumable_bus_logs SET ttl_ms = ?, expires_at = NULL WHERE log = ?', ttlMs, row.log)
+      this.connection.run(
+        'UPDATE main.resumable_bus_logs SET ttl_ms = ?, expires_at = NULL WHERE log = ?',
+        ttlMs,
+        row.log,
+      )
     }
     return { ...row, epoch: decodeText(row.epoch) }
   }
 
   endLog(log: number): void {
-    this.#run('UPDATE resumable_bus_logs SET has_ended = 1 WHERE log = ?', log)
+    this.connection.run('UPDATE main.resumable_bus_logs SET has_ended = 1 WHERE log = ?', log)
   }
 
   /** The log is closed, and goes when the file has this age. */
   expireLog(log: number, at: number): void {
-    this.#run('UPDATE resumable_bus_logs SET expires_at = ? WHERE log = ?', at, log)
+    this.connection.run('UPDATE main.resumable_bus_logs SET expires_at = ? WHERE log = ?', at, log)
   }
 
   /** Logs that a process left open when it died are closed now. */
   expireOpenLogs(age: number): void {
-    this.#run(
-      'UPDATE resumable_bus_logs SET expires_at = ttl_ms + ? WHERE ttl_ms > 0 AND expires_at IS NULL',
+    this.connection.run(
+      'UPDATE main.resumable_bus_logs SET expires_at = ttl_ms + ? WHERE ttl_ms > 0 AND expires_at IS NULL',
       age,
     )
   }
 
   /** The logs whose time is over. */
   expiredLogs(age: number): number[] {
-    return this.#all<LogRow>('SELECT log FROM resumable_bus_logs WHERE expires_at <= ?', age).map(
-      ({ log }) => log,
-    )
+    return this.connection
+      .all<LogRow>('SELECT log FROM main.resumable_bus_logs WHERE expires_at <= ?', age)
+      .map(({ log }) => log)
   }
 
   /** The age of the file at which the next log goes. */
   get nextExpiry(): number | undefined {
-    const [next] = this.#all<{ at: number | null }>(
-      'SELECT min(expires_at) AS at FROM resumable_bus_logs WHERE expires_at IS NOT NULL',
+    const [next] = this.connection.all<{ at: number | null }>(
+      'SELECT min(expires_at) AS at FROM main.resumable_bus_logs WHERE expires_at IS NOT NULL',
     )
     return next?.at ?? undefined
   }
 
   deleteLogs(logs: readonly number[]): void {
-    this.transaction(() => {
+    this.connection.transaction(() => {
       for (const log of logs) {
         this.deleteEvents(log, 0, PLACES - 1)
-        this.#run('DELETE FROM resumable_bus_states WHERE log = ?', log)
-        this.#run('DELETE FROM resumable_bus_epochs WHERE log = ?', log)
-        this.#run('DELETE FROM resumable_bus_logs WHERE log = ?', log)
+        this.connection.run('DELETE FROM main.resumable_bus_states WHERE log = ?', log)
+        this.connection.run('DELETE FROM main.resumable_bus_epochs WHERE log = ?', log)
+        this.connection.run('DELETE FROM main.resumable_bus_logs WHERE log = ?', log)
       }
     })
   }
 
   /** Stores events that end with `lastId`. */
   insertEvents(log: number, lastId: number, json: string): void {
-    this.#run('INSERT INTO resumable_bus_events (place, json) VALUES (?, ?)', placeOf(log, lastId), json)
+    this.connection.run(
+      'INSERT INTO main.resumable_bus_events (place, json) VALUES (?, ?)',
+      placeOf(log, lastId),
+      json,
+    )
   }
 
   /** The events of a log, as JSON arrays. Later ones may come first, where the log has gone round. */
   eventsOf(log: number): string[] {
-    const rows = this.#all<{ json: Uint8Array }>(
-      'SELECT CAST(json AS BLOB) AS json FROM resumable_bus_events WHERE place BETWEEN ? AND ? ORDER BY place',
+    const rows = this.connection.all<{ json: Uint8Array }>(
+      'SELECT CAST(json AS BLOB) AS json FROM main.resumable_bus_events WHERE place BETWEEN ? AND ? ORDER BY place',
       placeOf(log, 0),
       placeOf(log, PLACES - 1),
     )
@@ -362,7 +280,7 @@ export class Tables {
    */
   leaveTrace(): { log: number; id: number } {
     const id = 1 + Math.floor(Math.random() * (PLACES - 1))
-    this.transaction(() => {
+    this.connection.transaction(() => {
       this.deleteEvents(NO_LOG, 0, PLACES - 1)
       this.insertEvents(NO_LOG, id, '[]')
     })
@@ -371,12 +289,15 @@ export class Tables {
 
   /** Whether an event is the last one of a row. */
   hasRowOf(log: number, id: number): boolean {
-    return this.#all('SELECT place FROM resumable_bus_events WHERE place = ?', placeOf(log, id)).length > 0
+    return (
+      this.connection.all('SELECT place FROM main.resumable_bus_events WHERE place = ?', placeOf(log, id))
+        .length > 0
+    )
   }
 
   readState(log: number, name: string): { json: string; lastEventId: number } | undefined {
-    const [row] = this.#all<{ last_id: number; json: Uint8Array }>(
-      'SELECT last_id, CAST(json AS BLOB) AS json FROM resumable_bus_states WHERE log = ? AND name = ?',
+    const [row] = this.connection.all<{ last_id: number; json: Uint8Array }>(
+      'SELECT last_id, CAST(json AS BLOB) AS json FROM main.resumable_bus_states WHERE log = ? AND name = ?',
       log,
       name,
     )
@@ -384,8 +305,8 @@ export class Tables {
   }
 
   writeState(log: number, name: string, state: { json: string; lastEventId: number }): void {
-    this.#run(
-      'INSERT OR REPLACE INTO resumable_bus_states (log, name, last_id, json) VALUES (?, ?, ?, ?)',
+    this.connection.run(
+      'INSERT OR REPLACE INTO main.resumable_bus_states (log, name, last_id, json) VALUES (?, ?, ?, ?)',
       log,
       name,
       state.lastEventId,
@@ -404,20 +325,6 @@ export class Tables {
   }
 
   #deletePlaces(first: number, last: number): void {
-    this.#run('DELETE FROM resumable_bus_events WHERE place BETWEEN ? AND ?', first, last)
-  }
-
-  #run(sql: string, ...values: unknown[]): void {
-    this.#statement(sql).run(...values)
-  }
-
-  #all<Row>(sql: string, ...values: unknown[]): Row[] {
-    return this.#statement(sql).all(...values) as Row[]
-  }
-
-  #statement(sql: string): SqliteStatement {
-    const statement = this.#statements.get(sql) ?? this.#database.prepare(sql)
-    this.#statements.set(sql, statement)
-    return statement
+    this.connection.run('DELETE FROM main.resumable_bus_events WHERE place BETWEEN ? AND ?', first, last)
   }
 }

@@ -113,7 +113,7 @@ export class WriteQueue {
     this.#unstored.push(entry)
     const mayWait = this.#isTurnOpen && json.length < MAX_ROW_LENGTH
     // In a transaction of the user, which may be rolled back, it waits in any case.
-    if (!mayWait && !this.#tables.isInTransaction) {
+    if (!mayWait && !this.#tables.connection.isBusy) {
       try {
         this.#store()
       } catch (error) {
@@ -138,7 +138,7 @@ export class WriteQueue {
   settle(): void {
     const isStored = this.#unstored.length === 0 && this.#ending.size === 0
     // Events that are not stored wait for the end of a transaction of the user.
-    if (!this.#isFailing && (isStored || !this.#tables.isInTransaction)) this.#flush()
+    if (!this.#isFailing && (isStored || !this.#tables.connection.isBusy)) this.#flush()
   }
 
   /** Stores and delivers what was published, and what has ended. Throws where the file does not take it, or could forget it again. */
@@ -158,15 +158,19 @@ export class WriteQueue {
     if (this.#ending.has(log) && !this.#isFailing) this.#flushAfterTurn()
   }
 
-  /** Tries a last time to store what the file has not taken. */
-  close(): void {
+  /** Tries to store what the file has not taken, after its last bus has closed. */
+  storeRest(): void {
     try {
-      // Also in a transaction of the user, which is the last chance of these events.
+      // Also in a transaction of the user, who may close the database right after it.
       if (this.#unstored.length > 0) this.#store()
       this.#endLogs()
     } catch {
       // That they wait was reported.
     }
+  }
+
+  /** Drops what is not stored. */
+  close(): void {
     this.#unstored = []
     this.#ending.clear()
     this.#cancelRetry()
@@ -201,7 +205,7 @@ export class WriteQueue {
   }
 
   #checkTransaction(): void {
-    if (this.#tables.isInTransaction) throw transactionError(this.#fileName)
+    if (this.#tables.connection.isBusy) throw transactionError(this.#fileName)
   }
 
   #store(): void {
@@ -212,7 +216,7 @@ export class WriteQueue {
     }
     // A single statement is a transaction by itself.
     if (rows.length === 1) insertAll()
-    else this.#tables.transaction(insertAll)
+    else this.#tables.connection.transaction(insertAll)
     this.#unstored = []
     const { log, lastId } = rows.at(-1) as Row
     this.#lastEvent?.note(log.number, lastId)

@@ -20,7 +20,7 @@ function refusal(open: () => unknown): { code: string; message: string } {
 
 function settingsOf(database: SqliteDatabase): unknown[] {
   const names = ['journal_mode', 'locking_mode', 'synchronous', 'busy_timeout']
-  return names.map((name) => database.prepare(`PRAGMA ${name}`).all()[0])
+  return names.map((name) => database.prepare(`PRAGMA main.${name}`).all()[0])
 }
 
 function onFailingDisk() {

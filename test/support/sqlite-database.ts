@@ -10,6 +10,9 @@ const load = createRequire(resolve('test'))
 
 /** The name of the library, and its class. Node 20 has none of its own. */
 const [library, Database] = ((): [string, Open] => {
+  // The name or the path of another library to test, such as better-sqlite3.
+  const chosen = process.env.SQLITE_LIBRARY
+  if (chosen) return [chosen, load(chosen)]
   if ('Bun' in globalThis) return ['bun:sqlite', load('bun:sqlite').Database]
   try {
     return ['node:sqlite', load('node:sqlite').DatabaseSync]
@@ -30,7 +33,7 @@ export class TestDatabase {
 
   /** The options that name the file to `createSqliteBus`. */
   get source(): Pick<SqliteBusOptions, 'file' | 'database'> {
-    return library === 'libsql' ? { database: this.database } : { file: this.path }
+    return /^(node|bun):/.test(library) ? { file: this.path } : { database: this.database }
   }
 
   get database(): SqliteDatabase {
