@@ -10,7 +10,7 @@ export function lostEvent(id: number, epoch: string): BusEvent {
     earliestAvailableId: id + 1,
     epoch,
   } as const
-  return { id, ...controlFrame('state_resync_required', data) }
+  return { ...controlFrame('state_resync_required', data), id }
 }
 
 /** The frame to deliver instead of a placeholder. Undefined for any other event. */

@@ -79,7 +79,7 @@ describe.each([{ storeAs: 'state' }, { load: () => null, save() {} }])(
       'is reported when it is stored (%#)',
       async (value) => {
         const { bus, reports } = TestFile.forTest().observed()
-        await createProjection(bus, { initial: {}, reduce: () => ({ value }), ...storage }).ready
+        await createProjection<object>(bus, { initial: {}, reduce: () => ({ value }), ...storage }).ready
         bus.publish({ type: 'tick' })
         bus.close()
         expect(reports[0]).toMatchObject(report)
