@@ -1,6 +1,6 @@
 /**
- * The parts of the client that `./acp`, `./fetch` and `./state` build on, so that all of them retry by the same rules.
- * No entry exports this file.
+ * The parts of the client that `./acp` and `./state` build on, so that all of them retry by the same rules.
+ * No entry exports this file. `./fetch` imports single modules instead, which keeps the SSE parser out of its bundle.
  */
 
 export { abortError, abortReason, throwIfAborted } from './abort.ts'

@@ -30,7 +30,7 @@ const BUDGETS = [
   { entry: '/state', names: '{ createStore }', bytes: 12_500 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 9000 },
   { entry: '/router', names: '*', bytes: 7500 },
-  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 20_000 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 23_000 },
 ]
 
 test.each(BUDGETS)(

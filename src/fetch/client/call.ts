@@ -5,13 +5,9 @@
  * `stop()` no longer reaches it. After an abort, that can be a moment later.
  */
 
-import {
-  abortError,
-  abortReason,
-  CONNECT_TIMEOUT_MS,
-  type Exchange,
-  throwIfAborted,
-} from '../../client/internal.ts'
+import { abortError, abortReason, throwIfAborted } from '../../client/abort.ts'
+import type { Exchange } from '../../client/exchange.ts'
+import { CONNECT_TIMEOUT_MS } from '../../client/retry-policy.ts'
 import { onAbort } from '../../internal/on-abort.ts'
 import { after, sleep } from '../../internal/timer.ts'
 import { firstResponse } from './first-response.ts'

@@ -5,7 +5,7 @@
  * So the request stays open, and the watchdog asks for its run over another connection.
  */
 
-import { RetryPolicy } from '../../client/internal.ts'
+import { RetryPolicy } from '../../client/retry-policy.ts'
 import { onAbort } from '../../internal/on-abort.ts'
 import { after, now } from '../../internal/timer.ts'
 import type { Settings } from './options.ts'

@@ -1,4 +1,4 @@
-import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type RetryPolicyOptions } from '../../client/internal.ts'
+import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type RetryPolicyOptions } from '../../client/retry-policy.ts'
 import { option, wrongType } from '../../internal/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
 

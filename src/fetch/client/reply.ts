@@ -1,6 +1,8 @@
 /** Interprets response headers. See `../wire.ts` for the format. */
 
-import { type Exchange, type FailedAttempt, retryAfterMsOf } from '../../client/internal.ts'
+import type { Exchange } from '../../client/exchange.ts'
+import { retryAfterMsOf } from '../../client/refusal.ts'
+import type { FailedAttempt } from '../../client/retry-policy.ts'
 import { RUN_HEADER } from '../wire.ts'
 
 export const CONTENT_TYPE_TAG = /; resumable=(\w+)/

@@ -1,11 +1,7 @@
-import {
-  type Exchange,
-  type FailedAttempt,
-  onBrowserWake,
-  RetryPolicy,
-  throwIfAborted,
-  type WakeReason,
-} from '../../client/internal.ts'
+import { throwIfAborted } from '../../client/abort.ts'
+import { onBrowserWake, type WakeReason } from '../../client/browser-wake.ts'
+import type { Exchange } from '../../client/exchange.ts'
+import { type FailedAttempt, RetryPolicy } from '../../client/retry-policy.ts'
 import { onAbort } from '../../internal/on-abort.ts'
 import { BodyDecoder } from './body-decoder.ts'
 import type { Settings } from './options.ts'

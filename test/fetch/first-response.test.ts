@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { type ResumingFetchOptions, resumingFetch } from '../../../src/fetch/index.ts'
+import { type ResumingFetchOptions, resumingFetch } from '../../src/fetch/index.ts'
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })
