@@ -11,7 +11,7 @@
  * - *Over*: `#end` is the only way there.
  */
 
-import { backoff, callSafely } from '../../client/internal.ts'
+import { callSafely, RetryPolicy } from '../../client/internal.ts'
 import { onAbort } from '../../internal/on-abort.ts'
 import { now } from '../../internal/timer.ts'
 import { limitDepth, tooDeepError } from '../depth-limit.ts'
@@ -36,7 +36,7 @@ import type { BridgeConnection, Connected, Wire } from './connection.ts'
 import { explainRefusal, forgottenAgain, providersRefused } from './errors.ts'
 import { MessagePair } from './message-pair.ts'
 import type { ClientSettings } from './options.ts'
-import { delay, isHttpError } from './posts.ts'
+import { isHttpError } from './posts.ts'
 import { AskedQuestions } from './questions.ts'
 import { type UnansweredRequest, UnansweredRequests } from './requests.ts'
 import { ClientState } from './saved-state.ts'
@@ -63,6 +63,8 @@ export class AcpClient {
   readonly #state: ClientState
   /** Aborts when the client ends, and with it every request. */
   readonly #life = new AbortController()
+  /** Kept here because React Native's signals drop the reason. */
+  #endReason: unknown
   readonly #requests = new UnansweredRequests((answer) => this.#user.deliver(answer))
   readonly #questions = new AskedQuestions(
     (message) => this.#user.deliver(message),
@@ -78,8 +80,8 @@ export class AcpClient {
   #greeting!: Message
   #connection: BridgeConnection | undefined
   #connectedAt = 0
-  /** Connections in a row that did not work. */
-  #lostCount = 0
+  /** Paces and counts the connections in a row that did not work. The wire retries each handshake itself. */
+  readonly #reconnects: RetryPolicy
   /** Settles when there is a connection again, or the client is over. Never rejects. */
   #reconnection: Promise<void> | undefined
   /** The last call about each session that waits until the session is open again. A cancellation must not overtake its prompt. */
@@ -91,6 +93,7 @@ export class AcpClient {
   constructor(settings: ClientSettings, wire: Wire) {
     this.#settings = settings
     this.#wire = wire
+    this.#reconnects = new RetryPolicy({ ...settings, maxRetries: MAX_LOST })
     const state = new ClientState(this.#settings.state, this.#settings.url)
     this.#state = state
     const close = () => this.#end()
@@ -115,15 +118,20 @@ export class AcpClient {
   #end(error?: unknown): Promise<void> {
     if (!this.#ended) {
       this.#forgetSignal?.()
-      this.#life.abort(error ?? new Error('the stream is closed'))
+      this.#endReason = error ?? new Error('the stream is closed')
+      this.#life.abort(this.#endReason)
       this.#user.end(error)
       this.#ended = this.#connection?.close() ?? Promise.resolve()
     }
     return this.#ended
   }
 
+  #throwIfEnded(): void {
+    if (this.#life.signal.aborted) throw this.#endReason
+  }
+
   async #write(written: Message): Promise<void> {
-    this.#life.signal.throwIfAborted()
+    this.#throwIfEnded()
     const message = this.#limitDepth(written, (error) => this.#user.deliver(error))
     if (!message) return
     try {
@@ -168,7 +176,7 @@ export class AcpClient {
   #use({ connection, answer }: Connected): void {
     const { signal } = this.#life
     if (signal.aborted) void connection.close()
-    signal.throwIfAborted()
+    this.#throwIfEnded()
     this.#sessions.agentIs(answer.result)
     this.#state.connection = connection.id
     this.#connectedAt = now()
@@ -187,16 +195,13 @@ export class AcpClient {
 
   /** The connection is lost: opens another one, and every session there again. Never rejects. */
   async #reconnect(cause: unknown): Promise<void> {
-    this.#lostCount = now() - this.#connectedAt < STABLE_CONNECTION_MS ? this.#lostCount + 1 : 0
+    const hasWorked = now() - this.#connectedAt >= STABLE_CONNECTION_MS
     this.#requests.lose()
     const { signal } = this.#life
-    const { retryMs, maxRetryMs } = this.#settings
     try {
-      if (this.#lostCount > MAX_LOST) throw forgottenAgain(cause)
-      // A bridge that was closed needs a moment until it is there again.
-      if (this.#lostCount > 0 || cause === undefined) {
-        await delay(backoff(retryMs, maxRetryMs, Math.max(this.#lostCount - 1, 0)), signal)
-      }
+      // Without a cause the bridge was closed, and needs a moment until it is there again.
+      const failure = { error: cause, hasWorked, isUrgent: hasWorked && cause !== undefined }
+      if (!(await this.#reconnects.wait(failure, signal))) throw forgottenAgain(cause)
       const connected = await this.#wire.reconnect(this.#nextGreeting(), signal)
       this.#use(connected)
       if ('error' in connected.answer) throw new Error('the agent refused to be initialized again')
@@ -276,7 +281,7 @@ export class AcpClient {
       await connection.post(message, session, this.#life.signal, doubt)
       if (request.state === 'sent') request.state = 'accepted'
     } catch (error) {
-      this.#life.signal.throwIfAborted()
+      this.#throwIfEnded()
       if (connection.isLost) {
         // It must not run twice.
         if (doubt.mayHaveArrived || request.onAnswer) this.#requests.fail(request, 'connection_lost')
@@ -324,7 +329,7 @@ export class AcpClient {
 
   async #openConnection(): Promise<BridgeConnection> {
     await this.#reconnection
-    this.#life.signal.throwIfAborted()
+    this.#throwIfEnded()
     return this.#connection as BridgeConnection
   }
 

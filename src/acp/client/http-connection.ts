@@ -26,12 +26,13 @@ export function httpWire(settings: ClientSettings): Wire {
   return {
     async connect(greeting, signal) {
       try {
-        return await postInitialize(settings, greeting, signal, repeatIfNeverSent)
+        return await postInitialize(settings, greeting, signal, { mayRepeat: repeatIfNeverSent })
       } catch (error) {
         throw explainFailure(error, isCrossOrigin(settings.url))
       }
     },
-    reconnect: (greeting, signal) => postInitialize(settings, greeting, signal, repeatAlways),
+    reconnect: (greeting, signal) =>
+      postInitialize(settings, greeting, signal, { mayRepeat: repeatAlways, hasNotFoundGrace: true }),
   }
 }
 
@@ -39,10 +40,10 @@ async function postInitialize(
   settings: ClientSettings,
   greeting: Message,
   signal: AbortSignal,
-  mayRepeat: PostRules['mayRepeat'],
+  retries: Pick<PostRules, 'mayRepeat' | 'hasNotFoundGrace'>,
 ): Promise<Connected> {
   const request = { method: 'POST', headers: {}, body: JSON.stringify(greeting) }
-  const rules = { mayRepeat, timeoutMs: INITIALIZE_MS, signal, wantsText: true }
+  const rules = { ...retries, timeoutMs: INITIALIZE_MS, signal, wantsText: true }
   const { headers, text } = await sendUntilAccepted(request, settings, rules)
   const id = headers.get(CONNECTION_HEADER)
   if (!id && isCrossOrigin(settings.url)) throw hiddenConnection()

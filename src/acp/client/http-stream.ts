@@ -15,6 +15,7 @@ const HTTP_OPTIONS: OptionNames<AcpHttpStreamOptions> = {
   maxRetries: true,
   connectTimeoutMs: true,
   idleTimeoutMs: true,
+  notFoundGraceMs: true,
   onRetry: true,
   onError: true,
   fetch: true,

@@ -16,6 +16,7 @@ export interface AcpHttpStreamOptions
     | 'maxRetries'
     | 'connectTimeoutMs'
     | 'idleTimeoutMs'
+    | 'notFoundGraceMs'
     | 'onRetry'
   > {
   /** The headers of every request, or a function that is asked for them before each one. It may be asynchronous. */

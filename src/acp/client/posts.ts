@@ -1,16 +1,16 @@
 /** The requests of a client that are no event streams. Each is repeated until the server has taken it, where that is safe. */
 
 import {
-  backoff,
-  callSafely,
+  abortReason,
   Exchange,
-  onBrowserWake,
+  type FailedAttempt,
   plainHeaders,
+  RetryPolicy,
   readRefusal,
   SseHttpError,
+  throwIfAborted,
 } from '../../client/internal.ts'
 import { onAbort } from '../../internal/on-abort.ts'
-import { after } from '../../internal/timer.ts'
 import { JSON_TYPE } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
 
@@ -27,6 +27,8 @@ export interface PostRules {
   readonly timeoutMs: number
   readonly signal: AbortSignal
   readonly wantsText?: boolean
+  /** A 404 is retried for `notFoundGraceMs`. Not for requests that name a connection, where it means "unknown connection". */
+  readonly hasNotFoundGrace?: boolean
 }
 
 /** For what the server runs once, however often it arrives. */
@@ -53,12 +55,6 @@ export interface OutgoingRequest {
   readonly body?: string
 }
 
-interface FailedAttempt {
-  readonly error: unknown
-  readonly isFinal: boolean
-  readonly retryAfterMs: number
-}
-
 /**
  * Sends a request until the server accepts it. Rejects with `SseHttpError` for a final refusal and when the retries are spent,
  * with the error of `fetch` where the request may not be repeated, and with the reason of the signal.
@@ -68,21 +64,17 @@ export async function sendUntilAccepted(
   settings: ClientSettings,
   rules: PostRules,
 ): Promise<Accepted> {
-  const { url, maxRetries, retryMs, maxRetryMs, onRetry } = settings
-  const { signal, mayRepeat } = rules
-  for (let failures = 0; ; failures++) {
-    signal.throwIfAborted()
+  const { signal, mayRepeat, hasNotFoundGrace } = rules
+  const policy = new RetryPolicy(settings)
+  if (hasNotFoundGrace) policy.onConnected()
+  throwIfAborted(signal)
+  for (;;) {
     const outcome = await sendOnce(message, settings, rules)
     if ('text' in outcome) return outcome
-    signal.throwIfAborted()
-    const { error, isFinal, retryAfterMs } = outcome
-    if (isFinal || !mayRepeat(error)) throw error
-    if (failures >= maxRetries) {
-      throw isHttpError(error) ? error : new SseHttpError('maxRetries spent', 0, url, '', error)
-    }
-    const delayMs = Math.max(retryAfterMs, backoff(retryMs, maxRetryMs, failures))
-    callSafely(() => onRetry?.({ attempt: failures + 1, delayMs, error }))
-    await delay(delayMs, signal)
+    throwIfAborted(signal)
+    const { error } = outcome
+    if ((isHttpError(error) && policy.isFinal(error.status)) || !mayRepeat(error)) throw error
+    await waitToRetry(policy, outcome, settings.url, signal)
   }
 }
 
@@ -92,12 +84,12 @@ async function sendOnce(
   { timeoutMs, signal, wantsText }: PostRules,
 ): Promise<Accepted | FailedAttempt> {
   const exchange = new Exchange()
-  const forgetSignal = onAbort(signal, () => exchange.cut(signal.reason))
+  const forgetSignal = onAbort(signal, () => exchange.cut(abortReason(signal)))
   exchange.limitTo(timeoutMs, 'no answer came in time')
   try {
     const response = await exchange.open(async (cut) => {
       const headers = await headersWith({ ...own, ...(body !== undefined && { 'Content-Type': JSON_TYPE }) })
-      cut.throwIfAborted()
+      throwIfAborted(cut)
       const init: RequestInit = { method, headers: plainHeaders(headers), signal: cut }
       if (body !== undefined) init.body = body
       if (credentials !== undefined) init.credentials = credentials
@@ -109,22 +101,26 @@ async function sendOnce(
     if (wantsText ? ok : status === 202) return { headers, text: wantsText ? await exchange.text() : '' }
     return await readRefusal(`the server answered ${status}`, response, response.url || url, exchange)
   } catch (error) {
-    return { error, isFinal: false, retryAfterMs: 0 }
+    return { error }
   } finally {
     exchange.finish()
     forgetSignal()
   }
 }
 
-/** Resolves after the time, when the signal aborts, or when a browser has a network again. */
-export function delay(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const cleanups: (() => void)[] = []
-    const finish = () => {
-      for (const cleanUp of cleanups) cleanUp()
-      resolve()
-    }
-    cleanups.push(after(ms, finish, 'awaited'), onBrowserWake(finish))
-    cleanups.push(onAbort(signal, finish))
-  })
+/** Waits for the next attempt. Throws if the signal aborts, the status is final, or the retries are spent. */
+export async function waitToRetry(
+  policy: RetryPolicy,
+  failure: FailedAttempt,
+  url: string,
+  signal: AbortSignal,
+): Promise<void> {
+  throwIfAborted(signal)
+  const { error } = failure
+  const status = isHttpError(error) ? error.status : 0
+  if (status !== 0 && policy.isFinal(status)) throw error
+  if (!(await policy.wait({ ...failure, status }, signal))) {
+    throw isHttpError(error) ? error : new SseHttpError('maxRetries spent', 0, url, '', error)
+  }
+  throwIfAborted(signal)
 }

@@ -12,11 +12,11 @@
 
 import {
   callSafely,
-  isFinalStatus,
+  type FailedAttempt,
   onBrowserWake,
   plainHeaders,
-  RetrySchedule,
-  SseHttpError,
+  RetryPolicy,
+  throwIfAborted,
   type WakeReason,
 } from '../../client/internal.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
@@ -26,7 +26,7 @@ import { NOT_INITIALIZED } from '../wire.ts'
 import type { BridgeConnection, Connected, ConnectionListener, Wire } from './connection.ts'
 import { INITIALIZE_MS } from './http-connection.ts'
 import type { ClientSettings } from './options.ts'
-import { delay, isHttpError } from './posts.ts'
+import { waitToRetry } from './posts.ts'
 import { ClientSocket, type WebSocketConstructor } from './socket.ts'
 import { UnconfirmedFrames } from './unconfirmed-frames.ts'
 
@@ -42,16 +42,18 @@ interface OpenedSocket {
 export class SocketWire implements Wire {
   readonly settings: ClientSettings
   readonly #WebSocket: WebSocketConstructor
-  readonly #retries: RetrySchedule
+  readonly #retries: RetryPolicy
 
   constructor(settings: ClientSettings, WebSocket: WebSocketConstructor) {
     this.settings = settings
     this.#WebSocket = WebSocket
-    this.#retries = new RetrySchedule(settings)
+    this.#retries = new RetryPolicy(settings)
   }
 
   async connect(initialize: Message, signal: AbortSignal): Promise<Connected> {
-    return this.#connected(await this.#open(offeringToResume(initialize), INITIALIZE_MS, signal), signal)
+    const outcome = await this.#attempt(offeringToResume(initialize), INITIALIZE_MS, signal)
+    if ('error' in outcome) throw outcome.error
+    return this.#connected(outcome, signal)
   }
 
   async reconnect(initialize: Message, signal: AbortSignal): Promise<Connected> {
@@ -60,7 +62,7 @@ export class SocketWire implements Wire {
       const { message } = (opened.answer.error ?? {}) as { message?: unknown }
       if (message !== NOT_INITIALIZED) return this.#connected(opened, signal)
       void opened.socket.close(CLOSE_MS)
-      await this.#pauseAfter(new Error(NOT_INITIALIZED), false, signal)
+      await this.#pauseAfter({ error: new Error(NOT_INITIALIZED) }, signal)
     }
   }
 
@@ -81,47 +83,45 @@ export class SocketWire implements Wire {
     signal: AbortSignal,
     lost?: ClientSocket,
   ): Promise<OpenedSocket> {
-    let error: unknown
     if (lost) {
-      error = (await lost.ended).error
-      this.#retries.isPathInDoubt = lost.wentSilent
+      const { error } = await lost.ended
+      this.#retries.schedule.isPathInDoubt = lost.wentSilent
+      await this.#pauseAfter({ error, hasWorked: true }, signal)
     }
-    for (let hasWorked = lost !== undefined; ; hasWorked = false) {
-      if (error !== undefined) await this.#pauseAfter(error, hasWorked, signal)
-      signal.throwIfAborted()
-      try {
-        return await this.#open(first, limitMs, signal)
-      } catch (reason) {
-        signal.throwIfAborted()
-        if (isHttpError(reason) && isFinalStatus(reason.status)) throw reason
-        error = reason
-      }
+    for (;;) {
+      const outcome = await this.#attempt(first, limitMs, signal)
+      if (!('error' in outcome)) return outcome
+      await this.#pauseAfter(outcome, signal)
     }
   }
 
-  async #open(first: Message, limitMs: number, signal: AbortSignal): Promise<OpenedSocket> {
+  async #attempt(
+    first: Message,
+    limitMs: number,
+    signal: AbortSignal,
+  ): Promise<OpenedSocket | FailedAttempt> {
     const { url, headersWith, keepCookies, connectTimeoutMs, onError } = this.settings
-    const headers = plainHeaders(await headersWith({}))
-    signal.throwIfAborted()
-    const socket = new ClientSocket({
-      WebSocket: this.#WebSocket,
-      url,
-      headers,
-      onCookies: (cookies) => keepCookies({ url: '', headers: cookies }),
-      onUnreadable: (error) => callSafely(() => onError?.(error)),
-    })
-    await socket.untilSettled(socket.opened, connectTimeoutMs, signal)
-    return { socket, answer: await socket.untilSettled(socket.ask(first), limitMs, signal) }
+    let socket: ClientSocket | undefined
+    try {
+      const headers = plainHeaders(await headersWith({}))
+      throwIfAborted(signal)
+      socket = new ClientSocket({
+        WebSocket: this.#WebSocket,
+        url,
+        headers,
+        onCookies: (cookies) => keepCookies({ url: '', headers: cookies }),
+        onUnreadable: (error) => callSafely(() => onError?.(error)),
+      })
+      await socket.untilSettled(socket.opened, connectTimeoutMs, signal)
+      this.#retries.onConnected()
+      return { socket, answer: await socket.untilSettled(socket.ask(first), limitMs, signal) }
+    } catch (error) {
+      return { error, retryAfterMs: socket?.retryAfterMs ?? 0 }
+    }
   }
 
-  async #pauseAfter(error: unknown, hasWorked: boolean, signal: AbortSignal): Promise<void> {
-    const { url, onRetry } = this.settings
-    const status = isHttpError(error) ? error.status : 0
-    const delayMs = this.#retries.next({ hasWorked, wasEvicted: false, retryAfterMs: 0, status })
-    if (delayMs === undefined) throw new SseHttpError('maxRetries spent', status, url, '', error)
-    const retry = { attempt: this.#retries.attempt, delayMs, error }
-    callSafely(() => onRetry?.(retry))
-    await delay(delayMs, signal)
+  #pauseAfter(failure: FailedAttempt, signal: AbortSignal): Promise<void> {
+    return waitToRetry(this.#retries, failure, this.settings.url, signal)
   }
 }
 

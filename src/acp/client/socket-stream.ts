@@ -18,6 +18,7 @@ export interface AcpWebSocketStreamOptions
     | 'maxRetries'
     | 'connectTimeoutMs'
     | 'idleTimeoutMs'
+    | 'notFoundGraceMs'
     | 'onRetry'
     | 'onError'
     | 'state'
@@ -40,6 +41,7 @@ const SOCKET_OPTIONS: OptionNames<AcpWebSocketStreamOptions> = {
   maxRetries: true,
   connectTimeoutMs: true,
   idleTimeoutMs: true,
+  notFoundGraceMs: true,
   onRetry: true,
   onError: true,
   WebSocket: true,
@@ -80,7 +82,6 @@ function socketUrl(url: string | URL): string {
   } catch {
     throw new TypeError('url must be absolute outside browsers')
   }
-  absolute.protocol = absolute.protocol.replace('http', 'ws')
-  absolute.hash = ''
-  return absolute.href
+  // React Native's URL has no setters for these parts.
+  return absolute.href.replace(/^http/, 'ws').replace(/#.*/, '')
 }

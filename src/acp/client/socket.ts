@@ -6,7 +6,7 @@
  * - *Over*: `ended` has resolved. Messages that still come are dropped.
  */
 
-import { HeartbeatMonitor, OVERDUE_INTERVALS, SseHttpError } from '../../client/internal.ts'
+import { HeartbeatMonitor, OVERDUE_INTERVALS, retryAfterMsOf, SseHttpError } from '../../client/internal.ts'
 import { onAbort } from '../../internal/on-abort.ts'
 import { after } from '../../internal/timer.ts'
 import { isMessage, isResponse, keyOf, type Message } from '../messages.ts'
@@ -46,6 +46,10 @@ const CLEAN_CODES = [1000, 1005]
 
 const NORMAL_CLOSURE = 1000
 
+/** The status of a refused handshake matters more than a body that is slow or endless. */
+const REFUSAL_BODY_MS = 1000
+const MAX_REFUSAL_LENGTH = 65_536
+
 /** Browsers keep the reason to themselves. */
 const REFUSED = 'no WebSocket was opened: the server cannot be reached, or refuses it'
 
@@ -55,6 +59,8 @@ export class ClientSocket {
   readonly ended: Promise<SocketEnd>
   /** It was given up because the heartbeats had stopped. */
   wentSilent = false
+  /** The `Retry-After` of a refused handshake. */
+  retryAfterMs = 0
   readonly #socket: ClientWebSocket
   #isOver = false
   #finish!: (end: SocketEnd) => void
@@ -96,7 +102,8 @@ export class ClientSocket {
       this.#end({ isClean: CLEAN_CODES.includes(code), error })
     })
     onCookiesOf(socket, onCookies)
-    onRefusal(socket, (status, body) => {
+    onRefusal(socket, ({ statusCode: status, headers }, body) => {
+      this.retryAfterMs = retryAfterMsOf(new Headers({ 'retry-after': headers['retry-after'] ?? '' }))
       const error = new SseHttpError(`the server answered ${status}`, status, url, body)
       this.#end({ isClean: false, error })
     })
@@ -188,6 +195,10 @@ export class ClientSocket {
 /** A browser takes headers for the names of subprotocols, and refuses them. */
 function construct(WebSocket: WebSocketConstructor, url: string, headers: Record<string, string>) {
   if (Object.keys(headers).length === 0) return new WebSocket(url)
+  // React Native silently ignores options in the second argument.
+  if (globalThis.navigator?.product === 'ReactNative') {
+    return Reflect.construct(WebSocket, [url, undefined, { headers }]) as ClientWebSocket
+  }
   try {
     return new WebSocket(url, { headers })
   } catch (cause) {
@@ -224,21 +235,30 @@ function onCookiesOf(socket: ClientWebSocket, callback: (headers: Headers) => vo
   })
 }
 
-function onRefusal(socket: ClientWebSocket, callback: (status: number, body: string) => void): void {
+function onRefusal(
+  socket: ClientWebSocket,
+  callback: (response: HandshakeResponse, body: string) => void,
+): void {
   ;(socket as TalkativeSocket).on?.('unexpected-response', (_, response) => {
     let body = ''
+    const stopTimer = after(REFUSAL_BODY_MS, () => response.destroy())
     response.setEncoding('utf8')
     response.on('data', (text) => {
       body += text
+      if (body.length >= MAX_REFUSAL_LENGTH) response.destroy()
     })
-    response.on('close', () => callback(response.statusCode, body))
+    response.on('close', () => {
+      stopTimer()
+      callback(response, body.slice(0, MAX_REFUSAL_LENGTH))
+    })
   })
 }
 
 /** The `IncomingMessage` of Node. */
 interface HandshakeResponse {
   readonly statusCode: number
-  readonly headers: { readonly 'set-cookie'?: string[] }
+  readonly headers: { readonly 'set-cookie'?: string[]; readonly 'retry-after'?: string }
+  destroy(): void
   setEncoding(encoding: string): void
   on(event: 'data' | 'close', listener: (text: string) => void): void
 }

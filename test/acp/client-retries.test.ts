@@ -1,0 +1,84 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { WebSocket, WebSocketServer } from 'ws'
+import {
+  type AcpHttpStreamOptions,
+  createAcpHttpStream,
+  createAcpWebSocketStream,
+} from '../../src/acp/index.ts'
+import { toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
+import { userOf } from '../support/acp-client.ts'
+import { deploy, isReopened } from '../support/acp-deployment.ts'
+import { overWebSocket } from '../support/acp-wires.ts'
+import { until } from '../support/until.ts'
+
+type Open = typeof createAcpHttpStream
+
+/** A client whose bridge restarts behind a gateway. The gateway sends `head`, and never finishes, until `recover` is called. */
+async function outage(open: Open, head: string, options: AcpHttpStreamOptions = {}) {
+  const { server, restart } = deploy(overWebSocket)
+  const onRequest = toNodeHandler((request) => server.bridge.handleRequest(request))
+  const onUpgrade = toNodeUpgradeHandler(
+    (request) => server.bridge.handleUpgrade(request),
+    new WebSocketServer({ noServer: true }),
+  )
+  let isDown = false
+  const refusal = `HTTP/1.1 ${head}\r\nConnection: close\r\n\r\n`
+  const gateway = createServer((req, res) => (isDown ? req.socket.write(refusal) : onRequest(req, res)))
+  gateway.on('upgrade', (req, socket, rest) =>
+    isDown ? socket.write(refusal) : onUpgrade(req, socket, rest),
+  )
+  const sockets: Socket[] = []
+  gateway.on('connection', (socket) => sockets.push(socket.on('error', () => {})))
+  await once(gateway.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => {
+    gateway.close()
+    for (const socket of sockets) socket.destroy()
+  })
+  const delays: number[] = []
+  const user = userOf(
+    open(`http://127.0.0.1:${(gateway.address() as AddressInfo).port}`, {
+      retryMs: 1,
+      onRetry: ({ delayMs }) => delays.push(delayMs),
+      ...options,
+    }),
+  )
+  await user.begin()
+  isDown = true
+  await restart()
+  const recover = () => {
+    isDown = false
+  }
+  return { user, delays, recover }
+}
+
+const EMPTY = '\r\nContent-Length: 0'
+
+describe.each<[string, Open]>([
+  ['HTTP', createAcpHttpStream],
+  ['WebSocket', (url, options) => createAcpWebSocketStream(url, { ...options, WebSocket })],
+])('a reconnecting client over %s', (_, open) => {
+  it.each([404, 502, 503, 504])("outlasts a gateway's %d", async (status) => {
+    const { user, delays, recover } = await outage(open, `${status} No${EMPTY}`)
+    await until(() => delays.length > 3)
+    recover()
+    expect((await user.reads(isReopened)).params.sessionId).toBe('s')
+  })
+
+  it('honours Retry-After', async () => {
+    const { delays } = await outage(open, `503 No\r\nRetry-After: 77${EMPTY}`)
+    await until(() => delays.includes(77_000))
+  })
+
+  it.each([
+    [401, 'unauthorized'],
+    [403, 'forbidden'],
+    [404, 'not_found'],
+  ])('fails on a final %d, even if its body never ends', async (status, code) => {
+    const { user } = await outage(open, `${status} No`, { notFoundGraceMs: 0 })
+    await until(() => user.outcome() !== undefined)
+    expect(user.outcome()).toMatchObject({ status, code })
+  })
+})
