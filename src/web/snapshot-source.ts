@@ -27,13 +27,10 @@ export function isProjection(option: SnapshotOption): option is ProjectedState {
 export async function takeSnapshot(bus: BusLike, option: SnapshotOption): Promise<SerialisedSnapshot> {
   if (isProjection(option)) {
     await option.ready
-    return snapshotOf(option)
+    return snapshotOf(bus, option)
   }
   const { epoch } = bus
-  const snapshot = checkSnapshot(await option(), epoch)
-  const serialised = await serialise(snapshot)
-  reportJsonLoss(bus, snapshot.data)
-  return serialised
+  return serialise(bus, checkSnapshot(await option(), epoch))
 }
 
 /** Snapshot functions are usually created per request, so a loss is reported once per bus. */
@@ -57,18 +54,22 @@ interface LastSnapshot {
 /** Thousands of clients may ask a projection for its state at once, as after a restart. */
 const lastSnapshots = /* @__PURE__ */ new WeakMap<ProjectedState, LastSnapshot>()
 
-function snapshotOf(projection: ProjectedState): Promise<SerialisedSnapshot> {
+function snapshotOf(bus: BusLike, projection: ProjectedState): Promise<SerialisedSnapshot> {
   const { value, lastEventId, epoch } = projection
   const last = lastSnapshots.get(projection)
   if (last?.lastEventId === lastEventId && last.epoch === epoch) return last.serialised
-  const serialised = serialise({ data: value, lastEventId, epoch })
+  const serialised = serialise(bus, { data: value, lastEventId, epoch })
   lastSnapshots.set(projection, { lastEventId, epoch, serialised })
   return serialised
 }
 
 /** Makes the JSON before it returns: the state may be changed in place before it is sent. */
-async function serialise({ data, lastEventId, epoch }: PlacedSnapshot): Promise<SerialisedSnapshot> {
+async function serialise(
+  bus: BusLike,
+  { data, lastEventId, epoch }: PlacedSnapshot,
+): Promise<SerialisedSnapshot> {
   const frame = controlFrame('snapshot', data)
   const kept: Kept = { data: toJson(data, MAX_STATE_DEPTH) }
+  reportJsonLoss(bus, data)
   return { frame, kept, lastEventId, epoch }
 }
