@@ -3,4 +3,4 @@
 export type { ResumingFetchOptions } from './client/options.ts'
 export { type ResumingFetch, resumingFetch } from './client/resuming-fetch.ts'
 export { type Resumable, type ResumableOptions, resumable } from './resumable.ts'
-export type { RunErrorCode } from './wire.ts'
+export type { RequestErrorCode, RunErrorCode } from './wire.ts'

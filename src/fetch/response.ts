@@ -1,5 +1,6 @@
 /** The responses of `resumable`: a run's body from an offset on, or an error with its code. */
 
+import { isGatewayStatus } from '../client/internal.ts'
 import { streamOf } from '../internal/chunk-source.ts'
 import type { Command } from './command.ts'
 import type { Run } from './run.ts'
@@ -59,6 +60,15 @@ export function errorResponse(code: RunErrorCode | RequestErrorCode, message?: s
   markOurs(headers, code)
   if (code === 'unavailable') headers.set('retry-after', '1')
   return new Response(JSON.stringify({ code, message }), { status: STATUS_OF[code], headers })
+}
+
+/** Marks a handler's own 502, 503 or 504. The client would take it for a gateway's, and repeat the request. */
+export function fromHandler(response: Response): Response {
+  if (!isGatewayStatus(response?.status) || response.bodyUsed || response.headers.has(RUN_HEADER))
+    return response
+  response.headers.set(RUN_HEADER, '')
+  response.headers.append('access-control-expose-headers', RUN_HEADER)
+  return response
 }
 
 /** Turns an outage of the shared log into a 503. Other errors, such as a wrong option in `open`, are for the host to report. */

@@ -8,7 +8,7 @@ import { Changes } from './changes.ts'
 import { copyRequest } from './copy-request.ts'
 import type { Names } from './names.ts'
 import type { Limits, ResumableOptions } from './options.ts'
-import { errorResponse, runResponse, unavailableOrThrow } from './response.ts'
+import { errorResponse, fromHandler, runResponse, unavailableOrThrow } from './response.ts'
 import type { Claim, Run } from './run.ts'
 import type { Runs } from './runs.ts'
 import { type RequestBody, Uploads } from './uploads.ts'
@@ -169,7 +169,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     const copy = copyRequest(request, body.bytes, stopped.signal)
     if (logId && this.#options.open) copy.headers.set(VIA_HEADER, logId)
     this.#requests.set(stopped, copy)
-    return forwardable(await this.#handler(copy, ...rest))
+    return fromHandler(forwardable(await this.#handler(copy, ...rest)))
   }
 }
 

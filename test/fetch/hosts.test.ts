@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
-import { resumable } from '../../src/fetch/index.ts'
+import { resumable, resumingFetch } from '../../src/fetch/index.ts'
 import { scripted } from '../support/fetch-answers.ts'
 import { keyed, outcome } from '../support/fetch-requests.ts'
-import { streamOf } from '../support/fetch-wire.ts'
+import { fetchWire, streamOf } from '../support/fetch-wire.ts'
 
 test('a proxied request keeps its class, its body and the properties of middleware', async () => {
   class HostRequest extends Request {
@@ -55,4 +55,12 @@ test('a run retains no hop-by-hop header', async () => {
   const headers = { connection: 'x-hop', 'x-hop': '1', 'transfer-encoding': 'chunked', 'x-kept': '1' }
   const response = await resumable(() => new Response(streamOf(['a']), { headers }))(keyed())
   expect(Object.keys(headers).filter((name) => response.headers.has(name))).toEqual(['x-kept'])
+})
+
+test.each([502, 503, 504])('a handler’s own %i is not retried like a gateway’s', async (status) => {
+  const handler = vi.fn(() => new Response('busy', { status }))
+  const { fetch } = fetchWire(resumable(handler))
+  const response = await resumingFetch({ fetch, assumeResumable: true })('http://host/', { method: 'POST' })
+  expect([response.status, await response.text()]).toEqual([status, 'busy'])
+  expect(handler).toHaveBeenCalledOnce()
 })

@@ -31,7 +31,9 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
       ]
       const files = [
         'test/conformance/sqlite.test.ts',
-        ...['faults', 'losses', 'restart', 'sharing', 'states'].map((name) => `test/sqlite/${name}.test.ts`),
+        ...['faults', 'guest', 'unusable-events', 'losses', 'restart', 'sharing', 'states'].map(
+          (name) => `test/sqlite/${name}.test.ts`,
+        ),
       ]
       const { stdout } = await promisify(execFile)(runtime(name), [...vitest, ...files], {
         cwd: ROOT,
