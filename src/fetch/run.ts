@@ -166,9 +166,13 @@ export class Run {
     }
   }
 
-  /** Frees the key. */
-  release({ token }: Claim): Promise<void> {
-    return this.#announce('released', { token })
+  /** Frees the key. Resolves when the next request would find it free, or when the log has stalled. */
+  async release({ token }: Claim): Promise<void> {
+    void this.#announce('released', { token })
+    await settlesWithin(
+      LOG_STALL_MS,
+      this.until(() => this.claim?.token !== token || this.end),
+    )
   }
 
   /** Resolves with true when the present claim has a response or has ended, and with false if it is released. */

@@ -20,6 +20,9 @@ export type Handler<Req, Rest extends unknown[]> = (
   ...rest: Rest
 ) => Response | Promise<Response>
 
+/** Bytes that all pending requests share. A low `maxRequestBytes` must not limit how many can be pending. */
+const MIN_UPLOAD_HEADROOM = 32 * 2 ** 20
+
 /** A request to start a run, whose body has arrived. */
 interface Start<Req, Rest> {
   readonly request: Req
@@ -54,7 +57,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     this.#runs = runs
     this.#names = names
     // Retained responses normally fill the whole total, and are evicted only for a request that the handler has accepted.
-    const headroom = Math.min(options.maxRequestBytes, options.maxTotalBytes)
+    const headroom = Math.min(Math.max(options.maxRequestBytes, MIN_UPLOAD_HEADROOM), options.maxTotalBytes)
     this.#uploads = new Uploads(options.maxRequestBytes, () => runs.freeBytes + headroom)
   }
 
@@ -133,7 +136,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
         return errorResponse(run.end as RunErrorCode)
       }
       run.onEnd = undefined
-      if (!isReadable(response)) void run.release(claim)
+      if (!isReadable(response)) await run.release(claim)
       else if (response.headers.has('content-encoding') || !this.#runs.admits(body.bytes.length)) {
         void run.finish('bytes_gone')
       } else {
@@ -147,7 +150,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       // A handler that fails because its run was stopped is no error.
       if (run.end) return errorResponse(run.end as RunErrorCode)
       run.onEnd = undefined
-      void run.release(claim)
+      await run.release(claim)
       throw error
     } finally {
       if (writing) void writing.then(() => finished.tell())

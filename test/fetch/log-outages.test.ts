@@ -111,3 +111,20 @@ test('a gateway can forward its request unchanged to a service on the same log',
   const service: Resumable<[]> = resumable(() => new Response('hello'), { open })
   expect(await outcome(resumable(service, { open })(keyed()))).toBe('200 hello')
 })
+
+test.each(['refuses', 'throws'])('on a slow log, a key is free once its handler %s', async (how) => {
+  const log = backend()
+  async function open(id: string) {
+    const bus = await log.open(id)
+    const publish = (input: PublishInput) => new Promise(setImmediate).then(() => bus.publish(input))
+    return { ...bus, publish } as BusLike
+  }
+  function handler({ headers }: Request) {
+    if (headers.get('authorization') === 'new') return new Response('ok')
+    if (how === 'throws') throw new Error('expired')
+    return new Response(null, { status: 401 })
+  }
+  const route = resumable(handler, { open })
+  await route(keyed({ authorization: 'old' })).catch(() => {})
+  expect(await outcome(route(keyed({ authorization: 'new' })))).toBe('200 ok')
+})

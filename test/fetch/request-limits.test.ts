@@ -88,3 +88,12 @@ test('a reader that pauses for less than keepMs loses nothing', async () => {
   for (let piece = first; piece !== undefined; piece = await stalled.next()) text += piece
   expect(text).toHaveLength(50_000)
 })
+
+test('a low maxRequestBytes does not limit concurrency when retained responses fill the total', async () => {
+  const text = 'x'.repeat(30_000)
+  const route = resumable(() => new Response(text), { maxRequestBytes: 32_000, maxTotalBytes: 1_000_000 })
+  const post = (key: string) => outcome(route(keyed({ 'idempotency-key': key }, text)))
+  for (let key = 0; key < 40; key++) await post(`${key}`)
+  const results = await Promise.all([...'abcdefgh'].map(post))
+  expect(results.filter((result) => result !== `200 ${text}`)).toEqual([])
+})
