@@ -46,7 +46,8 @@ interface ParsedBody {
 /** After a body parser such as `express.json()`, the stream has ended, and the body has to be serialized again. */
 function parsedBody(req: IncomingMessage & { body?: unknown; rawBody?: unknown }): ParsedBody | undefined {
   const { body, rawBody, headers, readableEnded } = req
-  const wasEmpty = !headers['transfer-encoding'] && !Number(headers['content-length'])
+  // In HTTP/2, a body needs neither header.
+  const wasEmpty = !req.readableDidRead && !headers['transfer-encoding'] && !Number(headers['content-length'])
   if (!readableEnded || wasEmpty || body === undefined) return undefined
   const bytes = [body, rawBody].find((value) => value instanceof Uint8Array)
   if (bytes) return { bytes, type: undefined }

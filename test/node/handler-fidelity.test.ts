@@ -1,6 +1,10 @@
+import { once } from 'node:events'
+import http2 from 'node:http2'
+import type { AddressInfo } from 'node:net'
+import consumers from 'node:stream/consumers'
 import zlib from 'node:zlib'
 import express from 'express'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { resumable } from '../../src/fetch/index.ts'
 import { toNodeHandler } from '../../src/node/index.ts'
 import { handle, textOf } from '../support/http-fetch-handler.ts'
@@ -80,4 +84,18 @@ test('a client receives the 413 for a body that it is still sending', async () =
     const init = { method: 'POST', headers: { 'idempotency-key': 'k' }, body, duplex: 'half' }
     expect(await (await fetch(urlOf(server), init)).json()).toMatchObject({ code: 'request_too_large' })
   }
+})
+
+test('a parsed HTTP/2 body needs no Content-Length', async () => {
+  const echo = toNodeHandler(async (request) => new Response(await request.text()))
+  const server = http2.createServer((req, res) => {
+    req.resume().on('end', () => echo(Object.assign(req, { body: { a: 1 } }), res))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const session = http2.connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)
+  onTestFinished(() => {
+    session.destroy()
+    server.close()
+  })
+  expect(await consumers.text(session.request({ ':method': 'POST' }).end('{"a":1}'))).toBe('{"a":1}')
 })
