@@ -133,3 +133,28 @@ test.each([
     ])
   },
 )
+
+test('a retry sends the URL and body of the call, although the caller has reused them', async () => {
+  const route = resumable(async (request) => new Response(`${request.url} ${await request.text()}`))
+  const bytes = new TextEncoder().encode('first')
+  const forms = [new URLSearchParams(), new FormData()]
+  for (const form of forms) form.set('field', 'first')
+  const url = new globalThis.URL('http://host/one')
+  const calls = [bytes, bytes.buffer, ...forms].map((body) => {
+    const fetch = vi.fn(fetchWire(route).fetch).mockRejectedValueOnce(new TypeError('offline'))
+    return resumingFetch({ fetch, assumeResumable: true })(url, { method: 'POST', body })
+  })
+  url.pathname = '/two'
+  bytes.fill(0)
+  for (const form of forms) form.set('field', 'second')
+  for (const call of calls) expect(await (await call).text()).toMatch(/\/one .*first/s)
+})
+
+test('an empty Idempotency-Key is replaced, so a stop does not reach the handler', async () => {
+  const { calls, handler } = scripted()
+  const send = resumingFetch({ fetch: fetchWire(resumable(handler)).fetch })
+  const response = await send(URL, { ...POST, headers: { 'idempotency-key': '' } })
+  await send.stop()
+  expect(calls.map(({ request }) => request.signal.aborted)).toEqual([true])
+  await expect(response.text()).rejects.toMatchObject({ code: 'run_stopped' })
+})

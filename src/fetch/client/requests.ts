@@ -50,10 +50,12 @@ export class RunRequests {
     this.method = methodOf(input, init)
     this.signal = init?.signal ?? request?.signal
     this.#settings = settings
-    this.#input = input
+    this.#input = input instanceof URL ? new URL(this.url) : input
     this.#init = { ...init, method: this.method }
+    if (init?.body) this.#init.body = snapshotOf(init.body)
     this.#headers = new Headers(init?.headers ?? request?.headers)
-    this.hasUniqueKey = this.method === 'POST' && !this.#headers.has(KEY_HEADER)
+    // The server ignores an empty key, so a retry or a stop would reach the handler.
+    this.hasUniqueKey = this.method === 'POST' && !this.#headers.get(KEY_HEADER)
     if (this.hasUniqueKey) this.#headers.set(KEY_HEADER, randomHex())
   }
 
@@ -170,6 +172,19 @@ function isSameOrigin(requested: string, served: string): boolean {
     // A custom `fetch` may accept anything as a URL.
     return false
   }
+}
+
+/** `fetch` lets its caller reuse a buffer or a form at once, so a retry needs a copy. */
+function snapshotOf(body: BodyInit): BodyInit {
+  if (body instanceof ArrayBuffer) return body.slice(0)
+  if (ArrayBuffer.isView(body)) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength).slice()
+  // By tag, which leaves React Native's partial implementations alone.
+  const tag = (body as { [Symbol.toStringTag]?: string })[Symbol.toStringTag]
+  if (tag === 'URLSearchParams') return new URLSearchParams(`${body}`)
+  if (tag !== 'FormData' || !(body instanceof FormData)) return body
+  const copy = new FormData()
+  for (const [name, value] of body) copy.append(name, value)
+  return copy
 }
 
 function sizeOf(body: unknown): number {
