@@ -64,3 +64,11 @@ test.each([502, 503, 504])('a handlerâ€™s own %i is not retried like a gatewayâ€
   expect([response.status, await response.text()]).toEqual([status, 'busy'])
   expect(handler).toHaveBeenCalledOnce()
 })
+
+test('a plain route can forward a response of resumingFetch, and is called once', async () => {
+  const upstream = resumingFetch({ fetch: fetchWire(resumable(() => new Response('text'))).fetch })
+  const route = vi.fn(() => upstream('http://upstream/', { method: 'POST' }))
+  const response = await resumingFetch({ fetch: fetchWire(route).fetch })('http://host/', { method: 'POST' })
+  expect(await response.text()).toBe('text')
+  expect(route).toHaveBeenCalledOnce()
+})

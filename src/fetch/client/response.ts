@@ -1,12 +1,15 @@
 /** Builds the `Response` that the caller gets. */
 
 import { joinBytes } from '../../internal/join-bytes.ts'
+import { RUN_HEADER } from '../wire.ts'
 import { CONTENT_TYPE_TAG } from './reply.ts'
 
 /** A copy of the first response with another body. */
 export function responseWith(body: ReadableStream<Uint8Array>, first: Response): Response {
   const { status, statusText, url, redirected } = first
   const headers = new Headers([...first.headers])
+  // The body has no end mark any more. If it is forwarded, the next client must not take it for a run.
+  headers.delete(RUN_HEADER)
   headers.set('content-type', (headers.get('content-type') ?? '').replace(CONTENT_TYPE_TAG, ''))
   const response = new Response(body, { status, statusText, headers })
   if (!response.body) addStreamingBody(response, body)
