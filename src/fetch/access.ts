@@ -16,6 +16,8 @@ export interface Identity {
 
 const CREDENTIAL_HEADER =
   /account|auth|cert|cookie|credential|email|identity|jwt|key|login|password|principal|secret|session|tenant|token|user/
+/** Narrower, since the query of a replay otherwise differs from that of the request that started the run. */
+const CREDENTIAL_PARAMETER = /(auth|jwt|key|secret|token)$/i
 /** These match the pattern, but differ between the requests of one caller or say nothing about it. */
 const NOT_A_CREDENTIAL = /^sec-|[cx]srf|idempotency|user-agent/
 
@@ -59,7 +61,7 @@ export class Caller {
     this.isAnonymous = owner === ''
     this.identity = {
       owner: digest('owner', owner ?? ''),
-      credentials: owner ? undefined : digest(this.#anonymousScope, ...credentialsIn(request.headers)),
+      credentials: owner ? undefined : digest(this.#anonymousScope, ...credentialsIn(request)),
       secret: mark && digest('secret', mark),
     }
     // Earlier clients use their mark as the key, so it proves nothing without the run id.
@@ -107,6 +109,10 @@ export function commonListOf(name: string): string {
   return digest('name', name)
 }
 
-function credentialsIn(headers: Headers): string[] {
-  return [...headers].filter(([name]) => CREDENTIAL_HEADER.test(name) && !NOT_A_CREDENTIAL.test(name)).flat()
+function credentialsIn({ headers, url }: Request): string[] {
+  const fields = [
+    ...[...headers].filter(([name]) => CREDENTIAL_HEADER.test(name)),
+    ...[...new URL(url).searchParams].filter(([name]) => CREDENTIAL_PARAMETER.test(name)),
+  ]
+  return fields.filter(([name]) => !NOT_A_CREDENTIAL.test(name)).flat()
 }

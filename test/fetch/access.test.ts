@@ -36,6 +36,13 @@ describe('without ownerOf', () => {
     },
   )
 
+  test('a name is useless without the same token in the query', async () => {
+    const route = resumable(scripted().handler, { nameOf: () => 'chat' })
+    await route(keyed({}, null, 'http://host/chat?model=large&access_token=ann'))
+    expect((await route.replay(new Request('http://host/?access_token=bob'), 'chat')).status).toBe(404)
+    expect((await route.replay(new Request('http://host/?access_token=ann'), 'chat')).status).toBe(200)
+  })
+
   test('the starter retries and resumes with a renewed token', async () => {
     const route = resumable(counting())
     const first = await route(keyed({ authorization: 'old', ...command('start') }))
