@@ -203,7 +203,7 @@ export class AgentSessions {
     }
     this.#mcpHosts.observe(client, message)
     const named = sessionOf(message)
-    if (message.method === '$/cancel_request') return this.#cancelRequest(request)
+    if (message.method === '$/cancel_request' && !isRequest(message)) return this.#cancelRequest(request)
     const session = this.#sessions.get(named ?? '')
     if (message.method === 'session/cancel') {
       const prompts = session?.removeWaiting((waiting) => waiting.message.method === 'session/prompt')
