@@ -1,6 +1,6 @@
 /** The responses of `resumable`: a run's body from an offset on, or an error with its code. */
 
-import { isGatewayStatus } from '../client/internal.ts'
+import { isGatewayStatus } from '../client/refusal.ts'
 import { streamOf } from '../internal/chunk-source.ts'
 import type { Command } from './command.ts'
 import type { Run } from './run.ts'

@@ -45,6 +45,7 @@ const SURFACE: Record<string, string[]> = {
     'handleEvents',
     'matchEvents',
     'startRouter',
+    'subscribe',
   ],
 }
 
@@ -87,7 +88,8 @@ describe('an entry for every runtime', () => {
       for (const end of ['js', 'cjs']) {
         const reached = await moduleGraph(`dist/${entry.slice(1) || 'index'}.${end}`)
         expect.soft(reached.outside, `${entry} ${end}`).toEqual([])
-        for (const text of reached.texts) expect.soft(text).not.toMatch(/node:|\bBuffer\b|\bprocess\b/)
+        // The bundled hash function has a method named `process`.
+        for (const text of reached.texts) expect.soft(text).not.toMatch(/node:|\bBuffer\b|\bprocess\b(?!\()/)
       }
     }
   })

@@ -41,8 +41,9 @@ describe('a state that follows the stream', () => {
   })
 
   test('is a ref in Vue', async () => {
-    const before = "import { watchEffect } from 'vue'"
-    const behind = 'let shown; watchEffect(() => (shown = state.value)); await expectToFollow(() => shown)'
+    const before = "import { effectScope, watchEffect } from 'vue'"
+    const behind =
+      'const state = effectScope().run(useJobs); let shown; watchEffect(() => (shown = state.value)); await expectToFollow(() => shown)'
     expect(await printed('vue', before, "from 'vue'", behind)).toBe(STATE)
   })
 
