@@ -15,9 +15,9 @@ const WHAT_RUNS = ['--format', 'esm', '--no-dts']
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 
 /** Milliseconds of the last change; 0 where nothing is there, so that it is older than anything. */
-const changedAt = (path) => statSync(join(root, path), { throwIfNoEntry: false })?.mtimeMs ?? 0
+export const changedAt = (path) => statSync(join(root, path), { throwIfNoEntry: false })?.mtimeMs ?? 0
 
-function newestIn(folder) {
+export function newestIn(folder) {
   const inside = readdirSync(join(root, folder), { withFileTypes: true })
   return Math.max(
     0,
@@ -53,7 +53,7 @@ function npm(args) {
 }
 
 /** Runs one command of the set-up; shows its output only when it fails. */
-async function step(what, args) {
+export async function step(what, args) {
   process.stdout.write(`  ${what} (npm ${args.join(' ')}) … `)
   const begun = performance.now()
   const [command, all, options] = npm(args)
@@ -82,10 +82,15 @@ async function step(what, args) {
   process.stdout.write(`${((performance.now() - begun) / 1000).toFixed(1)} s\n`)
 }
 
-/** Resolves once the package can be imported; ends the process where it cannot be made. */
-export async function setUp(title) {
+/** Prints the title, and installs the repository's dependencies if they are out of date. */
+export async function install(title) {
   process.stdout.write(`\n  ${title}\n\n`)
   // The build needs the development dependencies, which NODE_ENV=production would leave out.
   if (installIsDue()) await step('installing', ['ci', '--include=dev'])
+}
+
+/** Resolves once the package can be imported. Exits if it cannot be built. */
+export async function setUp(title) {
+  await install(title)
   if (buildIsDue()) await step('building', ['run', 'build', '--', ...WHAT_RUNS])
 }

@@ -1,0 +1,11 @@
+import type { NextRequest } from 'next/server'
+import { sseResponse } from 'resumable-bus/web'
+import { currentUser, unauthorized } from '@/lib/auth'
+import { server } from '@/lib/server'
+
+export async function GET(request: NextRequest) {
+  if (!(await currentUser())) return unauthorized()
+  const { bus, projection } = server()
+  // With keep-alive, clients would reconnect to a process that is shutting down, and keep it running.
+  return sseResponse(bus, request, { snapshot: projection, headers: { connection: 'close' } })
+}

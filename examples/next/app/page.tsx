@@ -1,0 +1,20 @@
+import { Activity } from '@/components/activity'
+import { Chat } from '@/components/chat'
+import { Interruptions } from '@/components/interruptions'
+import { requireUser } from '@/lib/auth'
+import { loadMessages } from '@/lib/database'
+import { server } from '@/lib/server'
+
+export default async function ChatPage() {
+  const user = await requireUser()
+  const id = `chat-${user}`
+  return (
+    <main className="columns">
+      <Chat key={id} id={id} saved={loadMessages(user, id)} />
+      <aside>
+        <Activity initial={server().projection.value} />
+        <Interruptions />
+      </aside>
+    </main>
+  )
+}
