@@ -1,0 +1,48 @@
+/** The files of docs/nextjs.md, built and run as one app. */
+
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { createStore } from '../../src/state/index.ts'
+import { usePackedProject } from '../package/support/project.ts'
+import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
+import { BUILD_MS, describeOnNode24, fencesIn, serve } from './support.ts'
+
+describeOnNode24("the manual's Next.js app", () => {
+  const project = usePackedProject()
+  let app: string
+  let hasBuildOpenedFile: boolean
+
+  beforeAll(async () => {
+    const files = (await fencesIn('docs/nextjs.md')).flatMap(({ directive, text }) =>
+      directive.kind === 'file' ? [[directive.file, text]] : [],
+    )
+    app = await buildApp(project(), Object.fromEntries(files), ['app', 'components', 'lib'])
+    hasBuildOpenedFile = existsSync(join(app, 'events.db'))
+  }, BUILD_MS)
+
+  test('builds without opening its SQLite file', () => {
+    expect(hasBuildOpenedFile).toBe(false)
+  })
+
+  test('exits on SIGTERM although a client keeps reconnecting, and keeps its state', async () => {
+    for (const likes of [1, 2]) {
+      const server = await serve(app, NEXT_START)
+      const url = `${server.url}/events`
+      const store = createStore(url, { initial: 0, reduce: (count) => count + 1 })
+      onTestFinished(store.close)
+      await store.ready
+      await fetch(url, { method: 'POST' })
+      await expect.poll(store.getSnapshot, { timeout: 30_000 }).toBe(likes)
+      server.terminate()
+      expect(await server.exited).toBe(AFTER_SIGTERM)
+      store.close()
+    }
+  })
+
+  test('requires a login to join a chat', async () => {
+    const url = `${(await serve(app, NEXT_START)).url}/api/chat/1/stream`
+    expect((await fetch(url)).status).toBe(401)
+    expect((await fetch(url, { headers: { cookie: 'session=1' } })).status).toBe(204)
+  })
+})
