@@ -6,6 +6,8 @@ import { server } from '@/lib/server'
 export async function GET(request: NextRequest) {
   if (!(await currentUser())) return unauthorized()
   const { bus, projection } = server()
+  const response = sseResponse(bus, request, { snapshot: projection })
   // With keep-alive, clients would reconnect to a process that is shutting down, and keep it running.
-  return sseResponse(bus, request, { snapshot: projection, headers: { connection: 'close' } })
+  response.headers.set('connection', 'close')
+  return response
 }
