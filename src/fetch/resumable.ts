@@ -42,7 +42,7 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
  */
 export function resumable<Rest extends unknown[], Req extends Request = Request>(
   handler: (request: Req, ...rest: Rest) => Response | Promise<Response>,
-  options: ResumableOptions<Req, NoInfer<Rest>> = {},
+  options: ResumableOptions<Req, Rest> = {},
 ): Resumable<Rest, Req> {
   const route = new ResumableRoute(handler, options)
   return Object.assign((request: Req, ...rest: Rest) => route.handle(request, rest), {
