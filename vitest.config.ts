@@ -1,4 +1,3 @@
-import { readdirSync, readFileSync } from 'node:fs'
 import { defineConfig } from 'vitest/config'
 
 /** A script of Redis is imported as its text, as the build does it. */
@@ -12,26 +11,36 @@ const lua = {
 const LONG_FETCH_TESTS = 'test/fetch/{clients,processes}.test.ts'
 
 /** Folders with a project of their own. */
-const OTHER_FOLDERS = ['package', 'runtimes', 'demo', 'hosts', 'agents']
-
-const unitTests = readdirSync(new URL('test', import.meta.url), { withFileTypes: true })
-  .filter((entry) => entry.isDirectory() && !OTHER_FOLDERS.includes(entry.name))
-  .flatMap(({ name }) =>
-    readdirSync(new URL(`test/${name}`, import.meta.url)).map((file) => `test/${name}/${file}`),
-  )
-  .filter((path) => path.endsWith('.test.ts'))
+const OTHER_FOLDERS = 'test/{package,runtimes,demo,hosts,agents}/**'
 
 /**
- * Tests that fake the clock or count timers get a process of their own. In a shared one, a heartbeat or a retry that an earlier
- * file has left sets its next timer in the middle of such a test, and is counted.
+ * Files that fake the clock or count timers get their own process. In a shared one, a heartbeat or retry left by an earlier file
+ * would schedule its next timer in the middle of such a test.
  */
-const clockTests = unitTests.filter((path) =>
-  /useFakeTimers|fakeClock|fakeTime|activeTimers|getActiveResourcesInfo/.test(
-    readFileSync(new URL(path, import.meta.url), 'utf8'),
-  ),
-)
+const CLOCK_TESTS = 'test/**/*.clock.test.ts'
 
-export default defineConfig({
+/** Files that start `redis-server`. */
+const REDIS_TESTS = ['test/{redis,compatibility}/**', 'test/**/*redis.test.ts']
+
+/** Files that take about three seconds or more. */
+const SLOW_TESTS = [
+  'test/*/{cuts,socket-cuts,chaos}.*',
+  'test/acp/{back-pressure,bad-input,client-history,client-retries}.*',
+  'test/core/garbage.*',
+  'test/fetch/frameworks.*',
+  'test/mcp/{bounds,sdk}.*',
+  'test/node/stalls.*',
+  'test/sqlite/{kills,life,losses,sharing,size}.*',
+]
+
+/** `--mode fast` is `npm run test:fast`. */
+const excludedFromUnit = (mode: string): string[] => [
+  OTHER_FOLDERS,
+  LONG_FETCH_TESTS,
+  ...(mode === 'fast' ? [...REDIS_TESTS, ...SLOW_TESTS] : []),
+]
+
+export default defineConfig(({ mode }) => ({
   plugins: [lua],
   test: {
     // Vitest leaves one core free by default: of two, that is half. Many tests wait for a server most of the time.
@@ -46,10 +55,14 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: [`test/{${OTHER_FOLDERS}}/**`, LONG_FETCH_TESTS, ...clockTests],
+          exclude: [...excludedFromUnit(mode), CLOCK_TESTS],
+          setupFiles: ['test/support/clock-guard.ts'],
         },
       },
-      { extends: true, test: { name: 'unit-clock', include: clockTests, isolate: true } },
+      {
+        extends: true,
+        test: { name: 'unit-clock', include: [CLOCK_TESTS], exclude: excludedFromUnit(mode), isolate: true },
+      },
       {
         extends: true,
         test: {
@@ -80,4 +93,4 @@ export default defineConfig({
       },
     ],
   },
-})
+}))

@@ -18,11 +18,11 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)))
 
 /** Where the tests are for each part of the source. The first part that a path begins with counts. */
 const TESTS = {
-  'src/core/snapshot.ts': ['test/web/snapshot.test', 'test/state/projection'],
+  'src/core/snapshot.ts': ['test/web/snapshot.clock', 'test/state/projection'],
   'src/core/': ['test/core/', 'test/conformance/event-bus', 'test/conformance/delayed-log'],
   'src/internal/byte-pump.ts': ['test/internal/byte-pump', 'test/web/', 'test/node/'],
   'src/internal/after-turn.ts': ['test/fetch/bounds', 'test/web/body'],
-  'src/internal/bus-hooks.ts': ['test/core/registry', 'test/web/options', 'test/web/snapshot.test'],
+  'src/internal/bus-hooks.ts': ['test/core/registry', 'test/web/options', 'test/web/snapshot.clock'],
   'src/internal/': ['test/internal/', 'test/core/', 'test/conformance/event-bus', 'test/sse/'],
   'src/sse/': ['test/sse/', 'test/web/frames', 'test/web/encoding'],
   'src/last-event-id/': ['test/last-event-id/', 'test/web/cursors'],

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { connectBus, connectSse, type SseOptions } from '../../src/client/index.ts'
 import { fakeServer } from '../support/client-server.ts'
 
@@ -106,29 +106,48 @@ test('a refused option makes no request', () => {
   expect(server.exchanges).toEqual([])
 })
 
-test('every option may be undefined, and every edge of a domain is in it', () => {
-  const names = [...new Set([...TYPES, ...RANGES].map(([name]) => name))].filter((name) => name !== 'fetch')
-  connectSse('http://test/', { fetch, ...Object.fromEntries(names.map((name) => [name, undefined])) }).close()
-  for (const edge of [
-    { lastEventId: 2 ** 53 - 1 },
-    { lastEventId: 'x'.repeat(256) },
-    { lastEventId: '~ !' },
-    { retryMs: Infinity },
-    { maxRetries: 0, maxRetryMs: 0, connectTimeoutMs: 0, idleTimeoutMs: 0 },
-    { maxBufferSize: Infinity },
-    { maxBufferSize: 1 },
-    { onEvicted: 'end' },
-  ] as SseOptions[]) {
-    connectSse('http://test/', { fetch, ...edge }).close()
-  }
+test.each<SseOptions>([
+  Object.fromEntries([...TYPES, ...RANGES].map(([name]) => [name, undefined])),
+  { lastEventId: 2 ** 53 - 1 },
+  { lastEventId: 'x'.repeat(256) },
+  { lastEventId: '~ !' },
+  { retryMs: Infinity },
+  { maxRetries: 0, maxRetryMs: 0, connectTimeoutMs: 0, idleTimeoutMs: 0 },
+  { maxBufferSize: Infinity },
+  { maxBufferSize: 1 },
+  { onEvicted: 'end' },
+])('undefined options and boundary values connect and deliver events (%#)', async (options) => {
+  const server = fakeServer()
+  const stream = connectSse('http://test/', { ...options, fetch: server.fetch })
+  onTestFinished(() => stream.close())
+  const first = stream[Symbol.asyncIterator]().next()
+
+  const request = (await server.latest()).answer('data: x\n\n')
+  expect(request.lastEventId).toBe(options.lastEventId?.toString())
+  expect((await first).value).toMatchObject({ data: 'x' })
 })
 
+const form = new FormData()
+form.set('field', 'payload')
+
 test.each([
-  ['text', 'x'],
-  ['bytes', Uint8Array.of(1)],
-  ['a Blob', new Blob(['x'])],
-  ['a form', new FormData()],
-  ['parameters', new URLSearchParams()],
-])('%s is a body that can be sent again', (_, body) => {
-  connectSse('http://test/', { fetch, body }).close()
+  ['string', 'payload'],
+  ['Uint8Array', new TextEncoder().encode('payload')],
+  ['Blob', new Blob(['payload'])],
+  ['FormData', form],
+  ['URLSearchParams', new URLSearchParams({ field: 'payload' })],
+])('a %s body is sent again after a disconnect', async (_, body) => {
+  const received: string[] = []
+  const stream = connectSse('http://test/', {
+    method: 'POST',
+    body,
+    retryMs: 0,
+    async fetch(url, init) {
+      received.push(await new Request(url, init).text())
+      if (received.length > 1) return new Response(null, { status: 204 })
+      return new Response('id: 1\ndata: x\n\n', { headers: { 'content-type': 'text/event-stream' } })
+    },
+  })
+  for await (const event of stream) expect(event.data).toBe('x')
+  expect(received).toEqual([expect.stringContaining('payload'), expect.stringContaining('payload')])
 })

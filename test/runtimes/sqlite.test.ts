@@ -31,7 +31,7 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
       ]
       const files = [
         'test/conformance/sqlite.test.ts',
-        ...['faults', 'guest', 'unusable-events', 'losses', 'restart', 'sharing', 'states'].map(
+        ...['faults.clock', 'guest', 'unusable-events', 'losses', 'restart', 'sharing.clock', 'states'].map(
           (name) => `test/sqlite/${name}.test.ts`,
         ),
       ]

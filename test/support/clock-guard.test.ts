@@ -1,0 +1,9 @@
+import { expect, test, vi } from 'vitest'
+import { activeTimers } from './bus.ts'
+import { fakeTime } from './session.ts'
+
+test('a file without the clock suffix cannot fake the clock or count timers', () => {
+  for (const use of [() => vi.useFakeTimers(), () => vi.setSystemTime(0), fakeTime, activeTimers]) {
+    expect(use).toThrow('*.clock.test.ts')
+  }
+})
