@@ -1,4 +1,4 @@
-/** The dashboard of docs/live-state.md, as it stands there: two servers on Redis, and a React page in Chromium. */
+/** The dashboard of docs/dashboard.md, as it stands there: two servers on Redis, and a React page in Chromium. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -14,7 +14,7 @@ import { separateClient } from '../support/redis-bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { describeInBrowser, faultsOf, launchBrowser } from './browser.ts'
 
-const PAGE = 'docs/live-state.md'
+const PAGE = 'docs/dashboard.md'
 const PATIENCE = { timeout: 30_000 }
 
 describeOnRedis('the dashboard of the manual', () => {
