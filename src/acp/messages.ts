@@ -99,7 +99,7 @@ export function batchRefusal(): Message {
 
 /** Replaces an answer that JSON cannot carry, or one that names a session which can have no stream. */
 export function undeliverable(id: unknown): Message {
-  return errorResponse(id, 'no stream can carry it')
+  return errorResponse(id, 'no stream is available to deliver the message')
 }
 
 /** Answers a request of the agent in place of a client that will not answer any more. */

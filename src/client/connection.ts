@@ -96,7 +96,7 @@ export class SseConnection {
    */
   async open(cursor: string | undefined, retries: RetryPolicy): Promise<Response | undefined> {
     const exchange = this.#exchange
-    exchange.limitTo(this.#options.connectTimeoutMs, 'nothing came within connectTimeoutMs')
+    exchange.limitTo(this.#options.connectTimeoutMs, 'no response within connectTimeoutMs')
     const response = await exchange.open((signal) => this.#requests.send(cursor, signal))
     this.status = response.status
     this.url = response.url || this.url
@@ -121,8 +121,8 @@ export class SseConnection {
   read(): Promise<Uint8Array | undefined> {
     const { idleTimeoutMs } = this.#options
     if (idleTimeoutMs !== undefined) {
-      this.#exchange.limitTo(idleTimeoutMs, 'nothing came within idleTimeoutMs')
-    } else this.#exchange.limitTo(this.heartbeat.limitMs, 'the heartbeats of the server have stopped')
+      this.#exchange.limitTo(idleTimeoutMs, 'no data received within idleTimeoutMs')
+    } else this.#exchange.limitTo(this.heartbeat.limitMs, 'the server stopped sending heartbeats')
     this.#waitingSince = Date.now()
     return this.#exchange.read()
   }

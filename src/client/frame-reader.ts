@@ -65,6 +65,6 @@ export class FrameReader implements BlockReader {
 
 function parseFrame(data: string): Frame {
   const frame: Frame = JSON.parse(data)
-  if (frame?.v !== 1 || typeof frame.type !== 'string') throw new TypeError('no envelope of a bus')
+  if (frame?.v !== 1 || typeof frame.type !== 'string') throw new TypeError('invalid event envelope')
   return frame
 }

@@ -26,7 +26,7 @@ export interface Refusal {
 
 /** Says why an answer is no event stream, or returns undefined for one. Its status must be 200 (HTML standard, § 9.2.3). */
 export function whyNoEventStream({ status, headers }: Response): string | undefined {
-  if (status !== 200) return `the server answered ${status}`
+  if (status !== 200) return `the server responded with ${status}`
   const type = headers.get('content-type')
   if (/^text\/event-stream\s*([;,]|$)/i.test(type ?? '')) return undefined
   return `the content type is ${type}, not text/event-stream`

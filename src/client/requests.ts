@@ -25,7 +25,7 @@ export class StreamRequests {
     this.url = checkUrl(url, fetch)
     this.#headers = checkRequestHeaders(options)
     const cursorParam = option(options, 'cursorParam', 'string')
-    if (cursorParam === '') throw new RangeError('cursorParam is empty')
+    if (cursorParam === '') throw new RangeError('cursorParam must not be empty')
     this.#cursorParam = cursorParam ?? (isCrossOrigin(this.url) ? crossOriginParam : undefined)
     this.startCursor = checkLastEventId(options.lastEventId)
     if (this.#headers instanceof Headers) {
@@ -35,7 +35,7 @@ export class StreamRequests {
     }
 
     const { body } = options
-    if (!isRepeatable(body)) throw wrongType('body', 'one that can be sent more than once', body)
+    if (!isRepeatable(body)) throw wrongType('body', 'a value that can be sent more than once', body)
     const init: RequestInit = {
       method: option(options, 'method', 'string', body === undefined ? 'GET' : 'POST'),
     }
@@ -116,7 +116,7 @@ export function checkSendable<T>(name: string, make: () => T): T {
   try {
     return make()
   } catch {
-    throw new TypeError(`${name}: nothing that fetch can send`)
+    throw new TypeError(`${name}: not valid in a fetch request`)
   }
 }
 

@@ -264,7 +264,7 @@ export class ResumingStream<T> implements SseStream<T> {
     const failure = { error, hasWorked, wasEvicted, retryAfterMs, status }
     if ((await this.#retries.wait(failure, this.#stopped.signal)) || this.#isOver) return
     this.#end(
-      error instanceof SseHttpError ? error : new SseHttpError('maxRetries spent', status, url, '', error),
+      error instanceof SseHttpError ? error : new SseHttpError('maxRetries exceeded', status, url, '', error),
     )
   }
 

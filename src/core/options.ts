@@ -101,7 +101,7 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
   checkSignal(signal)
   const maxBytes = option(options, 'maxQueuedBytes', 'number', bus.maxQueuedBytes)
   if (maxBytes < Infinity && !bus.measured) {
-    throw new RangeError('maxQueuedBytes needs a bus with maxRingBytes or maxQueuedBytes')
+    throw new RangeError('maxQueuedBytes requires a bus with maxRingBytes or maxQueuedBytes')
   }
   const onEvicted = option(options, 'onEvicted', 'string', 'end')
   if (!ON_EVICTED.test(onEvicted)) throw new RangeError("onEvicted must be 'end' or 'resume'")
@@ -129,7 +129,7 @@ export function checkCloseOptions(options: CloseOptions): boolean {
 }
 
 function countOf(from: NonNullable<SubscribeOptions['from']>, lastEventId: number | undefined): number {
-  if (lastEventId !== undefined) throw wrongType('from', 'left out beside lastEventId', from)
+  if (lastEventId !== undefined) throw wrongType('from', 'omitted when lastEventId is set', from)
   if (from === 'earliest') return Infinity
   if (typeof from === 'string') throw new RangeError("from must be 'earliest' or { last }")
   return check('from.last', check('from', from, 'string or object').last, 'number', 0)

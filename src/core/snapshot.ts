@@ -110,14 +110,14 @@ export function whenSettled<T>(
 }
 
 function timedOut(): Error {
-  const message = `no answer within ${TIMEOUT_MS / 1000} seconds from snapshot, load or save`
+  const message = `snapshot, load or save timed out after ${TIMEOUT_MS / 1000} seconds`
   return Object.assign(new Error(message), { code: 'snapshot_timed_out' })
 }
 
 /** The ring no longer has every event after a snapshot. */
 export function snapshotTooOld(lastEventId: number): Error {
   const message =
-    `the bus no longer has all events after ${lastEventId}, the last one in the state: give createProjection storeAs or load, ` +
-    'or the bus a larger ringSize, or await bus.catchUp() before you read bus.lastEventId'
+    `the bus no longer has all events after ${lastEventId}, the last one in the state: pass storeAs or load to createProjection, ` +
+    'increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
   return Object.assign(new Error(message), { code: 'snapshot_too_old' })
 }

@@ -149,7 +149,7 @@ export class Run {
   /** Adds to the log, and throws where that does not take it. A bus in memory has it when this returns. */
   async publish(type: string, data: object): Promise<BusEvent> {
     const event = await this.bus.publish({ type, data })
-    if (!event) throw new Error(`the log of a run refused "${type}"`)
+    if (!event) throw new Error(`the run's log rejected "${type}"`)
     return event
   }
 

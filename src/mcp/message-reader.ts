@@ -67,7 +67,7 @@ export class MessageReader {
     })
     try {
       const { value } = await this.#subscription.next()
-      if (isLate) throw replayFailure('backend_unavailable', 'the bus gives no messages')
+      if (isLate) throw replayFailure('backend_unavailable', 'the bus is not delivering messages')
       return value && this.#read(value)
     } catch (error) {
       this.close()

@@ -69,7 +69,7 @@ export function createEventStore(options: MemoryStoreOptions | BusStoreOptions =
     throw wrongType('bus', 'a bus', bus)
   }
   for (const name of MEMORY_OPTIONS) {
-    if (options[name] !== undefined) throw wrongType(name, 'left out beside bus', options[name])
+    if (options[name] !== undefined) throw wrongType(name, 'omitted when bus is set', options[name])
   }
   return new BusEventStore(bus, check('namespace', options.namespace, 'string'))
 }

@@ -169,5 +169,5 @@ function copyOf(
 }
 
 function replayGap(): Error {
-  return replayFailure('replay_gap', 'messages left the ring before they were replayed')
+  return replayFailure('replay_gap', 'messages were dropped from the ring buffer before they were replayed')
 }

@@ -121,8 +121,8 @@ export function sseTransport(
 }
 
 function checkPair(req: NodeRequest, res: NodeResponse): void {
-  if (typeof req?.headers !== 'object') throw wrongType('req', 'a request of node:http or node:http2', req)
-  if (typeof res?.write !== 'function') throw wrongType('res', 'a response of node:http or node:http2', res)
+  if (typeof req?.headers !== 'object') throw wrongType('req', 'a node:http or node:http2 request', req)
+  if (typeof res?.write !== 'function') throw wrongType('res', 'a node:http or node:http2 response', res)
 }
 
 /** Sends the head, and starts the stream if there is one. `onEnded` is called when the response needs no more care. */

@@ -87,7 +87,7 @@ function unreadBody(req: IncomingMessage): ReadableStream {
     {
       async pull(controller) {
         if (isDiscarded(req))
-          throw new Error('the body of the request was not read before the response began')
+          throw new Error('the request body was not read before the response began')
         const { done, value } = await chunks.next()
         if (done) controller.close()
         else controller.enqueue(new Uint8Array(value))

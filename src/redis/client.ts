@@ -34,7 +34,7 @@ export interface ServerConnection {
   close(): void
 }
 
-const NEEDED = 'a client of redis 5 or later (createClient) or of ioredis 5 or 6 (new Redis)'
+const NEEDED = 'a client from redis 5 or later (createClient) or ioredis 5 or 6 (new Redis)'
 
 const IOREDIS_OPTIONS = {
   lazyConnect: true,

@@ -71,7 +71,7 @@ export class RedisConnection {
   /** Opens the connection again if an answer is due and nothing came for `ms`. */
   reopenIfSilent(ms: number): void {
     if (this.#unanswered > 0 && now() - this.#heardAt > ms) {
-      this.#lose(this.#current, new Error(`Redis has not answered for ${ms} ms`))
+      this.#lose(this.#current, new Error(`Redis has not responded for ${ms} ms`))
     }
   }
 

@@ -79,7 +79,7 @@ export class SharedConnections {
   }
 
   async command(...args: string[]): Promise<unknown> {
-    if (!this.isUp) throw this.lastError ?? new Error('Redis has not answered yet')
+    if (!this.isUp) throw this.lastError ?? new Error('Redis has not responded yet')
     try {
       return await this.#commands.send(...args)
     } catch (error) {

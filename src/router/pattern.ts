@@ -90,7 +90,7 @@ function parseSegment(name: string, text: string): PatternSegment {
   if (!/[*()|]/.test(text)) return text
   const literals = /^\(([^*()]+)\)$/.exec(text)?.[1]?.split('|') ?? ['']
   if (literals.includes(''))
-    throw invalidPattern(`${name} has a bad segment: ${JSON.stringify(text.slice(0, 200))}`)
+    throw invalidPattern(`${name} has an invalid segment: ${JSON.stringify(text.slice(0, 200))}`)
   const [first, ...others] = new Set(literals)
   // A group of one is that literal.
   return others.length > 0 ? [first as string, ...others] : (first as string)

@@ -57,7 +57,7 @@ export class SessionRegistry {
    */
   create<Bus extends BusLike>(options: SessionOptions<Bus>): ResumableSession {
     if (this.#sessions.has(check('options', options, 'object').id)) {
-      throw codedError('session_exists', 'a session with this id exists')
+      throw codedError('session_exists', 'a session with this ID already exists')
     }
     if (this.size >= this.#maxSessions) {
       throw codedError('session_limit_exceeded', `maxSessions reached: ${this.#maxSessions}`)

@@ -41,7 +41,7 @@ export function openFile(file: string): SqliteDatabase {
   } catch (error) {
     throw new SqliteBusError(
       'sqlite_missing',
-      'file needs Node 22.13 or later, Deno or Bun. With another runtime pass database: an open one of better-sqlite3 or libsql',
+      'file requires Node 22.13 or later, Deno or Bun. On other runtimes, pass an open better-sqlite3 or libsql connection as database',
       error,
     )
   }
@@ -54,7 +54,7 @@ export function checkDatabase(database: SqliteDatabase): void {
   if (typeof exec !== 'function' || typeof prepare !== 'function') {
     throw wrongType(
       'database',
-      'an open database of node:sqlite, better-sqlite3, libsql or bun:sqlite',
+      'an open database from node:sqlite, better-sqlite3, libsql or bun:sqlite',
       database,
     )
   }
@@ -74,7 +74,7 @@ export function pathOf(database: SqliteDatabase): string | undefined {
   if (main?.seq !== 0) {
     throw new SqliteBusError(
       'file_unavailable',
-      'database must return rows as objects, and integers as numbers: open it without an option that says otherwise',
+      'database must return rows as objects, and integers as numbers: remove any driver option that changes this',
     )
   }
   return main.file || undefined

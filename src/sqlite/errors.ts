@@ -38,7 +38,7 @@ const REASONS: readonly Reason[] = [
     code: 'file_in_use',
     names: /^SQLITE_(BUSY|LOCKED)/,
     numbers: [5, 6],
-    text: 'is in use. One process can have it at a time; several processes share a bus of resumable-bus/redis',
+    text: 'is in use. Only one process can open it at a time; to share a bus between processes, use resumable-bus/redis',
   },
   {
     code: 'file_full',
@@ -57,7 +57,7 @@ const REASONS: readonly Reason[] = [
     code: 'file_damaged',
     names: /^SQLITE_(CORRUPT|NOTADB)/,
     numbers: [11, 26],
-    text: 'is damaged, or is no SQLite file',
+    text: 'is corrupt or is not a SQLite database',
   },
 ]
 
@@ -91,5 +91,5 @@ export function errorOf(error: unknown, name: string): SqliteBusError {
   )
   return reason
     ? new SqliteBusError(reason.code, `${name} ${reason.text}`, error)
-    : new SqliteBusError('file_unavailable', `${name} cannot be used; the cause says why`, error)
+    : new SqliteBusError('file_unavailable', `${name} cannot be used; see error.cause`, error)
 }

@@ -78,7 +78,7 @@ export class EventFile {
     if (file && !file.isOpenedAs(source)) {
       throw new SqliteBusError(
         'file_in_use',
-        `${nameOf(source)} is a file that this process has open already. Give all its buses the same file, or the same database`,
+        `${nameOf(source)} is already open in this process. Pass the same file or database option to all its buses`,
       )
     }
     return file
@@ -199,7 +199,7 @@ export class EventFile {
     if (!tables.hasUtf8) {
       throw new SqliteBusError(
         'file_unavailable',
-        `${this.name} has its texts in UTF-16, and must have UTF-8`,
+        `${this.name} is encoded as UTF-16, but UTF-8 is required`,
       )
     }
     const { version } = tables
@@ -211,7 +211,7 @@ export class EventFile {
     const isSame = before !== undefined && isSameBoot(before.boot ?? undefined, boot)
     const mayLackEvents = before && ((before.unsynced && !isSame) || !this.#hasLastEvent())
     // SQLite may have put pages of several ages together.
-    if (mayLackEvents && !tables.isSound) throw new SyntaxError('pages of the file do not belong together')
+    if (mayLackEvents && !tables.isSound) throw new SyntaxError('the database pages are inconsistent')
     // While the machine was off, the file did not age.
     // Some containers count their own time, and begin anew on a machine that goes on. The file does not get younger by that.
     const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : 0

@@ -55,10 +55,10 @@ export function checkSqliteOptions(options: SqliteBusOptions) {
   const file = option(options, 'file', 'string')
   if (database !== undefined) {
     checkDatabase(database)
-    if (file !== undefined) throw wrongType('file', 'left out beside database', file)
-  } else if (!file) throw new TypeError('file must be the path of a file, or database an open database')
+    if (file !== undefined) throw wrongType('file', 'omitted when database is set', file)
+  } else if (!file) throw new TypeError('file must be a file path, or database must be an open database')
   else if (file.startsWith('file:')) {
-    throw new RangeError('file must be a path, and not a URL: fileURLToPath of node:url makes one of it')
+    throw new RangeError('file must be a path, not a URL: convert it with fileURLToPath from node:url')
   }
   const durability = option(options, 'durability', 'string', 'process')
   if (durability !== 'process' && durability !== 'machine') {

@@ -88,7 +88,7 @@ function decodeText(bytes: Uint8Array): string {
   try {
     return strictDecoder.decode(bytes)
   } catch {
-    throw new SyntaxError('a text is no UTF-8')
+    throw new SyntaxError('invalid UTF-8')
   }
 }
 

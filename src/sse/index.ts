@@ -137,7 +137,7 @@ function prefixed(prefix: string, text: string): string {
 function checkText(name: string, value: unknown, pattern = /^/): string {
   const text = typeof value === 'object' && value ? `${value}` : value
   if (typeof text === 'string' && pattern.test(text)) return text
-  throw new TypeError(`${name} must be text that matches ${pattern}`)
+  throw new TypeError(`${name} must be a string that matches ${pattern}`)
 }
 
 function checkInteger(name: string, value: number): number {

@@ -12,7 +12,7 @@ export function nextState<State>(definition: Reducer<State>, state: State, event
   const next: unknown = definition.reduce(state, event)
   // Most often, a branch has no `return`, or no branch is for this type.
   if (next === undefined || next instanceof Promise) {
-    const message = `reduce must return the state, also if nothing changes. For "${event.type}" it returned ${next}`
+    const message = `reduce must return the state, even if nothing changes. For "${event.type}" it returned ${next}`
     throw Object.assign(new TypeError(message), { code: 'no_state' })
   }
   return next as State

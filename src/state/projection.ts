@@ -104,15 +104,15 @@ export function createProjection<State, Event = BusEvent>(
   warnOfMisspelledOptions(options, PROJECTION_OPTIONS)
   check('reduce', check('options', options, 'object').reduce, 'function')
   option(options, 'load', 'function')
-  if (option(options, 'save', 'function') && !options.load) throw new TypeError('save needs load')
+  if (option(options, 'save', 'function') && !options.load) throw new TypeError('save requires load')
   if (option(options, 'storeAs', 'string') !== undefined) {
-    if (options.save) throw new TypeError('storeAs and save exclude each other')
+    if (options.save) throw new TypeError('storeAs cannot be combined with save')
     checkName('storeAs', options.storeAs as string)
     if (!('keepState' in bus || 'loadState' in bus)) {
-      throw new TypeError('storeAs needs a bus in a file or on Redis')
+      throw new TypeError('storeAs requires a SQLite or Redis bus')
     }
   }
-  if (options.initial === undefined) throw new TypeError('initial must be a state that JSON has, as null')
+  if (options.initial === undefined) throw new TypeError('initial must be a JSON value, such as null')
   // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
   const isStored = options.load !== undefined || options.storeAs !== undefined
   if (bus.inheritedId !== undefined && !isStored) reportOnce(bus, notStored())

@@ -48,7 +48,7 @@ export function takeName(bus: BusLike, name: string | undefined): () => void {
   const names = namesOf.get(bus) ?? new Set()
   if (names.has(name)) {
     throw new TypeError(
-      `storeAs must be another name: this bus has a projection ${JSON.stringify(name)} already. Make one for each bus, or close that one first`,
+      `storeAs must be unique: this bus already has a projection ${JSON.stringify(name)}. Reuse it, or close it first`,
     )
   }
   namesOf.set(bus, names.add(name))

@@ -101,7 +101,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   abort(): void {
     try {
       // Deno prints an error for which no reader is left.
-      if (this.#hasReader) this.#controller.error(new Error('the stream was cut off'))
+      if (this.#hasReader) this.#controller.error(new Error('the stream was aborted'))
       else this.#controller.close()
     } catch {
       // A cancelled stream is closed already, and says so by throwing.

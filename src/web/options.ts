@@ -223,13 +223,13 @@ function checkOption(name: string, value: unknown, rule: Kind | RegExp): void {
 function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void {
   if (snapshot === undefined) return
   if (from !== undefined)
-    throw new TypeError('from must be left out beside snapshot, which is followed by all later events')
+    throw new TypeError('from cannot be combined with snapshot')
   if (!isProjection(snapshot)) return
   if (typeof snapshot.ready?.then !== 'function')
     throw wrongType('snapshot', 'a projection or a function', snapshot)
   if (filter !== undefined) {
     throw new TypeError(
-      'snapshot must be a function beside filter: a projection would show what the filter hides',
+      'snapshot must be a function when filter is set: a projection would expose what the filter hides',
     )
   }
 }
@@ -238,7 +238,7 @@ function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): 
   if (view === undefined) return
   if (snapshot === undefined) throw new TypeError('view requires snapshot')
   if (format !== undefined || cursor === 'id') {
-    throw new TypeError("view cannot be combined with format or cursor: 'id', whose ids do not carry it")
+    throw new TypeError("view cannot be combined with format or cursor: 'id', whose event IDs cannot include the view")
   }
 }
 
@@ -269,7 +269,7 @@ function responseHeaders(given: ResponseHeaders = {}): Headers {
     for (const value of [values].flat()) {
       // `Headers` would take it, Node does not.
       if (/[^\t -~\x80-\xff]/.test(`${value}`)) {
-        throw new TypeError(`headers must hold no control character: ${name}`)
+        throw new TypeError(`headers must not contain control characters: ${name}`)
       }
       if (value !== undefined) headers.append(name, `${value}`)
     }

@@ -63,7 +63,7 @@ export class SnapshotReader {
     this.#onReady = onReady
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
     if (isProjection(source) && bus.inheritedId === undefined && source.epoch !== bus.epoch) {
-      throw new TypeError('snapshot must be a projection of this bus, and not of another one')
+      throw new TypeError('snapshot must be a projection of this bus')
     }
     if (options.lastEventId === undefined) this.subscription = this.#holdPlace()
     else {

@@ -44,34 +44,34 @@ describe('an agent', () => {
   })
 
   it.each<[string, Headers, string, Partial<AcpBridgeOptions>?]>([
-    ['a name that leads here', { host: 'evil.example' }, 'allowedHosts does not have evil.example'],
+    ['a name that leads here', { host: 'evil.example' }, 'allowedHosts does not include evil.example'],
     [
       'a name that looks local',
       { host: '127.0.0.1.evil.example' },
-      'allowedHosts does not have 127.0.0.1.evil.example',
+      'allowedHosts does not include 127.0.0.1.evil.example',
     ],
     [
       'a page of another site',
       { host: 'localhost', origin: 'https://evil.example' },
-      'allowedOrigins does not have https://evil.example',
+      'allowedOrigins does not include https://evil.example',
     ],
-    ['a page without an origin', { host: 'localhost', origin: 'null' }, 'allowedOrigins does not have null'],
+    ['a page without an origin', { host: 'localhost', origin: 'null' }, 'allowedOrigins does not include null'],
     [
       'a page of another site with cookies, where origins are named',
       { host: 'a.example', origin: 'https://evil.example' },
-      'allowedOrigins does not have https://evil.example',
+      'allowedOrigins does not include https://evil.example',
       { ...named, allowedOrigins: ['https://b.example'] },
     ],
     [
       'a page that has the name of the bridge, where only origins are named',
       { host: 'evil.example', origin: 'http://evil.example' },
-      'allowedOrigins does not have http://evil.example',
+      'allowedOrigins does not include http://evil.example',
       { ...named, allowedOrigins: ['https://b.example'] },
     ],
     [
       'a host that is not on the list, also for a known user',
       { host: 'localhost' },
-      'allowedHosts does not have localhost',
+      'allowedHosts does not include localhost',
       { ...named, allowedHosts: ['a.example'] },
     ],
   ])('is refused to %s', async (_, headers, reason, options) => {
@@ -81,7 +81,7 @@ describe('an agent', () => {
   it('is refused before a WebSocket is open', async () => {
     const { url, agents, sockets } = await socketScene()
     const client = new SocketClient(url, { headers: { origin: 'https://evil.example' } })
-    const reason = { status: 403, body: 'allowedOrigins does not have https://evil.example' }
+    const reason = { status: 403, body: 'allowedOrigins does not include https://evil.example' }
     await expect(client.initialize()).rejects.toMatchObject(reason)
     expect([agents.length, sockets.size]).toEqual([0, 0])
   })

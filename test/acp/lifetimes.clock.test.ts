@@ -415,7 +415,7 @@ describe('a connection whose agent is gone', () => {
       'answer 1',
       '_resumable_bus/stream_error',
     ])
-    expect(again.messages[1]).toMatchObject({ id: 1, error: { message: 'the agent is gone' } })
+    expect(again.messages[1]).toMatchObject({ id: 1, error: { message: 'the agent is no longer running' } })
     await clock.pass(3000)
     expect(bridge.stats().connections).toBe(0)
   })
@@ -439,7 +439,7 @@ describe('a connection whose agent is gone', () => {
       await clock.pass(1000)
       await own.until(({ over }) => over)
       expect(own.messages).toMatchObject([
-        { id: 1, error: { message: 'the agent is gone' } },
+        { id: 1, error: { message: 'the agent is no longer running' } },
         { params: { code: 'gone' } },
       ])
       await settle()

@@ -27,7 +27,7 @@ describe('what no stream can carry', () => {
     agent.chunk(session, 'after')
     await stream.until(({ chunks }) => chunks.includes('after'))
     await own.until(({ messages }) => messages.some(({ id }) => id === 2))
-    const error = { code: -32603, message: 'no stream can carry it' }
+    const error = { code: -32603, message: 'no stream is available to deliver the message' }
     expect(stream.messages[0]).toEqual({ jsonrpc: '2.0', id: 1, error })
     expect(own.messages.at(-1)).toEqual({ jsonrpc: '2.0', id: 2, error })
   })
@@ -81,7 +81,7 @@ describe('`maxSessions`', () => {
     const { own } = await begin()
     await post({ id: 'second', method: 'session/new', params: {} })
     await own.until(({ messages }) => messages.some(({ id }) => id === 'second'))
-    const error = { message: 'no stream can carry it' }
+    const error = { message: 'no stream is available to deliver the message' }
     expect(own.messages.at(-1)).toMatchObject({ id: 'second', error })
     expect(agent.of('session/new')).toHaveLength(2)
     agent.ask('one too many', 'p1')

@@ -118,7 +118,7 @@ describe('a WebSocket that cannot be opened', () => {
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
     onTestFinished(() => void server.close())
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
-    const message = 'the server refuses this client (403): allowedOrigins has no http://x'
+    const message = 'the server denied access (403): allowedOrigins has no http://x'
     const reason = { code: 'forbidden', status: 403, message }
     expect(await initialize(url)).toMatchObject([{ reason }, { reason }])
   })
@@ -134,7 +134,7 @@ describe('a WebSocket that cannot be opened', () => {
     onTestFinished(() => void server.close())
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
     const [written] = await initialize(url, { connectTimeoutMs: 20 })
-    expect(written).toMatchObject({ reason: { message: 'the server did not answer in time' } })
+    expect(written).toMatchObject({ reason: { message: 'the server did not respond in time' } })
   })
 })
 

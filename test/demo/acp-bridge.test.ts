@@ -68,7 +68,7 @@ describe('any other agent', () => {
     served = await startAcp(...tether.agent('--mortal', '--family'))
     const speaker = await speakTo(served.url)
     const [agent, child] = [await tether.next(), await tether.next()]
-    await expect(speaker.prompt('go')).rejects.toThrow('the agent is gone')
+    await expect(speaker.prompt('go')).rejects.toThrow('the agent is no longer running')
     await speaker.over
     await Promise.all([agent.gone, child.gone])
     expect(await speaker.fault()).toBe('The agent has ended with exit code 7: out of words')

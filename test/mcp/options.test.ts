@@ -54,7 +54,7 @@ describe('createEventStore', () => {
   })
 
   it('says which option a bus has no use for', () => {
-    expect(create(onBus({ ttlMs: 1 }))).toThrow(/^ttlMs must be left out beside bus/)
+    expect(create(onBus({ ttlMs: 1 }))).toThrow(/^ttlMs must be omitted when bus is set/)
   })
 
   it('takes no secret into its messages', () => {

@@ -122,7 +122,7 @@ describe('slow clients that are given what they missed', () => {
       publishNotes(shared, 2 * RING, KB)
     }
     expect(shared.closed).toBe(true)
-    for (const reader of streams) await expect(reader.closed).rejects.toThrow('cut off')
+    for (const reader of streams) await expect(reader.closed).rejects.toThrow('the stream was aborted')
   })
 
   it('lose nothing of it where no other client needs the room', async () => {

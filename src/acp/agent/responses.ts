@@ -4,7 +4,7 @@ import { cancelledAnswer, errorResponse, type Message } from '../messages.ts'
 import type { LiveSession } from './live-session.ts'
 import type { ClientRequest } from './requests.ts'
 
-export const AGENT_GONE = 'the agent is gone'
+export const AGENT_GONE = 'the agent is no longer running'
 
 /**
  * The session on whose stream the answer to a request is sent. Undefined stands for the stream of the connection: a client that

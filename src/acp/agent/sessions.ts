@@ -66,7 +66,7 @@ export interface SessionsHost {
 
 /** Prefix of the ids of the bridge's own requests, whose responses nobody waits for. */
 const OWN_ID = 'resumable-bus bridge '
-const LIVE_ELSEWHERE = 'another agent works on the session: close it there first'
+const LIVE_ELSEWHERE = 'the session is in use by another agent: close it there first'
 
 /**
  * How many sessions stay live without a client and without a turn. If there are more, those that were left first are forgotten, and

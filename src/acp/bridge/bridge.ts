@@ -170,13 +170,13 @@ class HttpBridge {
   async #post(request: Request, owner: string | undefined): Promise<Response> {
     const type = request.headers.get('content-type')?.split(';', 1)[0]
     if (type?.trim().toLowerCase() !== JSON_TYPE) {
-      return textResponse(415, `Content-Type is not ${JSON_TYPE}`)
+      return textResponse(415, `Content-Type must be ${JSON_TYPE}`)
     }
     const body = await readJson(request, this.#settings.limits.maxBodyBytes)
     if (body instanceof Response) return body
     const message = body.value
     if (Array.isArray(message)) return jsonResponse(400, batchRefusal())
-    if (!isMessage(message)) return textResponse(400, 'No JSON-RPC message')
+    if (!isMessage(message)) return textResponse(400, 'Invalid JSON-RPC message')
     if (message.jsonrpc === '2.0' && message.method === 'initialize' && 'id' in message) {
       return this.#initialize(request, message, owner)
     }
@@ -191,7 +191,7 @@ class HttpBridge {
       return textResponse(426, 'The server does not pass upgrades to the bridge')
     }
     if (!headers.get('accept')?.toLowerCase().includes(EVENT_STREAM)) {
-      return textResponse(406, `Accept has no ${EVENT_STREAM}`)
+      return textResponse(406, `Accept must include ${EVENT_STREAM}`)
     }
     const connection = this.#connectionOf(request, owner)
     if (connection instanceof Response) return connection
@@ -216,7 +216,7 @@ class HttpBridge {
 
   async #initialize(request: Request, message: Message, owner: string | undefined): Promise<Response> {
     if (request.headers.get(CONNECTION_HEADER)) return textResponse(400, 'Already initialized')
-    if (message.id === null || keyOf(message.id) === '') return textResponse(400, 'initialize needs an id')
+    if (message.id === null || keyOf(message.id) === '') return textResponse(400, 'initialize requires an id')
     const refusal = this.#refusalOf(request)
     if (refusal) return refusal
     const connection = this.#connect(

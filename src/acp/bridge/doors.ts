@@ -14,12 +14,12 @@ export function objectionTo({ headers }: Request, settings: BridgeSettings): str
   const origin = headers.get('origin')
   const checksHost = allowedHosts !== undefined || !authorize
   if (checksHost && host !== null && !isAllowed(host, `http://${host}`, allowedHosts)) {
-    return `allowedHosts does not have ${host}`
+    return `allowedHosts does not include ${host}`
   }
   if (origin === null || (allowedOrigins === undefined && authorize)) return undefined
   // A page of the bridge's own server, whose name was checked.
   if (checksHost && /^https?:\/\/(.*)$/.exec(origin)?.[1] === host) return undefined
-  return isAllowed(origin, origin, allowedOrigins) ? undefined : `allowedOrigins does not have ${origin}`
+  return isAllowed(origin, origin, allowedOrigins) ? undefined : `allowedOrigins does not include ${origin}`
 }
 
 /** Without a list, everything on this machine is allowed. */

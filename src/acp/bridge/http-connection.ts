@@ -308,7 +308,7 @@ export class HttpConnection implements ClientConnection {
 }
 
 export const unknownConnection = () => textResponse(404, 'Unknown Acp-Connection-Id')
-const otherSession = () => textResponse(400, 'Missing or other Acp-Session-Id')
+const otherSession = () => textResponse(400, 'Missing or mismatched Acp-Session-Id')
 const idTooLong = () => textResponse(400, 'The id is too long')
 const sessionExpired = () => textResponse(409, SESSION_EXPIRED)
 // Clients take 429 for "later", but a session ends only when its client ends it.

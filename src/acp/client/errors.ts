@@ -38,16 +38,16 @@ export function explainRefusal(error: unknown): unknown {
   if (status === 401) {
     return new AcpClientError(
       'unauthorized',
-      `the server wants other credentials (401): see \`headers\``,
+      `the server requires valid credentials (401): see \`headers\``,
       error,
     )
   }
   if (status === 403)
-    return new AcpClientError('forbidden', `the server refuses this client (403)${reason}`, error)
+    return new AcpClientError('forbidden', `the server denied access (403)${reason}`, error)
   if (status === 404 || status === 410) {
     return new AcpClientError(
       'not_found',
-      `no ACP server answers at this URL (${status}): check its path`,
+      `no ACP server was found at this URL (${status}): check its path`,
       error,
     )
   }
@@ -57,7 +57,7 @@ export function explainRefusal(error: unknown): unknown {
 /** The error for an `initialize` that failed without a response. A browser does not tell a page why. */
 export function explainFailure(error: unknown, isCrossOrigin: boolean): unknown {
   if (!isCrossOrigin || !(error instanceof TypeError)) return explainRefusal(error)
-  const message = `the server cannot be reached, or does not let this page read its answers: ${EXPOSE}`
+  const message = `the server cannot be reached, or CORS blocks this page from reading its responses: ${EXPOSE}`
   return new AcpClientError('cross_origin', message, error)
 }
 
@@ -66,8 +66,8 @@ export function hiddenConnection(): AcpClientError {
 }
 
 export function forgottenAgain(cause: unknown): AcpClientError {
-  const advice = 'if it runs as several processes, its load balancer must send a client back to the same one'
-  return new AcpClientError('connection_lost', `the server forgets its connections: ${advice}`, cause)
+  const advice = 'if it runs as several processes, its load balancer must use sticky sessions'
+  return new AcpClientError('connection_lost', `the server repeatedly fails to recognize its connections: ${advice}`, cause)
 }
 
 export function providersRefused(cause: unknown): AcpClientError {

@@ -126,7 +126,7 @@ const ANSWERED_ID = /^\{"jsonrpc":"2\.0","id":("(?:[^"\\]|\\.)*"|-?\d+),"(?:resu
 
 function parseMessage(data: string): Message {
   const message: unknown = JSON.parse(data)
-  if (!isMessage(message)) throw new TypeError('no JSON-RPC message')
+  if (!isMessage(message)) throw new TypeError('invalid JSON-RPC message')
   return message
 }
 

@@ -49,7 +49,7 @@ async function postInitialize(
   if (!id && isCrossOrigin(settings.url)) throw hiddenConnection()
   const answer: unknown = id && JSON.parse(text)
   if (!id || !isMessage(answer) || keyOf(answer.id) !== keyOf(greeting.id)) {
-    throw new Error('initialize was not answered')
+    throw new Error('initialize received no response')
   }
   return { connection: new HttpBridgeConnection(id, settings), answer }
 }

@@ -85,7 +85,7 @@ async function sendOnce(
 ): Promise<Accepted | FailedAttempt> {
   const exchange = new Exchange()
   const forgetSignal = onAbort(signal, () => exchange.cut(abortReason(signal)))
-  exchange.limitTo(timeoutMs, 'no answer came in time')
+  exchange.limitTo(timeoutMs, 'the request timed out')
   try {
     const response = await exchange.open(async (cut) => {
       const headers = await headersWith({ ...own, ...(body !== undefined && { 'Content-Type': JSON_TYPE }) })
@@ -99,7 +99,7 @@ async function sendOnce(
     const { ok, status, headers } = response
     // The server answers 202 to a message. Any other success comes from something else, like the login page of a gateway.
     if (wantsText ? ok : status === 202) return { headers, text: wantsText ? await exchange.text() : '' }
-    return await readRefusal(`the server answered ${status}`, response, response.url || url, exchange)
+    return await readRefusal(`the server responded with ${status}`, response, response.url || url, exchange)
   } catch (error) {
     return { error }
   } finally {
@@ -120,7 +120,7 @@ export async function waitToRetry(
   const status = isHttpError(error) ? error.status : 0
   if (status !== 0 && policy.isFinal(status)) throw error
   if (!(await policy.wait({ ...failure, status }, signal))) {
-    throw isHttpError(error) ? error : new SseHttpError('maxRetries spent', 0, url, '', error)
+    throw isHttpError(error) ? error : new SseHttpError('maxRetries exceeded', 0, url, '', error)
   }
   throwIfAborted(signal)
 }

@@ -20,9 +20,9 @@ export interface UnansweredRequest {
 export type LossCode = 'gone' | 'session_expired' | 'connection_lost'
 
 const LOSS_MESSAGES: Record<LossCode, string> = {
-  gone: 'the session is over',
-  session_expired: 'the session is expired',
-  connection_lost: 'the connection was lost, and the answer with it. The agent may have done what was asked',
+  gone: 'the session has ended',
+  session_expired: 'the session has expired',
+  connection_lost: 'the connection was lost before the response arrived. The agent may have processed the request',
 }
 
 export class UnansweredRequests {

@@ -113,7 +113,7 @@ export class ClientSessions {
 
   async #askAgain(session: string): Promise<Message | undefined> {
     const params = this.#opened.get(session)
-    if (!params || !this.#reopensWith) return { error: 'the agent has not kept it' }
+    if (!params || !this.#reopensWith) return { error: 'the agent did not retain the session' }
     const { setup } = this.#host
     while (setup.restoring) await setup.restoring
     // Only `session/load` requires the list, so a forked session may have none.

@@ -176,7 +176,7 @@ class SocketBridgeConnection implements BridgeConnection {
   /** Resolves when a socket has taken the message. The connection sends it again until the bridge has it. */
   async post(message: Message): Promise<void> {
     await this.#resumption
-    if (this.#state !== 'open') throw new Error('the connection is lost')
+    if (this.#state !== 'open') throw new Error('the connection was lost')
     const frame = JSON.stringify(message)
     if (this.id !== undefined) this.#unconfirmed.add({ message, frame })
     this.#socket.send(frame)
@@ -242,7 +242,7 @@ class SocketBridgeConnection implements BridgeConnection {
         return
       }
       void socket.close(CLOSE_MS)
-      if (this.#state === 'open') this.#lose(new Error('the server does not know this connection any more'))
+      if (this.#state === 'open') this.#lose(new Error('the server no longer recognizes this connection'))
     } catch (error) {
       if (this.#state === 'open') this.#end(error)
     }

@@ -51,7 +51,7 @@ const REFUSAL_BODY_MS = 1000
 const MAX_REFUSAL_LENGTH = 65_536
 
 /** Browsers keep the reason to themselves. */
-const REFUSED = 'no WebSocket was opened: the server cannot be reached, or refuses it'
+const REFUSED = 'the WebSocket failed to open: the server is unreachable or rejected the connection'
 
 export class ClientSocket {
   readonly opened: Promise<void>
@@ -104,7 +104,7 @@ export class ClientSocket {
     onCookiesOf(socket, onCookies)
     onRefusal(socket, ({ statusCode: status, headers }, body) => {
       this.retryAfterMs = retryAfterMsOf(new Headers({ 'retry-after': headers['retry-after'] ?? '' }))
-      const error = new SseHttpError(`the server answered ${status}`, status, url, body)
+      const error = new SseHttpError(`the server responded with ${status}`, status, url, body)
       this.#end({ isClean: false, error })
     })
   }
@@ -119,7 +119,7 @@ export class ClientSocket {
    * the reason of the end.
    */
   async untilSettled<T>(promise: Promise<T>, limitMs: number, signal: AbortSignal): Promise<T> {
-    const stopTimer = after(limitMs, () => this.cut('the server did not answer in time'), 'awaited')
+    const stopTimer = after(limitMs, () => this.cut('the server did not respond in time'), 'awaited')
     const forgetSignal = onAbort(signal, () => this.cut('the stream is closed'))
     const failed = this.ended.then(({ error }) => {
       throw error
@@ -162,7 +162,7 @@ export class ClientSocket {
   /** Says goodbye after what was sent. Resolves when the other end has answered, or after `limitMs`. */
   async close(limitMs: number): Promise<void> {
     this.#socket.close(NORMAL_CLOSURE)
-    const stopTimer = after(limitMs, () => this.cut('the server did not answer in time'), 'awaited')
+    const stopTimer = after(limitMs, () => this.cut('the server did not respond in time'), 'awaited')
     await this.ended
     stopTimer()
   }
@@ -186,7 +186,7 @@ export class ClientSocket {
     if (this.#isOver) return
     this.#stopTimer = after(limitMs - (Date.now() - this.#lastFrameAt), () => {
       this.wentSilent = Date.now() - this.#lastFrameAt >= limitMs
-      if (this.wentSilent) this.cut('the heartbeats of the server have stopped')
+      if (this.wentSilent) this.cut('the server stopped sending heartbeats')
       else this.#cutAfterSilenceOf(limitMs)
     })
   }
@@ -203,7 +203,7 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
     return new WebSocket(url, { headers })
   } catch (cause) {
     throw new TypeError(
-      'headers: a browser sends none with a WebSocket. Use a cookie, or the query of the url',
+      'headers: browsers cannot set WebSocket headers. Use a cookie or a query parameter',
       {
         cause,
       },
@@ -215,7 +215,7 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
 function parseBridgeFrame(data: unknown): BridgeFrame | Error {
   try {
     const message: unknown = JSON.parse(`${data}`)
-    return isMessage(message) ? message : new TypeError('no JSON-RPC message')
+    return isMessage(message) ? message : new TypeError('invalid JSON-RPC message')
   } catch (error) {
     return error as Error
   }
