@@ -46,20 +46,20 @@ const number = (value) => value.toLocaleString('en')
 function answerTo(question, folder, counted) {
   const found = counted
     ? `I counted ${counted.files} files in ${folder}, most of their lines in .${counted.lines[0]?.[0] ?? 'nothing'}.`
-    : `I was not allowed to look into ${folder}, so I answer without figures.`
+    : `I was not allowed to read ${folder}, so I have no line counts.`
   return [
     `You asked: “${question}”`,
     found,
-    'I am a process of my own, and I write to my standard output.',
-    'I do not know that you read me over HTTP, or that you were cut off.',
-    'The bridge sends each of these words as a notification with a number.',
-    'While you are away I go on talking, and the bridge keeps my words.',
-    'When you come back, your page sends the last number that it has.',
+    'I run as a separate process, and I write to my standard output.',
+    'I do not know that you read me over HTTP, or that you were disconnected.',
+    'The bridge sends each of these words as a notification with an ID.',
+    'While you are offline I keep writing, and the bridge retains my output.',
+    'When you reconnect, your page sends the last event ID that it received.',
     'First it gets the words that it missed, each once and in order.',
     'New words wait until then.',
-    'If I had asked you for a permission, the question comes again.',
-    'If you had answered it, it does not.',
-    'My answer to your prompt comes last, after all words.',
+    'If I had asked you for permission, the request is sent again.',
+    'If you had already responded, it is not.',
+    'My response to your prompt comes last, after all words.',
   ]
     .map((sentence, index) => `${index + 1}. ${sentence}`)
     .join('\n')
@@ -80,7 +80,7 @@ async function takeTurn({ sessionId, prompt }, client, { cwd, signal }) {
 
   await say(
     'agent_thought_chunk',
-    'A question. Figures of this folder would make a better answer, so I ask first.',
+    'Line counts for this folder would improve my response, so I will ask for permission.',
   )
 
   const toolCall = {
@@ -114,7 +114,7 @@ async function takeTurn({ sessionId, prompt }, client, { cwd, signal }) {
 const connection = agent()
   .onRequest('initialize', () => ({
     protocolVersion: 1,
-    agentInfo: { name: 'acp-bridge-example', title: 'the agent of this example', version: '1.0.0' },
+    agentInfo: { name: 'acp-bridge-example', title: 'the example agent', version: '1.0.0' },
   }))
   .onRequest('session/new', ({ params }) => {
     const sessionId = crypto.randomUUID()

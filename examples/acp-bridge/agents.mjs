@@ -81,7 +81,7 @@ export function createAgents(commandLine) {
           // Until then, the rest of its standard error may still come.
           child.once('close', () => {
             if (!hasEndedByItself) return onEnd()
-            const how = killer ? `was ended by ${killer}` : `has ended with exit code ${code}`
+            const how = killer ? `was terminated by ${killer}` : `exited with code ${code}`
             onEnd(`The agent ${how}${lastLine ? `: ${lastLine.trim()}` : '.'}`)
           })
         })
@@ -100,7 +100,7 @@ export function createAgents(commandLine) {
 }
 
 function reasonOf({ code, message }, command) {
-  if (code === 'ENOENT') return `there is no program "${command}"`
-  if (code === 'EACCES') return `"${command}" may not be run`
+  if (code === 'ENOENT') return `command not found: "${command}"`
+  if (code === 'EACCES') return `"${command}" is not executable`
   return message
 }

@@ -81,12 +81,13 @@ async function startServer({ commandLine, agentName, port, cutMs }) {
   const openSocket = toNodeUpgradeHandler(sharedBridge.handleUpgrade, new WebSocketServer({ noServer: true }))
 
   async function answer(req, res) {
-    if (!isLocal(req)) return plain(res, 403, 'This example answers to its own address only.')
+    if (!isLocal(req)) return plain(res, 403, 'This example only accepts requests to its own address.')
     const [path] = req.url.split('?', 1)
     if (!['/acp', '/cut', '/record', '/fault'].includes(path)) return serveFile(req, res, path, readPageFile)
 
     const name = req.headers['demo-page'] ?? ''
-    if (!/^[a-z0-9]{1,32}$/.test(name)) return plain(res, 400, 'Demo-Page: 1 to 32 of a-z and 0-9')
+    if (!/^[a-z0-9]{1,32}$/.test(name))
+      return plain(res, 400, 'Demo-Page must be 1 to 32 characters from a-z and 0-9')
     const page = pages.get(name)
     if (path === '/acp') {
       if (pages.admit(page, connectionOf(req))) return answerAcp(req, res)
@@ -153,6 +154,6 @@ export async function main(commandLine, agentName) {
       port: fromEnvironment('PORT', 0, 65_535),
       cutMs: fromEnvironment('CUT_MS', 0, 60_000),
     }))().catch(giveUp)
-  process.stdout.write(`  ${server.url}\n  agent: ${agentName}. Ctrl-C ends it.\n\n`)
+  process.stdout.write(`  ${server.url}\n  agent: ${agentName}. Press Ctrl+C to stop.\n\n`)
   endAtSignals(server.close, END_WITHIN_MS)
 }

@@ -11,7 +11,7 @@ const commandLine = process.argv.slice(2)
 await setUp('resumable-bus, ACP over HTTP')
 const { main } = await import('./server.mjs')
 if (commandLine.length > 0) await main(commandLine, commandLine.map(quote).join(' '))
-else await main(OWN_AGENT, 'the one of this example')
+else await main(OWN_AGENT, 'the example agent')
 
 /** A word as one types it in a shell. */
 function quote(word) {

@@ -72,7 +72,7 @@ export async function main() {
       startServer('1', redisUrl, port),
       startServer('2', redisUrl, port && port + 1),
     ])
-    process.stdout.write(`  ${urls.join('\n  ')}\n  one board on two servers. Ctrl-C ends them.\n\n`)
+    process.stdout.write(`  ${urls.join('\n  ')}\n  one board on two servers. Press Ctrl+C to stop.\n\n`)
   } catch (error) {
     for (const server of servers) server.kill()
     giveUp(error)

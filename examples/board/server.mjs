@@ -54,7 +54,7 @@ const working = KINDS.map((kind) => work(kind).catch((error) => console.error(` 
 const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')
 
 const server = createServer((req, res) => {
-  if (!isLocal(req)) plain(res, 403, 'This example answers to its own address only.')
+  if (!isLocal(req)) plain(res, 403, 'This example only accepts requests to its own address.')
   else if (req.url.startsWith('/events')) serveSse(bus, req, res, { snapshot: projection })
   else if (req.url === '/stop' && req.method === 'POST') {
     plain(res, 204)

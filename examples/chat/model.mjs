@@ -9,7 +9,7 @@ const WORD_MS = Number(process.env.WORD_MS || 90)
 
 export const tools = {
   lookAtServer: tool({
-    description: 'Says how this server is.',
+    description: 'Returns the server status.',
     inputSchema: jsonSchema({ type: 'object', properties: {} }),
     execute: async () => ({
       node: process.version,
@@ -22,16 +22,16 @@ export const tools = {
 const OPENING = 'I will look at the machine that writes this to you.'
 
 const reportOf = ({ node, upForSeconds, memoryMiB }, question) =>
-  `You wrote “${question}”. I cannot answer that, since I am a few lines of JavaScript and no real model. But I can ` +
+  `You wrote “${question}”. I cannot answer that, since I am a few lines of JavaScript, not a real model. But I can ` +
   `tell you about the server: it runs Node ${node}, has been up for ${upForSeconds} seconds and uses ${memoryMiB} MiB.
 
-While I write, try to stop me by accident. Cut the connection: the page asks for the rest, from the byte where it stopped, and ` +
+While I write, try to interrupt me. Disconnect: the page asks for the rest, from the byte where it stopped, and ` +
   `you should not see more than a short pause. Reload the page: what I have written so far comes back at once, and the rest ` +
-  `follows. Open a second tab: it reads along. In each case this is still the same answer. I was asked once, and I write each ` +
+  `follows. Open a second tab: it reads along. In each case this is still the same response. I was asked once, and I write each ` +
   `word once, whoever is listening.
 
-Only the Stop button ends me. It reaches the server as an aborted signal, so that a real model would not go on at your expense. ` +
-  `Nothing of this needed a database, and the page uses the chat hook that you may already have. Its one unusual line is the ` +
+Only the Stop button ends me. It reaches the server as an aborted signal, so that a real model would not keep running at your expense. ` +
+  `None of this needed a database, and the page uses the chat hook that you may already have. Its one unusual line is the ` +
   `fetch that it was given.`
 
 const USAGE = {

@@ -100,7 +100,7 @@ export async function startChat({ port }) {
   const carrying = new Set()
 
   const server = createServer((req, res) => {
-    if (!isLocal(req)) return plain(res, 403, 'This chat is for pages of its own on this machine.')
+    if (!isLocal(req)) return plain(res, 403, 'This chat only accepts local, same-origin requests.')
     const [pathname] = req.url.split('?', 1)
     if (pathname === '/cut' && req.method === 'POST') {
       for (const socket of carrying) socket.resetAndDestroy()

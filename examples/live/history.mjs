@@ -15,7 +15,10 @@ const loadSqlite = () =>
   )
 
 /** Why there is no file, in the words of the page. */
-const REASONS = { ERR_MODULE_NOT_FOUND: 'this Node has no SQLite', file_in_use: 'another demo has its file' }
+const REASONS = {
+  ERR_MODULE_NOT_FOUND: 'this Node version lacks SQLite',
+  file_in_use: 'another demo is using the database',
+}
 
 async function openFile(path) {
   let database

@@ -128,7 +128,7 @@ export async function startDemo({ port, linesPerSecond, historyFile }) {
   }
 
   async function answer(req, res) {
-    if (!isLocal(req)) return plain(res, 403, 'This demo answers to its own address only.')
+    if (!isLocal(req)) return plain(res, 403, 'This demo only accepts requests to its own address.')
     const [path, query = ''] = req.url.split('?', 2)
     const asked = new URLSearchParams(query)
     const page = asked.get('client') ?? ''
@@ -143,7 +143,8 @@ export async function startDemo({ port, linesPerSecond, historyFile }) {
     if (req.method !== 'GET' && req.method !== 'HEAD') return plain(res, 405, 'GET', { Allow: 'GET, HEAD' })
     if (path === '/events') {
       const reader = asked.get('reader') ?? READERS[0]
-      if (!/^[a-z0-9]{1,32}$/.test(page)) return plain(res, 400, 'client: 1 to 32 of a-z and 0-9')
+      if (!/^[a-z0-9]{1,32}$/.test(page))
+        return plain(res, 400, 'client must be 1 to 32 characters from a-z and 0-9')
       if (!READERS.includes(reader)) return plain(res, 400, `reader: ${READERS.join(' or ')}`)
       return stream(clients.of(page, reader), req, res)
     }
@@ -180,7 +181,7 @@ export async function main() {
       linesPerSecond: fromEnvironment('LINES_PER_SECOND', 1, 1000),
       historyFile: process.env.HISTORY || DEFAULT_HISTORY,
     }))().catch(giveUp)
-  const what = demo.source.kind === 'input' ? 'lines of standard input' : "this machine's figures"
-  process.stdout.write(`  ${demo.url}\n  events: ${what}. Ctrl-C ends it.\n\n`)
+  const what = demo.source.kind === 'input' ? 'lines of standard input' : 'system metrics'
+  process.stdout.write(`  ${demo.url}\n  events: ${what}. Press Ctrl+C to stop.\n\n`)
   endAtSignals(demo.close, 3000)
 }

@@ -22,8 +22,7 @@ export function startWorker(bus, steps) {
         handle({ path, data }) {
           if (running.has(path)) return answer(path, 'rejected', new Error(`${path} is running`))
           const unknown = data.steps.find((name) => !Object.hasOwn(steps, name))
-          if (unknown !== undefined)
-            return answer(path, 'rejected', new Error(`no step is called ${unknown}`))
+          if (unknown !== undefined) return answer(path, 'rejected', new Error(`unknown step: ${unknown}`))
           const cancel = new AbortController()
           running.set(path, cancel)
           answer(path, 'accepted')

@@ -31,7 +31,7 @@ export const json = (res, text) => plain(res, 200, text, { 'Content-Type': 'appl
 export async function serveFile(req, res, path, readFile) {
   if (req.method !== 'GET' && req.method !== 'HEAD') return plain(res, 405, 'GET', { Allow: 'GET, HEAD' })
   const file = await readFile(path)
-  if (file === undefined) return plain(res, 404, 'Not here.')
+  if (file === undefined) return plain(res, 404, 'Not found.')
   return plain(res, 200, file.body, { 'Content-Type': file.type })
 }
 

@@ -3,7 +3,9 @@ export class EventRejectedError extends Error {
   readonly code = 'event_rejected'
 
   constructor() {
-    super('the message was not stored: it is not JSON-serializable, it is nested too deeply, or the bus has ended')
+    super(
+      'the message was not stored: it is not JSON-serializable, it is nested too deeply, or the bus has ended',
+    )
     this.name = 'EventRejectedError'
   }
 }

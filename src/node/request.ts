@@ -86,8 +86,7 @@ function unreadBody(req: IncomingMessage): ReadableStream {
   return new ReadableStream(
     {
       async pull(controller) {
-        if (isDiscarded(req))
-          throw new Error('the request body was not read before the response began')
+        if (isDiscarded(req)) throw new Error('the request body was not read before the response began')
         const { done, value } = await chunks.next()
         if (done) controller.close()
         else controller.enqueue(new Uint8Array(value))

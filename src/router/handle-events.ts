@@ -302,7 +302,10 @@ export class Subscriber {
     const { reason, lastDeliveredId = 0, earliestAvailableId } = data
     const gap = { from: reason === 'epoch_reset' ? 1 : lastDeliveredId + 1, to: earliestAvailableId - 1 }
     if (this.#onGap) void this.#callUser(() => this.#onGap?.(gap))
-    else this.#reportError(Object.assign(new Error('missed events are no longer retained'), { code: 'gap', ...gap }))
+    else
+      this.#reportError(
+        Object.assign(new Error('missed events are no longer retained'), { code: 'gap', ...gap }),
+      )
   }
 
   #reportError(error: unknown, event?: BusEvent): void {

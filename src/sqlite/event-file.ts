@@ -197,10 +197,7 @@ export class EventFile {
   #begin(): void {
     const tables = this.#tables
     if (!tables.hasUtf8) {
-      throw new SqliteBusError(
-        'file_unavailable',
-        `${this.name} is encoded as UTF-16, but UTF-8 is required`,
-      )
+      throw new SqliteBusError('file_unavailable', `${this.name} is encoded as UTF-16, but UTF-8 is required`)
     }
     const { version } = tables
     if (version !== undefined && version > TABLES_VERSION) {

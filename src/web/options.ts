@@ -222,8 +222,7 @@ function checkOption(name: string, value: unknown, rule: Kind | RegExp): void {
 
 function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void {
   if (snapshot === undefined) return
-  if (from !== undefined)
-    throw new TypeError('from cannot be combined with snapshot')
+  if (from !== undefined) throw new TypeError('from cannot be combined with snapshot')
   if (!isProjection(snapshot)) return
   if (typeof snapshot.ready?.then !== 'function')
     throw wrongType('snapshot', 'a projection or a function', snapshot)
@@ -238,7 +237,9 @@ function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): 
   if (view === undefined) return
   if (snapshot === undefined) throw new TypeError('view requires snapshot')
   if (format !== undefined || cursor === 'id') {
-    throw new TypeError("view cannot be combined with format or cursor: 'id', whose event IDs cannot include the view")
+    throw new TypeError(
+      "view cannot be combined with format or cursor: 'id', whose event IDs cannot include the view",
+    )
   }
 }
 

@@ -334,7 +334,9 @@ describe('the client stream', () => {
     const sent = client.sent.length
     await client.say({ id: 1, method: 'session/load', params: { sessionId: odd } })
     await client.say({ method: 'session/cancel', params: { sessionId: odd } })
-    expect((await client.reads(isAnswer(1))).error.message).toBe('no stream is available to deliver the message')
+    expect((await client.reads(isAnswer(1))).error.message).toBe(
+      'no stream is available to deliver the message',
+    )
     await client.say({ method: '_x' })
     found.agents[0]?.chunk(session, 'unharmed')
     await client.reads(isChunk)
@@ -409,7 +411,9 @@ describe('the client stream', () => {
     await until(() => client.outcome() !== undefined)
     expect(client.outcome()).toBe(true)
     expect(texts(client.read)).toEqual(['last words'])
-    expect(client.read.find(isAnswer(1))).toMatchObject({ error: { message: 'the agent is no longer running' } })
+    expect(client.read.find(isAnswer(1))).toMatchObject({
+      error: { message: 'the agent is no longer running' },
+    })
   })
 
   it.each([
@@ -436,7 +440,9 @@ describe('the client stream', () => {
     await until(() => client.outcome() !== undefined)
     expect(client.outcome()).toBe(true)
     expect(texts(client.read)).toEqual(['last words'])
-    expect(client.read.find(isAnswer(1))).toMatchObject({ error: { message: 'the agent is no longer running' } })
+    expect(client.read.find(isAnswer(1))).toMatchObject({
+      error: { message: 'the agent is no longer running' },
+    })
     if (message.id === 2) {
       const data = { status: 409, body: 'the agent is no longer running' }
       expect(client.read.find(isAnswer(2))).toMatchObject({ error: { data } })

@@ -55,7 +55,11 @@ describe('an agent', () => {
       { host: 'localhost', origin: 'https://evil.example' },
       'allowedOrigins does not include https://evil.example',
     ],
-    ['a page without an origin', { host: 'localhost', origin: 'null' }, 'allowedOrigins does not include null'],
+    [
+      'a page without an origin',
+      { host: 'localhost', origin: 'null' },
+      'allowedOrigins does not include null',
+    ],
     [
       'a page of another site with cookies, where origins are named',
       { host: 'a.example', origin: 'https://evil.example' },

@@ -60,8 +60,8 @@ describe('any other agent', () => {
     served = await startAcp('no-such-agent', '--flag')
     await expect(speakTo(served.url)).rejects.toThrow()
     const fault = await (await fetch(`${served.url}/fault`, { headers: { 'Demo-Page': 'test' } })).json()
-    expect(fault).toEqual({ fault: 'The agent could not be started: there is no program "no-such-agent"' })
-    expect(served.output()).toContain('there is no program "no-such-agent"\n')
+    expect(fault).toEqual({ fault: 'The agent could not be started: command not found: "no-such-agent"' })
+    expect(served.output()).toContain('command not found: "no-such-agent"\n')
   })
 
   it('that ends in the middle of a turn is told with its last words, and leaves nothing behind', async () => {
@@ -71,8 +71,8 @@ describe('any other agent', () => {
     await expect(speaker.prompt('go')).rejects.toThrow('the agent is no longer running')
     await speaker.over
     await Promise.all([agent.gone, child.gone])
-    expect(await speaker.fault()).toBe('The agent has ended with exit code 7: out of words')
-    expect(served.output()).toContain('The agent has ended with exit code 7: out of words\n')
+    expect(await speaker.fault()).toBe('The agent exited with code 7: out of words')
+    expect(served.output()).toContain('The agent exited with code 7: out of words\n')
   })
 })
 

@@ -86,7 +86,7 @@ describeInBrowser('the page of the ACP example', () => {
     await waitFor('[data-state="lost"]')
     await allow()
     await waitFor('[data-complete="true"]')
-    expect(await page.textContent('.permission .card-head span')).toBe('you said: Allow once')
+    expect(await page.textContent('.permission .card-head span')).toBe('you chose: Allow once')
   })
 
   it('stops a turn, also one that waits for a permission, and takes the next', async () => {
@@ -104,7 +104,7 @@ describeInBrowser('the page of the ACP example', () => {
   it('says in one line that there is no such agent, and starts again when asked', async () => {
     await open(['no-such-agent'])
     await page
-      .locator('[data-mark="fault"]', { hasText: 'there is no program "no-such-agent"' })
+      .locator('[data-mark="fault"]', { hasText: 'command not found: "no-such-agent"' })
       .waitFor(PATIENCE)
     await page.click('[data-mark="fault"] button')
     await page.locator('[data-mark="fault"]').nth(1).waitFor(PATIENCE)

@@ -48,7 +48,7 @@ describeInBrowser('the page of the chat example', () => {
   it('shows one answer of one run through cuts, a reload and a second tab', async () => {
     await open()
     await ask()
-    for (const words of ['You wrote', 'Cut the connection', 'Reload the page']) {
+    for (const words of ['You wrote', 'Disconnect', 'Reload the page']) {
       await waitForWords(words)
       await page.click('#cut')
     }
@@ -78,7 +78,7 @@ describeInBrowser('the page of the chat example', () => {
     await page.locator('#stop:disabled').waitFor(PATIENCE)
     await page.locator('.connections .stop').waitFor(PATIENCE)
     await page.reload()
-    await page.locator('.connections', { hasText: 'No answer' }).waitFor(PATIENCE)
+    await page.locator('.connections', { hasText: 'No response' }).waitFor(PATIENCE)
     expect((await page.locator('.assistant').allTextContents()).join()).not.toContain(LAST_WORDS)
   })
 

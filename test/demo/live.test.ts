@@ -21,7 +21,7 @@ describeInBrowser('the live page', () => {
       const rows = await page.native.rows()
       expect(new Set(rows.map(({ type }) => type))).toEqual(new Set(['load', 'memory', 'event loop delay']))
       expect(rows.at(-1)?.delivery).toBe('live')
-      expect(await page.page.textContent('#source')).toContain('own figures')
+      expect(await page.page.textContent('#source')).toContain('System metrics')
       await expectWhole(page)
     })
 
@@ -83,7 +83,7 @@ describeInBrowser('the live page', () => {
         await pages.demo.stop()
         await pages.start({ history, port })
         const text = page.page.locator('#history')
-        await text.getByText(/^History kept since \d\d:\d\d, over 1 restart$/).waitFor()
+        await text.getByText(/^History retained since \d\d:\d\d, across 1 restart$/).waitFor()
         for (const panel of page.panels) {
           await panel.waitForState('live')
           await panel.waitForDifference(0)

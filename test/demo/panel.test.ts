@@ -128,8 +128,8 @@ describeInBrowser('the panel of createStore', () => {
     const page = await pages.open(width)
     await page.store.waitForState('live')
     const boxOf = (name: string) => page.page.getByRole('region', { name, exact: true }).boundingBox()
-    const native = await boxOf('The stream by EventSource')
-    const store = await boxOf('The state by createStore')
+    const native = await boxOf('EventSource stream')
+    const store = await boxOf('createStore state')
     if (native === null || store === null) throw new Error('a panel is missing')
     if (place === 'beside') {
       expect(store.y).toBe(native.y)

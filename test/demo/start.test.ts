@@ -105,7 +105,7 @@ describe('the server', () => {
     const history = join(folder, 'history.db')
     const first = await startDemo({ history })
     demo = await startDemo({ history })
-    expect((await demo.stats()).history.reason).toBe('another demo has its file')
+    expect((await demo.stats()).history.reason).toBe('another demo is using the database')
     expect((await first.stats()).history).toMatchObject({ restarts: 0 })
     await first.stop()
   })

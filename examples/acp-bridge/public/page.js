@@ -39,7 +39,7 @@ async function start() {
     hasEnded: false,
   }
   current = connection
-  showState('connecting', 'Starting', 'The agent is being started.')
+  showState('connecting', 'Starting', 'Starting the agent.')
   try {
     const { agent, cwd } = await fetchJson('record')
     write(elements.source, `Agent: ${agent}`)
@@ -60,7 +60,7 @@ async function connect(connection, cwd) {
     maxRetryMs: 2000,
     onRetry({ attempt, delayMs }) {
       if (!connection.isCut) return
-      write(elements['state-text'], `Tries again in ${seconds(delayMs)} (attempt ${attempt + 1}).`)
+      write(elements['state-text'], `Retrying in ${seconds(delayMs)} (attempt ${attempt + 1}).`)
     },
   })
   const peer = createPeer(stream, {
@@ -71,8 +71,8 @@ async function connect(connection, cwd) {
         if (isLast) showCaughtUp(connection)
       } else if (method === '_resumable_bus/state_resync_required') {
         transcript.addError(
-          'Something is missing.',
-          'The bridge no longer had all that the agent said meanwhile.',
+          'Some messages were lost.',
+          'The bridge no longer retains everything sent while you were disconnected.',
         )
       }
       showCounts()
@@ -108,7 +108,7 @@ async function prompt(text) {
   } catch (error) {
     connection.isWorking = false
     if (connection.hasEnded) return
-    transcript.addError('The agent could not answer.', error.message)
+    transcript.addError('The agent could not respond.', error.message)
   }
   showReady()
 }
@@ -119,7 +119,7 @@ async function end(connection, error) {
   connection.hasEnded = true
   connection.controller.abort()
   transcript.withdrawQuestions()
-  const { fault } = await fetchJson('fault').catch(() => ({ fault: 'The server does not answer.' }))
+  const { fault } = await fetchJson('fault').catch(() => ({ fault: 'The server is not responding.' }))
   const text = fault ?? error.message
   showState('evicted', 'No agent', text)
   log.add({ kind: 'error', title: 'The connection has ended', text })
@@ -131,7 +131,7 @@ async function cut() {
   showCounts()
   try {
     const { awayMs } = await fetchJson('cut', { method: 'POST' })
-    log.add({ kind: 'action', title: 'You cut the connection', text: `for ${seconds(awayMs)}` })
+    log.add({ kind: 'action', title: 'You disconnected', text: `for ${seconds(awayMs)}` })
   } catch {
     // The server does not answer. The stream notices that, too.
   }
@@ -142,7 +142,7 @@ function networkListener(connection) {
   const { received } = connection
   return {
     onResponse({ name, status, cursor }) {
-      const answer = status === 0 ? 'no answer, sent again' : `${status}`
+      const answer = status === 0 ? 'no response, retried' : `${status}`
       const resumed =
         cursor === undefined || cursor === '0' ? '' : `, Last-Event-ID ${cursor.split(':').at(-1)}`
       const kind = status === 0 || status >= 400 ? 'warning' : 'note'
@@ -151,8 +151,8 @@ function networkListener(connection) {
     onCut() {
       connection.isCut = true
       transcript.markCut()
-      log.add({ kind: 'warning', title: 'The stream broke off', text: '' })
-      showState('lost', 'Cut off', 'The agent goes on talking, and the bridge keeps its words.')
+      log.add({ kind: 'warning', title: 'The stream was interrupted', text: '' })
+      showState('lost', 'Disconnected', 'The agent keeps running, and the bridge retains its output.')
     },
     onReplay() {
       connection.isCut = false
@@ -180,9 +180,11 @@ async function showResult(received, stopReason, cutsInTurn, replayedInTurn) {
   const record = await fetchJson('record')
   const isComplete = received.isComplete(record)
   const state = stopReason === 'end_turn' ? 'Complete' : `Stopped (${stopReason.replaceAll('_', ' ')})`
-  const all = isComplete ? 'all came, once and in order' : `${number(received.updates)} came`
+  const all = isComplete ? 'all received, once and in order' : `${number(received.updates)} received`
   const afterCuts =
-    cutsInTurn > 0 ? `. After ${counted(cutsInTurn, 'cut')}, ${number(replayedInTurn)} were replayed` : ''
+    cutsInTurn > 0
+      ? `. After ${counted(cutsInTurn, 'disconnect')}, ${number(replayedInTurn)} were replayed`
+      : ''
   const sent = counted(record.updates, 'update')
   transcript.addResult(`${state}. The agent has sent ${sent}: ${all}${afterCuts}.`, isComplete)
   write(elements.missing, number(record.updates - received.updates))

@@ -100,8 +100,8 @@ export function createTranscript(root) {
     /** Asks the user, and resolves with the outcome. `signal` withdraws the question. */
     askPermission({ toolCall, options }, signal, isReplayed) {
       const card = addCard('permission', isReplayed)
-      card.title.textContent = `May the agent go on? ${printable(toolCall?.title ?? '')}`
-      card.note.textContent = 'waits for you'
+      card.title.textContent = `Allow this action? ${printable(toolCall?.title ?? '')}`
+      card.note.textContent = 'awaiting permission'
       const choices = element('div', 'choices')
       card.body.append(choices)
       follow()
@@ -120,7 +120,7 @@ export function createTranscript(root) {
           const button = element('button', '', name)
           button.type = 'button'
           button.addEventListener('click', () =>
-            settle({ outcome: 'selected', optionId }, `you said: ${name}`),
+            settle({ outcome: 'selected', optionId }, `you chose: ${name}`),
           )
           choices.append(button)
         }
@@ -132,8 +132,8 @@ export function createTranscript(root) {
       for (const withdraw of openQuestions) withdraw()
     },
 
-    markCut: () => addMark('cut', 'warning', 'cut here'),
-    markReplay: () => addMark('replay', 'replay', 'back, replayed:'),
+    markCut: () => addMark('cut', 'warning', 'disconnected here'),
+    markReplay: () => addMark('replay', 'replay', 'reconnected, replayed:'),
     markLive: (count) => addMark('live', 'gate', `live again, ${count} replayed`),
 
     /** The line below a turn. */

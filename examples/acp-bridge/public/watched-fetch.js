@@ -36,8 +36,8 @@ export function createWatchedFetch({ onResponse, onCut, onReplay, onReplayed }) 
 }
 
 function nameOf({ method = 'GET', body }, headers) {
-  if (method === 'POST') return `POST ${JSON.parse(body).method ?? 'the answer'}`
-  if (method === 'GET') return headers.has(SESSION_HEADER) ? 'GET the session' : 'GET the connection'
+  if (method === 'POST') return `POST ${JSON.parse(body).method ?? 'response'}`
+  if (method === 'GET') return headers.has(SESSION_HEADER) ? 'GET session stream' : 'GET connection stream'
   return method
 }
 

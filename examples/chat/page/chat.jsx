@@ -13,8 +13,8 @@ const transport = new DefaultChatTransport({ api: '/api/chat', fetch: chatFetch 
 
 /** A body that cannot go on fails with a code. */
 const FAILURES = {
-  run_stopped: 'This answer was stopped in another tab.',
-  run_unknown: 'The server was started again and does not know this answer.',
+  run_stopped: 'This response was stopped in another tab.',
+  run_unknown: 'The server restarted and no longer has this response.',
 }
 
 const SUGGESTIONS = ['Write something long.', 'How is the server today?', 'Can I interrupt you?']
@@ -68,8 +68,8 @@ function Messages({ messages, isWaiting, onSuggestion }) {
   if (messages.length === 0) {
     return (
       <div className="empty">
-        <h2>Ask something, then get in the way.</h2>
-        <p>The model writes slowly, so that there is time to cut it off.</p>
+        <h2>Send a message, then interrupt the response.</h2>
+        <p>The model writes slowly, so you have time to disconnect.</p>
         {SUGGESTIONS.map((text) => (
           <button type="button" key={text} onClick={() => onSuggestion(text)}>
             {text}
@@ -135,20 +135,20 @@ function Buttons({ isAnswering, onStop }) {
   return (
     <div className="controls">
       <button type="button" id="cut" onClick={() => fetch('/cut', { method: 'POST' })}>
-        <b>Cut the connection</b>
-        <span>Resets every socket that carries an answer.</span>
+        <b>Disconnect</b>
+        <span>Resets every socket that is streaming a response.</span>
       </button>
       <button type="button" id="reload" onClick={() => location.reload()}>
         <b>Reload the page</b>
-        <span>The answer goes on, and is joined again.</span>
+        <span>Rejoins the running response.</span>
       </button>
       <button type="button" id="second" onClick={() => open(location.href, '_blank')}>
         <b>Open a second tab</b>
-        <span>It reads the same answer.</span>
+        <span>Both tabs read the same response.</span>
       </button>
       <button type="button" id="stop" disabled={!isAnswering} onClick={onStop}>
-        <b>Stop the answer</b>
-        <span>The one thing that ends it, on the server too.</span>
+        <b>Stop the response</b>
+        <span>Cancels it on the server too.</span>
       </button>
     </div>
   )
@@ -159,14 +159,14 @@ const VERBS = { start: 'Asked', resume: 'Resumed', stop: 'Stopped' }
 /** What the page did, by verb and method. */
 const titleOf = ({ verb, method, result }) => {
   if (verb !== 'start' || method !== 'GET') return VERBS[verb]
-  return result === '204' ? 'No answer' : 'Joined'
+  return result === '204' ? 'No response' : 'Joined'
 }
 
 function Connections() {
   const list = useSyncExternalStore(connections.subscribe, connections.getSnapshot)
   return (
-    <section className="panel connections" aria-label="Requests of this page">
-      <h2>Requests of this page</h2>
+    <section className="panel connections" aria-label="Requests from this page">
+      <h2>Requests from this page</h2>
       <ol>
         {list.map(({ key, verb, from, method, result }) => (
           <li key={key} className={verb}>

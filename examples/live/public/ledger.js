@@ -23,11 +23,11 @@ export class Ledger {
     if (epoch !== this.epoch) {
       this.missing += 1
       this.#stand(epoch, id)
-      return `Event ${id} is of epoch ${epoch}, which no frame announced.`
+      return `Event ${id} belongs to epoch ${epoch}, which no frame announced.`
     }
     if (id <= this.lastId) {
       this.duplicates += 1
-      return `Event ${id} came again.`
+      return `Event ${id} was received twice.`
     }
     return this.#advance(id - 1, id)
   }
@@ -64,7 +64,7 @@ export class Ledger {
     const first = this.lastId + 1
     this.missing += lost
     this.lastId = id
-    return lost > 0 ? `The events from ${first} to ${expected} never came.` : undefined
+    return lost > 0 ? `The events from ${first} to ${expected} never arrived.` : undefined
   }
 
   #stand(epoch, id) {

@@ -6,14 +6,14 @@ const idOf = (cursor) => cursor.slice(cursor.lastIndexOf(':') + 1)
 export const opened = () => ({
   kind: 'note',
   title: 'Connected',
-  text: 'There was no cursor yet, so everything that the ring retains was asked for.',
+  text: 'There was no cursor yet, so all retained events were requested.',
 })
 
 /** `toldWhy`: a frame right before has said why. */
 export const lost = (cursor, toldWhy, next) => ({
   kind: 'cut',
   title: toldWhy ? 'The stream ended' : 'Connection lost',
-  text: `${cursor ? `The last id seen is ${idOf(cursor)}. ` : ''}${next}`,
+  text: `${cursor ? `The last event ID is ${idOf(cursor)}. ` : ''}${next}`,
 })
 
 export const reconnected = (cursor) => ({
@@ -25,7 +25,7 @@ export const reconnected = (cursor) => ({
 export const gaveUp = () => ({
   kind: 'error',
   title: 'The browser gave up',
-  text: 'The answer was no event stream. This page opens a new one at its cursor.',
+  text: 'The response was not an event stream. This page opens a new one at its cursor.',
 })
 
 /** The store has connected. */
@@ -37,38 +37,38 @@ export const asked = (cursor) =>
 export const stateCame = ({ lastId, total }) => ({
   kind: 'resync',
   name: 'state_came',
-  title: 'The state came',
+  title: 'Snapshot received',
   text: `It counts ${counted(total, 'event')} up to ${lastId}. The events after that are applied to it.`,
 })
 
 export const pressed = {
   cut: {
     kind: 'action',
-    title: 'You cut the connection',
-    text: 'What is published meanwhile waits in the ring.',
+    title: 'You disconnected',
+    text: 'New events are retained in the ring buffer.',
   },
   silence: {
     kind: 'action',
-    title: 'You let the path die',
-    text: 'Both sockets stay open, and no byte passes. New connections work.',
+    title: 'You stalled the network',
+    text: 'Both sockets stay open, but no data gets through. New connections work.',
   },
-  burst: { kind: 'action', title: 'You published a burst', text: '1,000 events in one go.' },
+  burst: { kind: 'action', title: 'You published a burst', text: '1,000 events at once.' },
   leave: {
     kind: 'action',
-    title: 'You stay away',
-    text: 'Bursts go by until the ring has moved past the cursor.',
+    title: 'You went offline',
+    text: 'Events are published until the ring buffer overflows.',
   },
   repeat: {
     kind: 'action',
-    title: 'You had events sent again',
-    text: 'The server writes the newest five into both streams once more.',
+    title: 'You sent duplicates',
+    text: 'The server resends the last five events on both streams.',
   },
-  restart: { kind: 'action', title: 'You restarted the bus', text: 'Every cursor given out so far is void.' },
+  restart: { kind: 'action', title: 'You restarted the bus', text: 'All existing cursors are now invalid.' },
 }
 
-export const cameTwice = (text) => ({ kind: 'warning', name: 'duplicate', title: 'Came twice', text })
+export const cameTwice = (text) => ({ kind: 'warning', name: 'duplicate', title: 'Duplicate event', text })
 
-export const disagreement = (text) => ({ kind: 'error', title: 'This must not happen', text })
+export const disagreement = (text) => ({ kind: 'error', title: 'Delivery guarantee violated', text })
 
 /** One control frame as a mark. `gone`: how many events the frame says are gone, where that is known. */
 export function ofFrame(frame, gone) {
@@ -89,7 +89,7 @@ const DESCRIPTIONS = {
   slow_client_warning: ({ queueSize, maxQueued }) => ({
     kind: 'warning',
     title: 'Slow-client warning',
-    text: `${queueSize} of ${maxQueued} events were waiting, 75\u00a0% of the cap. There is one warning until the backlog has been down to 37.5\u00a0%.`,
+    text: `${queueSize} of ${maxQueued} events were waiting, 75\u00a0% of the limit. The warning is re-armed when the backlog falls to 37.5\u00a0%.`,
   }),
 
   client_evicted: ({ queueSize, maxQueued, droppedAfter }) => ({
@@ -110,13 +110,13 @@ const DESCRIPTIONS = {
     return {
       kind: 'resync',
       title: reason === 'epoch_reset' ? 'Resync: a new epoch' : `Resync: ${reason}`,
-      text: `${detail === 'epoch_mismatch' ? 'The cursor was of another bus. ' : ''}The stream goes on from ${from}.`,
+      text: `${detail === 'epoch_mismatch' ? 'The cursor belongs to another bus. ' : ''}The stream continues from ${from}.`,
     }
   },
 
   stream_error: ({ error, code }) => ({
     kind: 'error',
-    title: `The server ends the stream: ${code}`,
+    title: `The server ended the stream: ${code}`,
     text: error,
   }),
 }

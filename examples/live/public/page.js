@@ -7,8 +7,8 @@ import { showNative, showStore } from './readers.js'
 import { counted, element, number, write } from './text.js'
 
 const STATS_EVERY_MS = 250
-const NATIVE = { id: 'eventsource', name: 'EventSource', about: 'the browser’s own' }
-const STORE = { id: 'store', name: 'createStore', about: 'with the server’s state' }
+const NATIVE = { id: 'eventsource', name: 'EventSource', about: 'built into the browser' }
+const STORE = { id: 'store', name: 'createStore', about: 'with server snapshots' }
 const COLOURS = { [NATIVE.id]: 0, [STORE.id]: 2 }
 const NAMES = { [NATIVE.id]: NATIVE.name, [STORE.id]: STORE.name }
 
@@ -92,18 +92,18 @@ function show() {
 
 function showSource({ kind, ended, lines, error }) {
   const input = `Standard input: ${counted(lines, 'line')}${ended ? ', ended' : ' so far'}`
-  write(page.source, kind === 'input' ? input : 'This machine’s own figures, eight a second')
+  write(page.source, kind === 'input' ? input : 'System metrics, eight events per second')
   page.source.classList.toggle('ended', ended)
   page['stream-end'].hidden = !ended
   const why = error ? ` (${error})` : ''
-  write(page['stream-end'], `Standard input has ended${why}. What the ring retains is still served.`)
+  write(page['stream-end'], `Standard input has ended${why}. Retained events are still served.`)
 }
 
 /** `reason`: why it is in memory only. */
 function historyInWords({ since, restarts, reason }) {
-  if (reason) return `History in memory, gone at a restart: ${reason}`
+  if (reason) return `History in memory, lost on restart: ${reason}`
   const time = new Date(since).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' })
-  return `History kept since ${time}, over ${counted(restarts, 'restart')}`
+  return `History retained since ${time}, across ${counted(restarts, 'restart')}`
 }
 
 function showLegend(subscribers) {

@@ -37,6 +37,6 @@ export function createPosition({ cursor: cursorText, behind: behindText, earlies
 
 function inWords(known, behind) {
   if (known === undefined) return ''
-  if (behind === undefined) return 'of another epoch'
+  if (behind === undefined) return 'from another epoch'
   return behind === 0 ? 'at the head' : `${number(behind)} behind`
 }

@@ -29,7 +29,7 @@ export function showNative(root, template, reader, url, { onMark, onChange }) {
       onChange()
     },
     onLost(cursor, toldWhy) {
-      panel.mark(marks.lost(cursor, toldWhy, 'The browser reconnects by itself.'))
+      panel.mark(marks.lost(cursor, toldWhy, 'The browser reconnects automatically.'))
     },
     onGaveUp: () => panel.mark(marks.gaveUp()),
   })
@@ -75,7 +75,7 @@ export function showStore(root, template, reader, url, { onMark, onChange }) {
     show(stats) {
       const { reconnects, retry } = stream.figures
       panel.show(stream, stream.state, stats)
-      write(parts['basis-name'], 'State of the server')
+      write(parts['basis-name'], 'Server snapshot')
       write(parts.states, number(states))
       write(parts.reconnects, number(reconnects))
       write(parts.retry, retry ? `attempt ${retry.attempt}, ${seconds(retry.delayMs)}` : '–')

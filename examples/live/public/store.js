@@ -53,7 +53,7 @@ export function openStore(url, handlers) {
 
   return {
     get waiting() {
-      if (retry === undefined) return 'It connects again with its cursor.'
+      if (retry === undefined) return 'Reconnecting with its cursor.'
       const left = Math.max(0, dueAt - performance.now())
       return `Attempt ${retry.attempt} in ${seconds(left)}, with its cursor.`
     },

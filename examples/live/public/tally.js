@@ -43,6 +43,6 @@ function differenceOf({ epoch, lastId, total }, bus) {
 
 function inWords(difference) {
   if (difference === undefined) return ''
-  if (difference === 0) return 'as the server counts'
-  return `${number(Math.abs(difference))} ${difference > 0 ? 'more' : 'fewer'} than the server counts`
+  if (difference === 0) return 'matches the server'
+  return `${number(Math.abs(difference))} ${difference > 0 ? 'more' : 'fewer'} than the server`
 }

@@ -224,7 +224,8 @@ export class AcpClient {
     if (isResponse(message)) return this.#postAnswer(message)
     const session = sessionOf(message)
     if (session !== undefined && !this.#connection?.canCarry(session)) {
-      if (isRequest(message)) this.#user.deliver(errorResponse(message.id, 'no stream is available to deliver the message'))
+      if (isRequest(message))
+        this.#user.deliver(errorResponse(message.id, 'no stream is available to deliver the message'))
       return
     }
     let send = () => this.#send(message, session)

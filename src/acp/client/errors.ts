@@ -42,8 +42,7 @@ export function explainRefusal(error: unknown): unknown {
       error,
     )
   }
-  if (status === 403)
-    return new AcpClientError('forbidden', `the server denied access (403)${reason}`, error)
+  if (status === 403) return new AcpClientError('forbidden', `the server denied access (403)${reason}`, error)
   if (status === 404 || status === 410) {
     return new AcpClientError(
       'not_found',
@@ -67,7 +66,11 @@ export function hiddenConnection(): AcpClientError {
 
 export function forgottenAgain(cause: unknown): AcpClientError {
   const advice = 'if it runs as several processes, its load balancer must use sticky sessions'
-  return new AcpClientError('connection_lost', `the server repeatedly fails to recognize its connections: ${advice}`, cause)
+  return new AcpClientError(
+    'connection_lost',
+    `the server repeatedly fails to recognize its connections: ${advice}`,
+    cause,
+  )
 }
 
 export function providersRefused(cause: unknown): AcpClientError {

@@ -22,7 +22,8 @@ export type LossCode = 'gone' | 'session_expired' | 'connection_lost'
 const LOSS_MESSAGES: Record<LossCode, string> = {
   gone: 'the session has ended',
   session_expired: 'the session has expired',
-  connection_lost: 'the connection was lost before the response arrived. The agent may have processed the request',
+  connection_lost:
+    'the connection was lost before the response arrived. The agent may have processed the request',
 }
 
 export class UnansweredRequests {

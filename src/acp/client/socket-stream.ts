@@ -69,7 +69,10 @@ export function createAcpWebSocketStream(
   warnOfMisspelledOptions(options, SOCKET_OPTIONS)
   const settings = checkClientOptions(socketUrl(url), options)
   const WebSocket = option(options, 'WebSocket', 'function') ?? globalThis.WebSocket
-  if (!WebSocket) throw new TypeError('WebSocket: not available on this platform. Pass the WebSocket class from the ws package')
+  if (!WebSocket)
+    throw new TypeError(
+      'WebSocket: not available on this platform. Pass the WebSocket class from the ws package',
+    )
   return new AcpClient(settings, new SocketWire(settings, WebSocket as WebSocketConstructor)).stream
 }
 

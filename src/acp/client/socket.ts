@@ -202,12 +202,9 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
   try {
     return new WebSocket(url, { headers })
   } catch (cause) {
-    throw new TypeError(
-      'headers: browsers cannot set WebSocket headers. Use a cookie or a query parameter',
-      {
-        cause,
-      },
-    )
+    throw new TypeError('headers: browsers cannot set WebSocket headers. Use a cookie or a query parameter', {
+      cause,
+    })
   }
 }
 
