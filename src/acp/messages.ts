@@ -11,8 +11,8 @@ export interface Message {
 }
 
 /**
- * A peer as two streams of JSON-RPC messages: `readable` has what it says, `writable` takes what it is sent. The streams of
- * `@agentclientprotocol/sdk` have this shape, and so does its `ndJsonStream` over a child process.
+ * A peer's JSON-RPC output (`readable`) and input (`writable`). Compatible with `@agentclientprotocol/sdk` streams,
+ * including `ndJsonStream`.
  */
 export interface MessageStream {
   // biome-ignore lint/suspicious/noExplicitAny: users have message types of their own.

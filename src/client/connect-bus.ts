@@ -5,8 +5,8 @@ import { SSE_OPTIONS, type SseOptions } from './options.ts'
 import { ResumingStream, type SseStream } from './stream.ts'
 
 /**
- * Reads the frames of a bus from `sseResponse` or `serveSse`: every event exactly once and in order, or a frame that says what is
- * missing. It connects, retries and ends like {@link connectSse}.
+ * Reads a bus served by `sseResponse` or `serveSse`. Yields every event exactly once and in order, or a frame that
+ * reports the gap. Connects, retries and ends like {@link connectSse}.
  *
  * ```ts
  * for await (const frame of connectBus<ChatEvents>('/events')) {
@@ -15,24 +15,24 @@ import { ResumingStream, type SseStream } from './stream.ts'
  * }
  * ```
  *
- * - An event at or below the cursor came before, and is dropped. Ids are compared within one epoch only.
- * - After `state_resync_required`, the stream stands in front of `earliestAvailableId`, so that a cut right after the frame
- *   announces nothing twice. With the reason `invalid_cursor` it stays where it is: a cursor block follows.
- * - From a server with the option `snapshot`, the frame `snapshot` brings the state that all later events belong to: first of all to
- *   a client without a cursor, and after each resync. `createStore` of `./state` applies both.
- * - The client makes a resync frame itself where no server did: with the reason `epoch_reset` in front of the first id of a new epoch,
- *   and with `too_large` in place of an event that is larger than `maxBufferSize`.
- * - A block that is no valid frame is skipped, the cursor moves on, and `onError` is called. So a server with
- *   `data: 'payload'` cannot be read, since it sends no envelopes. A block without an id that was never meant to be a frame, like
- *   a heartbeat event, is skipped in silence.
- * - When the bus has ended and every event was read, the loop ends. The frame `stream_ended` is not handed out.
+ * - Events at or below the cursor are dropped as duplicates. IDs are compared only within an epoch.
+ * - After `state_resync_required`, the cursor moves to just before `earliestAvailableId`, so a reconnect does not
+ *   report the gap twice. With the reason `invalid_cursor` it does not move; a cursor block follows.
+ * - If the server uses the `snapshot` option, a `snapshot` frame delivers the state on connecting without a cursor and
+ *   after each resync. `createStore` from `./state` applies both snapshots and events.
+ * - The client generates a resync frame if the server sent none: `epoch_reset` before the first ID of a new epoch, and
+ *   `too_large` in place of an event larger than `maxBufferSize`.
+ * - An invalid frame is skipped, the cursor advances, and `onError` is called. Servers with `data: 'payload'` are not
+ *   supported, because they send no envelopes. Non-frame blocks without an ID, such as heartbeat events, are skipped
+ *   silently.
+ * - Iteration completes when the bus has ended and every event has been read. `stream_ended` is not yielded.
  *
- * After a connection that went silent, the next request may get lost as well. For two minutes, HEAD requests then find out when
- * the server can be reached, and the request is sent again at once. There are none for a POST, or with a `fetch` of the caller's.
+ * After a connection goes silent, the next request may be lost too. For two minutes, the client probes with HEAD
+ * requests and retries as soon as the server is reachable. It does not probe for a POST or with a custom `fetch`.
  *
- * Frames are parsed for this reader alone, and not frozen. Nothing checks them against `Events`.
+ * Frames are not shared, frozen or validated against `Events`.
  *
- * @throws TypeError or RangeError naming the option.
+ * @throws TypeError or RangeError for an invalid option.
  */
 export function connectBus<Events extends EventMap<Events> = AnyEvents>(
   url: string | URL,

@@ -6,38 +6,37 @@ import { SSE_OPTIONS, type SseBlock, type SseOptions } from './options.ts'
 import { type BlockReader, type BlockReports, ResumingStream, type SseStream } from './stream.ts'
 
 /**
- * Reads the event stream of any server (HTML standard, § 9.2) over as many connections as it takes. It runs wherever there is
- * `fetch`, and can send headers, a method and a body, which a page's `EventSource` cannot.
+ * Reads SSE from any server (HTML Standard § 9.2) and reconnects automatically. Runs wherever `fetch` does. Unlike
+ * `EventSource`, it supports custom headers, methods and request bodies.
  *
  * ```ts
  * for await (const { event, data } of connectSse('/chat', { method: 'POST', body: JSON.stringify(question) })) show(data)
  * ```
  *
- * The stream keeps the last id and sends it with the next request (`Last-Event-ID`, or `cursorParam`), so a server that resumes
- * leaves no gap. A connection without ids keeps the last one, and an empty id clears it. Blocks come in order and as the server
- * sent them. A block that was cut off is dropped, and the server has to send it again. Cursor blocks (an id without data, or an
- * event `cursor` with an id and empty data) move the cursor and are not handed out.
+ * Each reconnect sends the last ID (in `Last-Event-ID` or `cursorParam`), so the server can resume without a gap. The
+ * ID persists across connections, and an empty ID clears it. Blocks are yielded unchanged and in order. An incomplete
+ * block is dropped, and the server must resend it. Cursor blocks (an ID without data, or a `cursor` event with an ID
+ * and empty data) move the cursor and are not yielded.
  *
- * The first request leaves at once, as with `EventSource`. After that, bytes are read only while a `next()` waits. So a reader
- * that stops holds up the server, and fills no memory.
+ * The first request is sent immediately. After that, bytes are read only while a `next()` is pending, so a slow reader
+ * applies backpressure instead of buffering.
  *
- * - The stream **reconnects** when a response ends or breaks, when the server's heartbeats have stopped (see `idleTimeoutMs`), and
- *   after the statuses 408, 425, 429 and 5xx, and 404 within `notFoundGraceMs`.
- *   After a connection that had worked, the next request follows within half a second,
- *   but only once in ten seconds. Otherwise the delay is `retryMs`, or what the server asked for with `retry:`, plus up to a half
- *   at random. It doubles with each failure in a row up to `maxRetryMs`, and is never less than the answer's `Retry-After`, of
- *   which an hour counts at most. A connection has worked when it delivered an event with an id, or stood for a second, and did not
- *   end with a `stream_error`.
- * - The stream **is done** after the status 204, when the signal aborts, after `close()` and when the loop is left. It is also done
- *   after the control frames `stream_ended`, and `stream_error` with the code `gone` or `session_taken_over`. After
- *   `client_evicted` it reconnects at once, or is done (`onEvicted`). These frames have no id, and are handed out before.
- * - The stream **rejects** once, with an {@link SseHttpError}: for any other status, for a wrong content type, and when
- *   `maxRetries` are spent. What was read before is handed out first. A new stream can go on from `cursor`.
- * - A block larger than `maxBufferSize` is skipped, and `onError` is called. Without an `onError`, it is skipped in silence.
+ * - The stream **reconnects** when a response ends or fails, when heartbeats stop (see `idleTimeoutMs`), and on status
+ *   408, 425, 429, 5xx, or 404 within `notFoundGraceMs`. After a successful connection it retries within 500 ms, at
+ *   most once every ten seconds. Otherwise the delay is `retryMs` or the server's `retry:`, plus up to 50% jitter. It
+ *   doubles with each consecutive failure up to `maxRetryMs`, and is at least `Retry-After` (capped at one hour). A
+ *   connection is successful if it delivered an event with an ID or stayed open for a second, and did not end with
+ *   `stream_error`.
+ * - The stream **completes** on status 204, on abort, on `close()` and when the loop exits. It also completes after
+ *   `stream_ended`, and after `stream_error` with the code `gone` or `session_taken_over`. After `client_evicted` it
+ *   reconnects immediately or completes, depending on `onEvicted`. These frames have no ID and are yielded first.
+ * - The stream **rejects** once, with an {@link SseHttpError}, on any other status, on a wrong content type, or when
+ *   `maxRetries` is exceeded. Buffered blocks are yielded first. A new stream can resume from `cursor`.
+ * - A block larger than `maxBufferSize` is skipped and reported only to `onError`.
  *
- * Errors of callbacks are ignored.
+ * Exceptions in callbacks are ignored.
  *
- * @throws TypeError or RangeError naming the option, or for what the platform's `fetch` could never send.
+ * @throws TypeError or RangeError for an invalid option, or a request that `fetch` cannot send.
  */
 export function connectSse(url: string | URL, options: SseOptions = {}): SseStream<SseBlock> {
   warnOfMisspelledOptions(options, SSE_OPTIONS)

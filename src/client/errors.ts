@@ -1,14 +1,14 @@
 /**
- * The stream ended for good: the server refused it or answered with something else than an event stream, or the retries are
- * spent. `cause` is the error of the last attempt where that got no answer.
+ * The stream failed permanently: the server returned an error or a non-SSE response, or retries were exhausted. If the
+ * last attempt got no response, `cause` is its error.
  */
 export class SseHttpError extends Error {
   readonly code = 'sse_http_error'
-  /** The status of the last response; 0 where there was none. */
+  /** The status of the last response; 0 if there was none. */
   readonly status: number
-  /** The address of the last response, after redirects. */
+  /** The URL of the last response, after redirects. */
   readonly url: string
-  /** The text of the last response, cut at 65,536 characters; empty where it was an event stream. */
+  /** The last response body, truncated to 65,536 characters. Empty for an event stream. */
   readonly body: string
 
   constructor(message: string, status: number, url: string, body: string, cause?: unknown) {

@@ -20,19 +20,19 @@ const GATE_OPTIONS: OptionNames<ResyncGateOptions> = {
   maxHeld: true,
 }
 
-/** The last event that a loaded state contains: its id, or the cursor `<epoch>:<id>`. Undefined where no state was loaded. */
+/** The last event that a loaded state contains: its ID, or the cursor `<epoch>:<id>`. Undefined if no state was loaded. */
 type Loaded = number | string | undefined
 
 export interface ResyncGateOptions<Events = AnyEvents> {
   /**
-   * Loads the state again and returns the cursor of the last event in it. Called at once, with the frame that says what is
-   * missing. When it returns nothing, the gate stays shut until `resynced`.
+   * Reloads the state and returns the cursor of its last event. Called immediately with the resync frame. If it returns
+   * nothing, the gate stays closed until `resynced` is called.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: an async function that returns nothing returns `Promise<void>`.
   onResync?: ((frame: StateResyncRequired) => Loaded | void | PromiseLike<Loaded | void>) | undefined
-  /** Frames that pass while the gate is shut; default the control frames. `state_resync_required` always passes. */
+  /** Frames that pass while the gate is closed; default the control frames. `state_resync_required` always passes. */
   passthrough?: ((frame: Frame<Events>) => boolean) | undefined
-  /** How many frames are held at the most; default 1024. */
+  /** Maximum buffered frames. Default: 1024. */
   maxHeld?: number | undefined
 }
 
@@ -46,13 +46,13 @@ export interface ResyncGate<Events = AnyEvents> {
    * then yields them.
    */
   resynced(cursor: number | string): Frame<Events>[]
-  /** Events are held, since the state lacks some that came before them. */
+  /** Whether the gate is buffering events until the state is reloaded. */
   readonly shut: boolean
 }
 
 /**
- * Holds the events after a `state_resync_required` until the state was loaded again. Then each event is either in the loaded
- * state or applied to it, exactly once.
+ * Buffers events after `state_resync_required` until the state is reloaded. Each event is then either included in the
+ * loaded state or applied to it, exactly once.
  *
  * ```ts
  * let state = { cursor: 'e1:0', total: 0 }
@@ -71,27 +71,29 @@ export interface ResyncGate<Events = AnyEvents> {
  * }
  * ```
  *
- * No event is missed as long as the state is loaded after its resync frame came, and its cursor is that of the last event in
- * it.
+ * No event is missed, provided the state is loaded after the resync frame arrives and its cursor identifies its last
+ * event.
  *
- * - `resynced(cursor)`, or the cursor that `onResync` returns, opens the gate. Events above the cursor pass. The others are
- *   dropped, also those that come later, since the replay may still run. `through` yields the released frames at once; without it,
- *   frames that `onResync` released come with the next `push`. A cursor of another epoch than the last resync frame's is ignored.
- * - A further resync frame drops what is held and calls `onResync` again. The results of earlier calls no longer count. The same
- *   happens when it comes before all released frames were handed out.
- * - When more than `maxHeld` frames are held, all of them are dropped, and `state_resync_required{reason: 'gate_overflow'}` takes
- *   their place. It works like a further resync frame.
- * - When `onResync` returns nothing or rejects, the gate stays shut. The rejection is thrown once: by `through`, which then ends its
- *   source, or by the next `push`. That `push` still takes its frame, and the one after it returns it.
- * - A `snapshot` frame, from a server that has that option, is a state that every later event belongs to: it passes and opens the
- *   gate. If the resync in front of it called `onResync`, the state comes from there, and the snapshot is dropped.
- * - A `passthrough` that throws counts as false.
- * - `through` reads its source only while it is read itself. When the source has ended, it waits for an `onResync` that still runs,
- *   and then ends. So abort the loading of the state with the same signal as the source. `return` and `throw` settle at once, also
- *   while a read waits. The gate keeps its state: it stays shut, and frames that it was given come with the next `through` or
- *   `push`.
+ * - Calling `resynced(cursor)` or returning a cursor from `onResync` opens the gate. Events after the cursor pass.
+ *   Others are dropped, even if they arrive later in the replay. `through` yields released frames immediately;
+ *   otherwise the next `push` returns those that `onResync` released. A cursor whose epoch differs from the last resync
+ *   frame's is ignored.
+ * - Another resync frame discards the buffer, including released frames not yet delivered, and calls `onResync` again.
+ *   Results of earlier calls are ignored.
+ * - If the buffer exceeds `maxHeld`, it is replaced by `state_resync_required{reason: 'gate_overflow'}`, which acts
+ *   like any other resync frame.
+ * - If `onResync` returns nothing or rejects, the gate stays closed. The rejection is thrown once: by `through`, which
+ *   then closes its source, or by the next `push`. That `push` still accepts its frame, and the following one returns
+ *   it.
+ * - A `snapshot` frame passes and opens the gate. If the preceding resync called `onResync`, that state is used instead
+ *   and the snapshot is dropped.
+ * - An exception in `passthrough` counts as false.
+ * - `through` reads its source on demand. When the source ends, it waits for a pending `onResync`, so use the same
+ *   abort signal for the source and for loading the state. `return` and `throw` settle immediately, even during a read.
+ *   A closed gate stays closed, and its frames carry over to the next `through` or `push`.
  *
- * Throws `TypeError` or `RangeError` naming the option; `push`, `through` and `resynced` name their argument.
+ * Throws a `TypeError` or `RangeError` for an invalid option, as do `push`, `through` and `resynced` for an invalid
+ * argument.
  */
 export function createResyncGate<Events extends EventMap<Events> = AnyEvents>(
   options: ResyncGateOptions<Events> = {},

@@ -5,35 +5,35 @@ import type { OptionNames } from '../internal/misspelled-options.ts'
 import type { SseHttpError } from './errors.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS } from './retry-policy.ts'
 
-/** One block of an event stream, as a page's `EventSource` would hand it out. */
+/** One SSE block, as `EventSource` would dispatch it. */
 export interface SseBlock {
-  /** The text of the block's own `id:` line; left out where it had none. */
+  /** The text of the block's own `id:` line; omitted if it had none. */
   readonly id?: string
-  /** `message` where the block names none. */
+  /** The event name, or `message` if the block has none. */
   readonly event: string
   readonly data: string
-  /** The last id of the stream up to this block, its own included: resuming from it leaves no gap. */
+  /** The last ID of the stream up to this block, its own included: resuming from it leaves no gap. */
   readonly cursor: string | undefined
 }
 
 /** A connection was opened. */
 export interface SseOpen {
-  /** The address of the response, after redirects. */
+  /** The URL of the response, after redirects. */
   readonly url: string
   readonly headers: Headers
-  /** The last event id that was sent with the request. */
+  /** The last event ID that was sent with the request. */
   readonly cursor: string | undefined
 }
 
-/** A connection was lost, or could not be made, and another one follows. */
+/** Describes the retry after a lost or failed connection. */
 export interface SseRetry {
-  /** 1, 2, 3 … since the last connection that had worked. */
+  /** The attempt number since the last successful connection, starting at 1. */
   readonly attempt: number
   /** Milliseconds until the next request. */
   readonly delayMs: number
   /**
-   * An {@link SseHttpError} for a refusal, an error with the server's `code` for a `stream_error`, and otherwise the error of
-   * `fetch` or of the body. Undefined where the body ended, as it does on some hosts when the connection breaks.
+   * An {@link SseHttpError} for an error response, an error with the server's `code` for a `stream_error`, or the error
+   * from `fetch` or the body. Undefined if the body ended normally, which is how some runtimes report a disconnect.
    */
   readonly error: unknown
 }
@@ -44,54 +44,52 @@ export interface SseOptions {
    * adds to it with `{ ...init.headers }` keeps the cursor.
    */
   fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined
-  /** Default `GET`, or `POST` where there is a body. */
+  /** Default `GET`, or `POST` if there is a body. */
   method?: string | undefined
   /**
-   * The headers of every request, or a function that gives them for each one, so that a token can be renewed. The function may be
-   * asynchronous: its time counts for `connectTimeoutMs`, and when it fails, the request has failed. The stream starts at a
-   * `Last-Event-ID` among the headers unless `lastEventId` is given, and replaces it as it moves on. `Accept: text/event-stream`
-   * is added where there is no `Accept`.
+   * Request headers, or a function called before each request, for example to refresh a token. An async function counts
+   * toward `connectTimeoutMs`, and its failure fails the request. A `Last-Event-ID` header sets the initial cursor
+   * unless `lastEventId` is set, and is updated as the stream advances. `Accept` defaults to `text/event-stream`.
    */
   headers?: RequestInit['headers'] | (() => RequestInit['headers'] | Promise<RequestInit['headers']>)
-  /** Sent with every request, so it cannot be a stream, which can be sent once only. */
+  /** The request body. It is resent on every reconnect, so it cannot be a stream. */
   body?: Exclude<RequestInit['body'], null | ReadableStream> | undefined
   credentials?: RequestInit['credentials'] | undefined
   /** The cursor to start from: that of an earlier stream, or an integer ≥ 0. One line without NUL. */
   lastEventId?: number | string | undefined
   /**
-   * The query parameter that carries the cursor, replaced or added. Default: the `Last-Event-ID` header. From a page to another
-   * origin that header needs a preflight, so there `connectBus` uses the parameter `lastEventId`, which its servers read.
+   * Sends the cursor in this query parameter, replacing any existing value. Default: the `Last-Event-ID` header. For
+   * cross-origin requests, `connectBus` defaults to the `lastEventId` parameter to avoid a CORS preflight.
    */
   cursorParam?: string | undefined
-  /** Ends the stream at once, as done. What was not read is dropped. */
+  /** Aborting completes the stream immediately, without an error, and discards unread data. */
   signal?: AbortSignal | undefined
   /**
-   * The first delay after a failure, until the server says otherwise (`retry:`); default 3000 ms, 0 = always at once. The first
-   * request after a connection that had worked comes within 500 ms, once in ten seconds.
+   * Initial retry delay, until the server sends `retry:`. Default: 3000 ms; 0 always retries immediately. The first
+   * retry after a successful connection happens within 500 ms, at most once every ten seconds.
    */
   retryMs?: number | undefined
-  /** No delay is longer, except one that the server asks for with `Retry-After`, up to an hour; default 30,000 ms. */
+  /** Maximum retry delay. Default: 30,000 ms. `Retry-After` can extend it to one hour. */
   maxRetryMs?: number | undefined
-  /** Requests in a row after the last connection that had worked; default `Infinity`. */
+  /** Maximum consecutive retries since the last successful connection. Default: `Infinity`. */
   maxRetries?: number | undefined
   /**
    * How long a 404 is retried once the stream has been open, since some proxies send it during a deploy; default 10,000 ms,
    * 0 = never. A 404 before the first connection is always final.
    */
   notFoundGraceMs?: number | undefined
-  /** How long the head of a response may take; default 10,000 ms, 0 = no limit. */
+  /** How long to wait for response headers. Default: 10,000 ms; 0 disables the timeout. */
   connectTimeoutMs?: number | undefined
   /**
-   * How long a connection may bring nothing at all before it is given up, 0 = for ever. By default that follows the heartbeats of
-   * the server: the connection is given up when they have stopped, after 19 s where one comes every 8 s. A server that sends none
-   * may be quiet for ever.
+   * Reconnects after this many milliseconds without data; 0 disables the timeout. Default: derived from the server's
+   * heartbeat interval (19 s for an 8 s interval), or no timeout if the server sends no heartbeats.
    */
   idleTimeoutMs?: number | undefined
-  /** After `client_evicted`, the stream reconnects from the last id (default), or ends as done. */
+  /** After `client_evicted`, the stream reconnects from the last ID (default), or completes. */
   onEvicted?: 'resume' | 'end' | undefined
   /**
-   * Characters that the data of one block may have; default 33,554,432. A larger block is skipped, and the stream goes on.
-   * `connectBus` puts a `state_resync_required` with the reason `too_large` in its place, `connectSse` calls `onError`.
+   * Maximum characters of data per block. Default: 33,554,432. Larger blocks are skipped: `connectBus` yields
+   * `state_resync_required` with the reason `too_large`, and `connectSse` calls `onError`.
    */
   maxBufferSize?: number | undefined
   /** Called for each connection, before its first block. */
@@ -99,8 +97,8 @@ export interface SseOptions {
   /** Called before each delay. */
   onRetry?: ((retry: SseRetry) => void) | undefined
   /**
-   * Called for each block that is skipped; the cursor moves on. `connectBus` skips blocks that are no frames, `connectSse` those
-   * that are larger than `maxBufferSize`: then the error has the code `too_large`, and the data of the block is left out.
+   * Called for each skipped block; the cursor still advances. `connectBus` skips invalid frames. `connectSse` skips
+   * blocks larger than `maxBufferSize`, with the error code `too_large` and the block's data omitted.
    */
   onError?: ((error: Error, block: SseBlock) => void) | undefined
 }

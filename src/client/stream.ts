@@ -25,28 +25,30 @@ import { onPathAlive } from './path-probe.ts'
 import { StreamRequests } from './requests.ts'
 import { RetryPolicy } from './retry-policy.ts'
 
-/** A resuming stream. Leaving it in any way ends it: no timer, listener or socket is left. */
+/**
+ * A stream that resumes after disconnects. Exiting the loop closes it and releases all timers, listeners and sockets.
+ */
 export interface SseStream<T> extends AsyncIterableIterator<T, undefined> {
   next(): Promise<IteratorResult<T, undefined>>
-  /** Ends the stream, drops what was not read and settles at once. */
+  /** Ends the stream, drops unread data and settles immediately. */
   return(value?: unknown): Promise<IteratorResult<T, undefined>>
   /** Ends the stream like `return`, and rejects with `error`. */
   throw(error?: unknown): Promise<IteratorResult<T, undefined>>
   [Symbol.asyncIterator](): SseStream<T>
   [Symbol.asyncDispose](): Promise<void>
-  /** Ends the stream like `return`. Reads that wait are done. */
+  /** Closes the stream like `return`. Pending reads resolve as done. */
   close(): void
   /**
-   * Connects again now, from the last id: ends the wait before the next request, or cuts the present connection, which may be
-   * dead. A request that left less than a second ago is left alone. Does nothing when the stream is over.
+   * Reconnects now from the last ID, skipping the retry delay or dropping the current connection. Does nothing if a
+   * request started less than a second ago or the stream is closed.
    *
-   * In a browser the stream does this by itself when the network is back. When the page becomes visible, it ends the wait, and
-   * cuts a connection that has missed a heartbeat.
+   * In browsers, this happens automatically when the network returns. When the page becomes visible, the stream skips
+   * the retry delay and drops a connection that has missed a heartbeat.
    */
   reconnect(): void
-  /** 0 connecting (also while it waits to), 1 open, 2 over; what was read before may still be handed out. */
+  /** 0: connecting or waiting to retry. 1: open. 2: closed, though buffered data may still be delivered. */
   readonly readyState: 0 | 1 | 2
-  /** The last id up to what was handed out: `lastEventId` of a stream that goes on from here without a gap. */
+  /** The last delivered ID. Pass it as `lastEventId` to resume without a gap. */
   readonly cursor: string | undefined
 }
 

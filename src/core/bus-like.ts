@@ -5,123 +5,125 @@ import type { Diagnostic } from './diagnostics.ts'
 import type { BusEvent, Frame, PublishInput, StateResyncRequired } from './event.ts'
 
 export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
-  /** The last event that the subscriber has: those after it are replayed. Default: live events only. */
+  /** Replays the events after this ID. Default: live events only. */
   lastEventId?: number | undefined
   /** The epoch that `lastEventId` belongs to; ignored without one. */
   epoch?: string | undefined
-  /** Replays all retained events, or the last n, without a resync frame. Not together with `lastEventId`. */
+  /** Replays all retained events, or the last n, without a resync frame. Cannot be combined with `lastEventId`. */
   from?: 'earliest' | { readonly last: number } | undefined
-  /** Ends the subscription at once and drops what was not read. One signal may end any number of subscriptions. */
+  /** Aborting unsubscribes immediately and discards unread frames. Any number of subscriptions can share a signal. */
   signal?: AbortSignal | undefined
-  /** The most live events that may wait to be read; default that of the bus, which is 256 unless it was changed. */
+  /** Maximum queued live events. Default: the bus's `maxQueued` (256 unless set). */
   maxQueued?: number | undefined
-  /** The most bytes that they may have; default that of the bus. Needs a bus with a byte cap. */
+  /** Maximum queued bytes. Default: the bus's `maxQueuedBytes`. Requires a bus with a byte limit. */
   maxQueuedBytes?: number | undefined
   /**
-   * What happens when the next event does not fit into the queue. `'end'`, the default: `client_evicted` is the last frame.
-   * `'resume'`: the subscription goes on out of the ring once the queue was read; one `state_resync_required` announces the
-   * events that have left the ring by then. For adapters, `'end-at-gap'`: goes on likewise, but is evicted if there are such
-   * events.
+   * What happens when the queue overflows.
+   *
+   * - `'end'` (default): the subscription ends with `client_evicted`.
+   * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events
+   *   that are no longer retained.
+   * - `'end-at-gap'`, for adapters: like `'resume'`, but evicts the subscriber if there is a gap.
    */
   onEvicted?: 'end' | 'resume' | 'end-at-gap' | undefined
   /** Names the subscriber in diagnostics and in `stats()`. */
   label?: string | undefined
   /**
-   * Asked once about each event: a live one before it is queued, a replayed one when the replay gets there. What it refuses
-   * takes no room in the queue. One that throws is reported as `callback_error` and counts as false.
+   * Called once per event: before a live event is queued, or when the replay reaches a retained one. Rejected events
+   * use no queue space. An exception is reported as `callback_error` and counts as false.
    */
   filter?: ((event: Event) => boolean) | undefined
   /** `false` suppresses `slow_client_warning`. */
   warnings?: boolean | undefined
 }
 
-/** A subscription read in batches; leaving it ends the subscription. */
+/** A subscription read in batches. Exiting the loop unsubscribes. */
 export interface FrameBatches<F = Frame> extends AsyncIterableIterator<F[], undefined> {
   [Symbol.asyncIterator](): FrameBatches<F>
   [Symbol.asyncDispose](): Promise<void>
 }
 
-/** The stream of one subscriber, registered as `subscribe` returns it. Leaving any iterator of it ends it. */
+/** One subscriber's stream, active as soon as `subscribe` returns. Exiting any loop over it unsubscribes. */
 export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefined> {
   next(): Promise<IteratorResult<F, undefined>>
-  /** Ends the subscription, drops what is queued and settles at once. */
+  /** Unsubscribes, discards queued frames and resolves immediately. */
   return(value?: unknown): Promise<IteratorResult<F, undefined>>
   /** Ends the subscription like `return`, and rejects with `error`. */
   throw(error?: unknown): Promise<IteratorResult<F, undefined>>
   [Symbol.asyncIterator](): Subscription<F>
   [Symbol.asyncDispose](): Promise<void>
-  /** The same stream in non-empty arrays of all that is ready, at most 256 frames each. */
+  /** Reads the stream in non-empty batches of up to 256 available frames. */
   batches(): FrameBatches<F>
-  /** Live events that were not read yet; neither replayed events nor control frames count. */
+  /** Number of unread live events, excluding replayed events and control frames. */
   readonly queued: number
   readonly queuedBytes: number
   /**
-   * The id of the last event that was handed out. At first the cursor; without one the bus's last id, and with `from` the id
-   * before the first replayed event.
+   * The ID of the last delivered event. Initially the cursor, the ID before the first replayed event if `from` is set,
+   * or otherwise the bus's last ID.
    */
   readonly lastDeliveredId: number
-  /** Every event up to this id was handed out, filtered, or announced as gone: resuming from here leaves no gap. */
+  /** Every event up to this ID was delivered, filtered out or reported as lost. Resuming from here leaves no gap. */
   readonly position: number
-  /** The epoch of the frame last handed out; at first that of the cursor, or the bus's. */
+  /** The epoch of the last delivered frame. Initially the cursor's epoch, or otherwise the bus's. */
   readonly epoch: string
-  /** Nothing more will be pushed; what is queued may still be read. */
+  /** Whether the subscription is closed. Queued frames may still be readable. */
   readonly closed: boolean
-  /** It was closed because its queue was full. The last frame, `client_evicted`, says so. */
+  /** Whether the subscription was closed by a queue overflow. Its last frame is then `client_evicted`. */
   readonly evicted: boolean
-  /** For adapters: its queue was full, and what follows is still in the ring. */
+  /** For adapters: whether the queue overflowed and later events must be read from the ring buffer. */
   readonly isBehind: boolean
-  /** For adapters: it hands out retained events, and so keeps them alive. */
+  /** For adapters: whether a replay is in progress, which keeps its events in memory. */
   readonly isReplaying: boolean
-  /** For adapters: ends it as a full queue does, with `client_evicted` after what is queued. */
+  /** For adapters: evicts the subscriber. `client_evicted` follows the queued frames. */
   evict(): void
-  /** For adapters: the next frame without waiting, or undefined. What is not taken stays in the queue, and counts. */
+  /**
+   * For adapters: returns the next frame synchronously, or undefined. Unread events still count toward the queue
+   * limits.
+   */
   tryNext(): F | undefined
   /**
-   * For adapters: `next()` without a promise. The callback runs within the publish that brings the frame, so it must be
-   * short and must not throw.
+   * For adapters: callback form of `next()`. The callback runs synchronously inside `publish`, so it must be fast and
+   * must not throw.
    */
   receive(resolve: (result: IteratorResult<F, undefined>) => void, reject: (error: unknown) => void): void
-  /** For adapters: the JSON that is kept with a frame of this subscription, also where bus and adapter are of two bundles. */
+  /** For adapters: returns a frame's encoding cache, even if the bus and the adapter come from different bundles. */
   keptOf(frame: F): Kept
   /**
-   * For adapters: calls back when the bus closes, even if this subscription has ended. `hadEnded`: the bus had ended before, and
-   * whoever reads to the end has all of its events. Returns a function that withdraws the callback.
+   * For adapters: calls back when the bus closes, even if this subscription has ended. `hadEnded` means that the bus
+   * ended first, so reading to the end yields all its events. Returns a function that removes the callback.
    */
   onBusClose(callback: (hadEnded: boolean) => void): () => void
   /**
-   * For `BusRegistry`: calls back now, when the first subscriber comes, when the last one leaves, and with each event that
-   * nobody is subscribed for; each time with whether there are subscribers.
+   * For `BusRegistry`: reports whether the bus has subscribers. Called immediately, when the first one joins, when the
+   * last one leaves, and for each event published without subscribers.
    */
   onBusUse(callback: (isSubscribed: boolean) => void): void
   /**
-   * For `createProjection`: calls back with each event before any subscriber has it, and with the resync frame of a bus that has
-   * lost some. Takes no slot. The callback must not throw. Returns a function that withdraws it.
+   * For `createProjection`: calls back with each event before subscribers receive it, and with a resync frame if the
+   * bus loses events. Does not count as a subscriber. The callback must not throw. Returns a function that removes it.
    */
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
-  /** For adapters: hands a diagnostic to the bus's `onDiagnostic`. */
+  /** For adapters: passes a diagnostic to the bus's `onDiagnostic`. */
   report(diagnostic: Diagnostic): void
   /** For adapters that count their own readers. Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
   checkSubscriberLimit?(count: number): void
 }
 
 export interface CloseOptions {
-  /** `true`, the default: what is queued may still be read. `false` drops it. */
+  /** Whether queued entries stay readable. Default: true; `false` discards them. */
   drain?: boolean | undefined
 }
 
-/** The part of a bus that adapters use. Every `EventBus<X>` is assignable, and so is a bus on another backend, as on Redis. */
+/** The bus interface that adapters use. Implemented by every `EventBus<X>` and by other backends, such as Redis. */
 export interface BusLike {
   readonly epoch: string
   readonly lastEventId: number
   readonly earliestAvailableId: number
-  /**
-   * For `createProjection`, and only on a bus whose events outlive its process: the last event that the epoch has taken over from
-   * an earlier one, or 0.
-   */
+  /** For `createProjection`, on persistent buses only: the last event ID inherited from an earlier epoch, or 0. */
   readonly inheritedId?: number | undefined
   readonly ended: boolean
   readonly closed: boolean
-  /** For `createProjection`: resolves when the bus has compared itself with the log that it shares with others. */
+  /** For `createProjection`: resolves when the bus has synced with the shared log. */
   catchUp?(): Promise<void>
   subscribe(options?: SubscribeOptions): Subscription<Frame>
   publish(input: PublishInput): BusEvent | undefined | Promise<BusEvent | undefined>

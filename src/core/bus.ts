@@ -50,8 +50,8 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   #closed = false
 
   /**
-   * Throws `TypeError` or `RangeError` naming the option. `ring` and `hub` are for a bus that stores its events before anybody
-   * gets them, as that of `resumable-bus/sqlite`: it keeps both, and has a `publish` of its own.
+   * Throws a `TypeError` or `RangeError` for an invalid option. `ring` and `hub` are for subclasses that override
+   * `publish` to store events before delivery, such as the SQLite bus.
    */
   constructor(options: EventBusOptions = {}, ring?: EventRing, hub?: Hub) {
     this.#options = checkBusOptions(options)
@@ -59,17 +59,17 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     this.#hub = hub ?? new Hub(this.#options.onDiagnostic)
   }
 
-  /** Names this run of ids. A cursor of another epoch cannot be resumed. */
+  /** Identifies this ID sequence. A cursor from another epoch cannot be resumed. */
   get epoch(): string {
     return this.#options.epoch
   }
 
-  /** The id of the last event; `startAfterId` on a fresh bus. */
+  /** The ID of the last event; `startAfterId` on a fresh bus. */
   get lastEventId(): number {
     return this.#ring.lastId
   }
 
-  /** The oldest retained id, or the next id where nothing is retained. */
+  /** The oldest retained ID, or the next ID if nothing is retained. */
   get earliestAvailableId(): number {
     return this.#ring.earliestId
   }
@@ -78,7 +78,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     return this.#hub.subscribers.size
   }
 
-  /** No more events come. What is retained stays readable until `close()`. */
+  /** Whether the bus has ended. Retained events stay readable until `close()`. */
   get ended(): boolean {
     return this.#ended
   }
@@ -88,14 +88,14 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   }
 
   /**
-   * Gives an event to every subscriber and retains it. Never throws, never waits.
+   * Delivers an event to all subscribers and retains it for replay. Never throws or blocks.
    *
-   * Returns the frozen event. Returns undefined, without a report, when the bus has ended; and when the input cannot be an
-   * event: then no id is used, nobody sees anything, and the diagnostic `event_rejected` says why. With a byte cap, that
-   * includes data that JSON cannot carry.
+   * Returns the frozen event, or undefined if the bus has ended (no diagnostic) or the input is invalid. Invalid input
+   * consumes no ID, reaches no subscriber and is reported as `event_rejected`. If a byte limit is set, data must be
+   * JSON-serializable.
    *
-   * Called from inside a callback of the bus, it gives the event its id and its place in the ring at once. Subscribers get
-   * it after the event that is being given to them.
+   * When called from a bus callback, the event is assigned its ID and retained immediately, then delivered after the
+   * current event.
    */
   publish(input: PublishInput<Events>): EventOf<Events> | undefined {
     if (this.#ended) return undefined
@@ -114,12 +114,12 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   }
 
   /**
-   * Registers a subscriber before it returns. The subscriber gets exactly the events above the present `lastEventId`, also
-   * those that are published before anybody iterates, after a replay if it asked for one.
+   * Registers a subscriber synchronously. It receives the requested replay, if any, then every event after the bus's
+   * current `lastEventId`, including those published before iteration starts.
    *
-   * Returns a subscription that has ended on a closed bus, with an aborted signal, and on an ended bus without `lastEventId`
-   * or `from`. Throws `SubscriberLimitExceededError` (`code: 'subscriber_limit_exceeded'`) at `maxSubscribers`, and
-   * `TypeError` or `RangeError` naming a bad option; then nobody is registered.
+   * The subscription is already closed if the bus is closed, the signal is aborted, or the bus has ended and neither
+   * `lastEventId` nor `from` is set. Throws `SubscriberLimitExceededError` (`code: 'subscriber_limit_exceeded'`) at
+   * `maxSubscribers`, and a `TypeError` or `RangeError` for an invalid option. Nothing is registered if it throws.
    */
   subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {
     const checked = checkSubscribeOptions(options as SubscribeOptions, this.#options)
@@ -140,8 +140,8 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   }
 
   /**
-   * Ends the events: `publish` returns undefined, and live subscribers are done once they have read what is queued.
-   * `subscribe` with `lastEventId` or `from` still works, and ends after its replay. A second call does nothing.
+   * Stops accepting events: `publish` returns undefined, and subscriptions complete after their queues drain.
+   * `subscribe` with `lastEventId` or `from` still works and completes after the replay. Idempotent.
    */
   end(): void {
     // A second call finds no subscriber.
@@ -149,7 +149,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     this.#hub.closeAll(true)
   }
 
-  /** Ends everything, also on a bus that has ended. What is queued may still be read; `drain: false` drops it. */
+  /** Closes the bus and all subscriptions, even after `end()`. Queued frames stay readable unless `drain` is false. */
   close(options: CloseOptions = {}): void {
     const drain = checkCloseOptions(options)
     // Nothing is left to close, and nothing is to be dropped.

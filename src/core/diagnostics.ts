@@ -14,7 +14,7 @@ export type RejectionReason =
   /** A bus in a file: the file does not take it. `error` says why. */
   | 'not_stored'
 
-/** A control frame that a subscriber was given, and the subscriber's `label` where it has one. */
+/** A control frame sent to a subscriber, with the subscriber's `label` if set. */
 interface FrameDiagnostic<Type extends string, Data> {
   readonly type: Type
   readonly data: Data
@@ -40,7 +40,7 @@ export type Diagnostic =
   /** A filter, or a formatter given to an adapter, threw. */
   | { readonly type: 'callback_error'; readonly error: unknown }
 
-/** Reports of a bus about the backend that stores its events. */
+/** Diagnostics about the storage backend. */
 export type BackendDiagnostic =
   /**
    * The backend cannot be reached, or does not take events that were published. Reported once for an outage, however many
@@ -56,7 +56,7 @@ export interface SubscriberStats {
   readonly maxQueued: number
   readonly lastDeliveredId: number
   readonly replaying: boolean
-  /** As given to `subscribe`; left out where there is none. */
+  /** As given to `subscribe`; omitted if there is none. */
   readonly label?: string
 }
 
@@ -71,7 +71,7 @@ export interface BusStats {
   readonly lastEventId: number
   readonly earliestAvailableId: number
   readonly ringEvents: number
-  /** 0 where no byte cap is set. */
+  /** 0 if no byte cap is set. */
   readonly ringBytes: number
   readonly subscribers: readonly SubscriberStats[]
 }

@@ -1,6 +1,6 @@
 /**
- * Thrown by `subscribe` where `maxSubscribers` are subscribed already. Tell it by its `code`, not by `instanceof`: the ESM
- * and the CommonJS build have a class each.
+ * Thrown by `subscribe` when `maxSubscribers` is reached. Check `code` instead of using `instanceof`, because the ESM
+ * and CommonJS builds have separate classes.
  */
 export class SubscriberLimitExceededError extends Error {
   readonly code = 'subscriber_limit_exceeded'

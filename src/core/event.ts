@@ -9,8 +9,8 @@ import { CONTROL_TYPES } from '../internal/control-types.ts'
 export const EVENT_SCHEMA_VERSION = 1
 
 /**
- * A published event, frozen. `id` runs 1, 2, 3 … per bus; none is reused and none is skipped.
- * `data` is the publisher's own value, not a copy: freeze or clone it where others must not change it.
+ * A published, frozen event. IDs are consecutive per bus (1, 2, 3 …) and never reused. `data` is not copied: freeze or
+ * clone it to prevent mutation.
  */
 export interface BusEvent<Type extends string = string, Data = unknown> {
   readonly id: number
@@ -23,11 +23,11 @@ export interface BusEvent<Type extends string = string, Data = unknown> {
   /** Addressing for `resumable-bus/router`. */
   readonly path?: string
   readonly _meta?: Record<string, unknown>
-  /** Any further key that the publisher gave; keys whose value was undefined are left out. */
+  /** Additional properties from the publisher. Undefined values are omitted. */
   readonly [extra: string]: unknown
 }
 
-/** The envelope of an event without the `id` key: it uses no id and never moves a cursor. */
+/** An event envelope without `id`. It consumes no ID and never moves a cursor. */
 interface ControlEnvelope<Type extends string, Data> {
   readonly id?: undefined
   readonly v: 1
@@ -35,7 +35,7 @@ interface ControlEnvelope<Type extends string, Data> {
   readonly data: Data
 }
 
-/** The backlog of one subscriber, in events and, where bytes are capped, in bytes. */
+/** The backlog of one subscriber, in events and, if bytes are capped, in bytes. */
 export interface BacklogFigures {
   readonly queueSize: number
   readonly maxQueued: number
@@ -43,15 +43,15 @@ export interface BacklogFigures {
   readonly maxQueuedBytes?: number
 }
 
-/** The backlog reached 75 % of a cap. The stream goes on. */
+/** The backlog reached 75% of a queue limit. The stream continues. */
 export type SlowClientWarning = ControlEnvelope<
   'slow_client_warning',
   BacklogFigures & { readonly lastEventId: number }
 >
 
 /**
- * The next event did not fit. Last frame of its stream; a subscription that resumes from `droppedAfter` has no gap.
- * The figures do not count the refused event.
+ * The subscriber's queue overflowed. This is the last frame; resume from `droppedAfter` to continue without a gap. The
+ * backlog counts exclude the event that did not fit.
  */
 export type ClientEvicted = ControlEnvelope<
   'client_evicted',
@@ -61,7 +61,7 @@ export type ClientEvicted = ControlEnvelope<
   }
 >
 
-/** Why events between a cursor and what is left are missing. */
+/** Why the events after a cursor cannot be replayed. */
 export type ResyncReason =
   | 'ring_evicted'
   | 'epoch_reset'
@@ -70,37 +70,38 @@ export type ResyncReason =
   | 'gate_overflow'
   | 'too_large'
 
-/** Events between the cursor and what is left are gone: reload the state. The stream goes on. */
+/** Some events after the cursor are no longer available, so the client must reload its state. The stream continues. */
 export type StateResyncRequired = ControlEnvelope<
   'state_resync_required',
   {
-    /** The state follows, as a `snapshot` frame. A client leaves its cursor where it is until then. */
+    /** A `snapshot` frame follows. The client keeps its cursor until that frame arrives. */
     readonly snapshot?: true
     readonly reason: ResyncReason
     readonly lastDeliveredId?: number
     readonly earliestAvailableId: number
     readonly epoch: string
-    /** `'epoch_mismatch'` where the cursor named another epoch. */
+    /** `'epoch_mismatch'` if the cursor belongs to another epoch. */
     readonly detail?: string
   }
 >
 
-/** The end of every replay, also of an empty one. Counts what passed the filter. */
+/** Marks the end of every replay, even an empty one. Counts only events that passed the filter. */
 export type ReplayComplete = ControlEnvelope<
   'replay_complete',
   { readonly replayedCount: number; readonly lastReplayedEventId?: number }
 >
 
 /**
- * An adapter sends the state: `data` replaces what the client has, and the events after it follow. On the wire this is the one
- * control frame with an id, that of the last event in the state. The client's cursor moves there, also downwards.
+ * A state snapshot sent by an adapter. `data` replaces the client's state, and later events follow. This is the only
+ * control frame sent with an SSE ID: that of the last event in the state. The client's cursor moves to it, even
+ * backward.
  */
 export type SnapshotFrame = ControlEnvelope<'snapshot', unknown>
 
-/** An adapter says why it ends the stream early. Last frame of its stream. */
+/** The last frame of a stream that an adapter ended early, with the reason. */
 export type StreamError = ControlEnvelope<'stream_error', { readonly error: string; readonly code: string }>
 
-/** An adapter says that the bus has ended and the client has every event. Last frame of its stream. */
+/** The last frame from an adapter when the bus has ended and the client has received every event. */
 export type StreamEnded = ControlEnvelope<'stream_ended', Record<string, never>>
 
 export type ControlFrame =
@@ -112,15 +113,15 @@ export type ControlFrame =
   | StreamError
   | StreamEnded
 
-/** Types that no publisher may use: those of the control frames, and the name of the cursor block on the wire. */
+/** Event types that cannot be published: the control frame types and the SSE cursor block's event name. */
 export type ReservedType = ControlFrame['type'] | 'cursor'
 
-/** Constraint for an event map given as an interface or as a type: reserved names as keys do not compile. */
+/** Constraint for an event map, declared as an interface or a type. Reserved event types are compile errors. */
 export type EventMap<Events> = {
   [Type in keyof Events]: Type extends ReservedType ? never : unknown
 }
 
-/** The map of a bus that was given none: any type, any data. */
+/** The default event map: any type, any data. */
 // biome-ignore lint/suspicious/noExplicitAny: `unknown` here would force a cast on each reader of an untyped bus.
 export type AnyEvents = Record<string, any>
 
@@ -148,14 +149,14 @@ type PublishData<Data> = undefined extends Data
     ? { data?: Data }
     : { data: Data }
 
-/** The input of `publish`; `data` may be left out where the event map says `void` or `undefined`. */
+/** The input of `publish`; `data` may be omitted if the event map says `void` or `undefined`. */
 export type PublishInput<Events = AnyEvents> = string extends keyof Events
   ? PublishEnvelope<string> & { data?: unknown }
   : {
       [Type in keyof Events & string]: PublishEnvelope<Type> & PublishData<Events[Type]>
     }[keyof Events & string]
 
-/** True for a frame that has no id and one of the control types. */
+/** True for a frame that has no ID and one of the control types. */
 export function isControlFrame(frame: {
   readonly id?: unknown
   readonly type: string

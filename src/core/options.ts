@@ -7,21 +7,27 @@ import type { Diagnostic } from './diagnostics.ts'
 import type { Filter } from './filter-index.ts'
 
 export interface EventBusOptions {
-  /** Events retained for replay, default 8000; more than 1,000,000 is lowered to that; 0 keeps none. */
+  /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000; 0 disables retention. */
   ringSize?: number | undefined
-  /** The most UTF-8 bytes that their JSON may have, default no limit. A larger event is delivered live and empties the ring. */
+  /**
+   * Maximum total size of retained events, in UTF-8 bytes of JSON. Default: no limit. A single larger event is
+   * delivered live and clears the ring buffer.
+   */
   maxRingBytes?: number | undefined
-  /** Subscribers at a time, default 4096. */
+  /** Maximum concurrent subscribers. Default: 4096. */
   maxSubscribers?: number | undefined
-  /** The most live events that may wait for a subscriber; default 256. */
+  /** Maximum live events queued per subscriber. Default: 256. */
   maxQueued?: number | undefined
-  /** The most bytes that they may have, default no limit. One larger event still fits an empty queue. */
+  /** Maximum bytes queued per subscriber. Default: no limit. An empty queue accepts one event of any size. */
   maxQueuedBytes?: number | undefined
-  /** `[A-Za-z0-9_-]{1,64}`, default fresh and random. Give an old one only to a bus that continues its ids. */
+  /**
+   * Identifies the ID sequence; must match `[A-Za-z0-9_-]{1,64}`. Default: random. Reuse an epoch only if this bus
+   * continues its IDs.
+   */
   epoch?: string | undefined
-  /** The first event gets the id after this one; default 0. */
+  /** The first event's ID is this value plus one. Default: 0. */
   startAfterId?: number | undefined
-  /** Called with what happened, after the fan-out that caused it. What it throws is swallowed. */
+  /** Receives each diagnostic after the fan-out that caused it. Exceptions are ignored. */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }
 

@@ -13,9 +13,9 @@ import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelle
 import { checkCloseOptions } from './options.ts'
 
 export interface BoundedAsyncQueueOptions {
-  /** The most live entries that the queue takes; an integer ≥ 1, or `Infinity`. */
+  /** Maximum number of live entries (those added with `push`): an integer ≥ 1, or `Infinity`. */
   maxSize: number
-  /** The most bytes that the live entries may have together, default no limit. One larger entry still fits an empty queue. */
+  /** Maximum total bytes of live entries. Default: no limit. An empty queue accepts one entry of any size. */
   maxBytes?: number | undefined
 }
 
@@ -69,7 +69,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   #firstRead: PendingRead | undefined
   #lastRead: PendingRead | undefined
 
-  /** Throws `TypeError` or `RangeError` naming the option. */
+  /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: BoundedAsyncQueueOptions) {
     // A subscription passes options that are checked already.
     if (new.target === BoundedAsyncQueue) warnOfMisspelledOptions(options, QUEUE_OPTIONS)
@@ -77,12 +77,12 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.maxBytes = option(options, 'maxBytes', 'number', Infinity)
   }
 
-  /** Live entries that are not read yet. */
+  /** Number of unread live entries. */
   get size(): number {
     return this.#size
   }
 
-  /** Bytes of the live entries that are not read yet. */
+  /** Total bytes of unread live entries. */
   get bytes(): number {
     return this.#bytes
   }
@@ -92,8 +92,8 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   }
 
   /**
-   * Appends a live entry, or hands it to the read that waits. Returns false, and changes nothing, when the queue is full or
-   * closed. Never throws and never waits. `bytes` that are not a positive finite number count as 0.
+   * Appends a live entry, or delivers it to a pending read. Returns false, with no effect, if the queue is full or
+   * closed. Never throws or blocks. `bytes` counts as 0 unless it is a positive finite number.
    */
   push(value: T, bytes = 0): boolean {
     const counted = bytes > 0 && bytes < Infinity ? bytes : 0
@@ -103,22 +103,23 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return true
   }
 
-  /** Appends an entry that never counts, wherever it stands. Does nothing on a closed queue. */
+  /** Appends an entry that never counts toward the limits. Does nothing on a closed queue. */
   forcePush(value: T): void {
     this.#force(new QueueEntry(value))
   }
 
   /**
-   * Appends a run: entries that never count, pulled one by one as the reader gets there. A run that throws is over; the read
-   * that met the error rejects with it, and what comes after the run follows. A run that is dropped is closed by its
-   * `return`. Throws `TypeError` when `values` cannot be iterated. Does nothing on a closed queue.
+   * Appends an iterable whose entries are pulled lazily and never count toward the limits. If it throws, that read
+   * rejects and the queue continues with the entries after the iterable. If it is discarded, its `return` is called.
+   *
+   * Throws a `TypeError` if `values` is not iterable. Does nothing on a closed queue.
    */
   forcePushAll(values: Iterable<T>): void {
     if (typeof values?.[Symbol.iterator] !== 'function') throw wrongType('values', 'iterable', values)
     this.#force(new QueueEntry(undefined, 0, values[Symbol.iterator]()))
   }
 
-  /** Takes no more. What is queued stays readable, or with `drain: false` is dropped. Reads that wait end as done. */
+  /** Stops accepting entries. Queued entries stay readable unless `drain` is false. Pending reads resolve as done. */
   close(options: { drain?: boolean | undefined } = {}): void {
     const drain = checkCloseOptions(options)
     this.#closed = true
@@ -126,7 +127,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.#serveReads()
   }
 
-  /** The next entry without waiting, or undefined. Throws what a run throws. */
+  /** Returns the next entry synchronously, or undefined. Rethrows errors from an iterable passed to `forcePushAll`. */
   tryNext(): T | undefined {
     if (this.#isPlain) return this.#takeBare()
     const value = this.#mustWait ? NOTHING : this.#take()
@@ -144,18 +145,21 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return this.#read(false) as Promise<Result<T>>
   }
 
-  /** All that is ready, at most 256 entries; waits for the first one where nothing is. */
+  /** Reads up to 256 available entries, waiting for the first if the queue is empty. */
   nextBatch(): Promise<Result<T[]>> {
     if (this.#isPlain) return Promise.resolve({ value: this.#takeBatch() as T[], done: false })
     return this.#read(true) as Promise<Result<T[]>>
   }
 
-  /** `next()` without a promise: calls back at once where a value is ready, else within the push that brings one. */
+  /**
+   * Callback form of `next()`. Calls back immediately if a value is available, otherwise synchronously during the next
+   * push.
+   */
   receive(resolve: (result: Result<T>) => void, reject: (error: unknown) => void): void {
     this.#addRead(false, resolve, reject)
   }
 
-  /** Ends the queue: drops what is queued, ends every read that waits, and settles at once. */
+  /** Closes the queue, discards its entries, completes pending reads and resolves immediately. */
   async return(value?: unknown): Promise<Result<T>> {
     this.close({ drain: false })
     return { value: value as undefined, done: true }
@@ -169,10 +173,10 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.close({ drain: false })
   }
 
-  /** For subclasses: called with the value that was handed out just now, the last one of a batch. */
+  /** For subclasses: called with the value that was delivered just now, the last one of a batch. */
   protected handedOut(_last: T): void {}
 
-  /** For subclasses: whether a closed queue must not hand out what it still holds. */
+  /** For subclasses: whether a closed queue must not deliver what it still holds. */
   protected abandoned(): boolean {
     return false
   }
@@ -187,7 +191,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return undefined
   }
 
-  /** For subclasses: the run that was `WAITING` can go on. */
+  /** For subclasses: resumes an iterable that returned `WAITING`. */
   protected wake(): void {
     this.#isPulling = false
     this.#serveReads()

@@ -22,11 +22,11 @@ import type { BusLike, CloseOptions } from './bus-like.ts'
 import { checkCloseOptions } from './options.ts'
 
 export interface BusRegistryOptions<Made> {
-  /** Makes the bus of a name; default `new EventBus()`. It may return a promise, as for a bus on Redis. */
+  /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
   create?: ((name: string) => Made) | undefined
-  /** How long a bus stays that has neither subscribers nor events, in milliseconds; default 300,000. 0: for ever. */
+  /** How long to keep a bus with no subscribers or new events. Default: 300,000 ms; 0 keeps it forever. */
   idleMs?: number | undefined
-  /** Buses at a time, default 10,000. */
+  /** Maximum number of buses. Default: 10,000. */
   maxBuses?: number | undefined
 }
 
@@ -51,14 +51,14 @@ interface NamedBus<Made> {
 const LOOKS_PER_IDLE_TIME = 1000
 
 /**
- * Buses by name. `get` returns what `create` returns: a bus, or a promise of one.
+ * Manages buses by name. `get` returns the result of `create`: a bus or a promise of one.
  *
- * A bus that had neither subscriber nor event for `idleMs` goes, with the events that it retained; a client that comes back
- * later is told `epoch_reset`. An `EventBus` is not closed then. Code that still holds it can go on using it, and `get` returns
- * that same one, so no event is lost between two buses of one name. A bus of another class may hold connections or files, so
- * it is closed, and `get` makes a new one: ask `get` again rather than hold such a bus for longer than `idleMs`.
+ * A bus with no subscribers or events for `idleMs` is released with its retained events, and a client that reconnects
+ * later receives `epoch_reset`. A released `EventBus` is not closed: while your code references it, it stays usable and
+ * `get` returns the same instance, so no event is lost. Other bus classes may hold connections or files, so they are
+ * closed and `get` creates a new one. Call `get` again instead of holding such a bus for longer than `idleMs`.
  *
- * A bus that is closed by anybody leaves the registry at once.
+ * Closing a bus removes it from the registry immediately.
  */
 export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus> {
   readonly #create: (name: string) => Made
@@ -69,7 +69,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   #cancelLook: (() => void) | undefined
   #isClosed = false
 
-  /** Throws `TypeError` or `RangeError` naming the option. */
+  /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: BusRegistryOptions<Made> = {}) {
     warnOfMisspelledOptions(options, REGISTRY_OPTIONS)
     this.#create = option(options, 'create', 'function', () => new EventBus() as BusLike as Made)
@@ -77,17 +77,17 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     this.#maxBuses = option(options, 'maxBuses', 'number', 10_000)
   }
 
-  /** How many buses are kept or being made. */
+  /** Number of buses, including those being created. */
   get size(): number {
     return this.#kept.size
   }
 
   /**
-   * The bus of that name, which is made where there is none. With an asynchronous `create`, calls that overlap get the same
-   * promise; one that rejects is forgotten, and the next call tries again.
+   * Returns the named bus, creating it if needed. If `create` is asynchronous, concurrent calls share one promise.
+   * Rejections are not cached, so the next call retries.
    *
-   * Throws an error with `code: 'bus_limit_exceeded'` where `maxBuses` are in use, also with an asynchronous `create`, and
-   * what `create` throws. Once the registry is closed, it returns a bus that is closed, too.
+   * Throws synchronously with `code: 'bus_limit_exceeded'` if `maxBuses` are in use, and rethrows errors from `create`.
+   * A closed registry returns a closed bus.
    */
   get(name: string): Made {
     const kept = this.#kept.get(check('name', name, 'string'))
@@ -102,12 +102,12 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     return released ? released.made : this.#make(name)
   }
 
-  /** The result of `get` for that name, if the bus is still kept. Makes none, and does not count as use. */
+  /** Like `get`, but never creates a bus and does not count as activity. */
   peek(name: string): Made | undefined {
     return this.#kept.get(name)?.made
   }
 
-  /** Closes the bus of that name: what its subscribers have not read yet may still be read. False where none is kept. */
+  /** Closes the named bus. Its subscribers can still read queued frames. Returns false if there is no such bus. */
   delete(name: string): boolean {
     const named = this.#kept.get(name) ?? this.#released.get(name)?.deref()
     const wasKept = this.#kept.delete(name)
@@ -117,8 +117,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   /**
-   * Closes every bus, the released ones included. Those in memory are closed as it returns, all of them when the promise
-   * resolves. It never rejects. Throws `TypeError` for bad options, and closes nothing.
+   * Closes every bus, including released ones. In-memory buses close synchronously; the promise resolves when all are
+   * closed and never rejects. Invalid options throw a `TypeError` before anything is closed.
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkCloseOptions(options)

@@ -6,9 +6,9 @@ import type { BusEvent } from './event.ts'
 
 export interface Snapshot<State = unknown> {
   readonly data: State
-  /** The id of the last event that is in `data`, or 0. */
+  /** The ID of the last event that is in `data`, or 0. */
   readonly lastEventId: number
-  /** The epoch of that id. Default: that of the bus when the snapshot was asked for. */
+  /** The epoch of that ID. Default: the bus's epoch when the snapshot was requested. */
   readonly epoch?: string | undefined
 }
 
@@ -20,10 +20,10 @@ export interface PlacedSnapshot<State = unknown> extends Snapshot<State> {
 /** A state that follows a bus, as `createProjection` of `./state` returns it. */
 export interface ProjectedState<State = unknown> {
   readonly value: State
-  /** The id of the last event that is in `value`. */
+  /** The ID of the last event that is in `value`. */
   readonly lastEventId: number
   readonly epoch: string
-  /** Resolves when `value` can be used. Rejects with the reason why it cannot. */
+  /** Resolves when `value` is usable, or rejects with the cause of the failure. */
   readonly ready: Promise<void>
 }
 
@@ -32,8 +32,8 @@ export interface StateKeeper {
   /** The last event that the log has kept of an earlier epoch. 0 for the epoch of another log. */
   inheritedFrom(epoch: string): number
   /**
-   * Returns the state that was stored under that name, or undefined where events after it are gone. Until `forget` is called,
-   * `read` is asked for the present one, as often as it must be stored. `store` and `forget` have it stored now.
+   * Returns the state that was stored under that name, or undefined if events after it are gone. Until `forget` is called,
+   * `read` is asked for the current one, as often as it must be stored. `store` and `forget` have it stored now.
    */
   keepState(
     name: string,
@@ -48,20 +48,20 @@ export interface StateText {
 }
 
 export interface StoredState {
-  /** Undefined where nothing was stored yet. */
+  /** Undefined if nothing was stored yet. */
   readonly data: unknown
   readonly lastEventId: number
   /** All that came after it. */
   readonly events: readonly BusEvent[]
 }
 
-/** A bus that stores states of projections on its server, as that of `./redis`. */
+/** A bus that stores projection states on its server, such as the Redis bus. */
 export interface RemoteStateKeeper {
-  /** The state that was stored last under that name, on whatever node. Null where there is none. */
+  /** Returns the latest state stored under this name by any node, or null. */
   loadState(name: string): Promise<PlacedSnapshot | null>
-  /** Does nothing where a newer state is stored already, or where the bus has begun anew since. */
+  /** Does nothing if a newer state is already stored or the bus has been reset since. */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void>
-  /** Has `close` wait for a state that is being saved elsewhere. */
+  /** Makes `close` wait for an external save. */
   stayOpenFor(saving: Promise<void>): void
 }
 

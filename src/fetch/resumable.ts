@@ -38,7 +38,7 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
  * `request.signal` aborts when the run is stopped, not on a disconnect. A request without a key passes through. So does a response
  * that is not 2xx, which frees its key, and one that the handler has compressed.
  *
- * Throws `TypeError` or `RangeError` naming a bad option.
+ * Throws `TypeError` or `RangeError` for an invalid option.
  */
 export function resumable<Rest extends unknown[], Req extends Request = Request>(
   handler: (request: Req, ...rest: Rest) => Response | Promise<Response>,

@@ -18,7 +18,7 @@ export const RUN_HEADER = 'resumable-run'
 /** Set on the handler's request. If that is forwarded to a service on the same shared log, the key names another run there. */
 export const VIA_HEADER = 'resumable-via'
 
-/** Why the rest of an answer cannot be had. It is the `code` of the error that the client's body fails with. */
+/** Why a response could not be completed. Used as the `code` of the error on the client's response body. */
 export type RunErrorCode =
   /** No run has this key, or it is another owner's. */
   | 'run_unknown'

@@ -1,13 +1,13 @@
 /**
- * A position in a stream of events: after the event `id`, on the bus of that `epoch`. `id` is an integer from 0 (before the
- * first event) to 2^53 − 1; `epoch` is [A-Za-z0-9_-]{1,64}, and left out where it is not known.
+ * A position in an event stream: after event `id` in `epoch`. `id` is an integer from 0 (before the first event) to
+ * 2^53 − 1. `epoch` matches [A-Za-z0-9_-]{1,64} and is omitted if unknown.
  */
 export interface Cursor {
   readonly id: number
   readonly epoch?: string
 }
 
-/** A cursor as callers write it, who may have `undefined` for an epoch. */
+/** A cursor argument, whose `epoch` may be `undefined`. */
 export interface CursorInput {
   readonly id: number
   readonly epoch?: string | undefined

@@ -1,21 +1,23 @@
-/** One connection to a client, as a session sees it: an SSE response, a WebSocket, or something of the user's own. */
+/** A session's connection to a client: an SSE response, a WebSocket or a custom transport. */
 export interface TransportStream {
   /**
-   * Sends a message as JSON, with an `id:` line where there is an id. Settles when the connection has taken it, so that a
-   * client that does not read keeps it pending. Rejects with `code: 'transport_closed'` when the connection is over.
+   * Sends a message as JSON, with an `id:` line if it has an ID. Resolves when the connection accepts it, so it stays
+   * pending under backpressure. Rejects with `code: 'transport_closed'` if the connection is closed.
    */
   send(message: unknown, id?: number): void | Promise<void>
-  /** Moves the client's cursor without showing it anything. */
+  /** Moves the client's cursor without delivering a message. */
   cursor?(id: number): void | Promise<void>
-  /** Ends the connection after what was sent. A reason reaches the client as `stream_error{code: reason}`. */
+  /**
+   * Closes the connection after flushing sent messages. A reason reaches the client as `stream_error{code: reason}`.
+   */
   close(reason?: string): void
   readonly isClosed: boolean
   /**
-   * How long the connection may take messages after its client is gone, in milliseconds, default 0. What was sent so shortly
-   * before the end is sent again to a client that comes without a cursor.
+   * How long the connection may keep accepting messages after the client disconnects. Default: 0 ms. Messages sent in
+   * that window are resent to a client that reconnects without a cursor.
    */
   readonly noticeMs?: number
-  /** Settles when the connection is over, whoever ended it. */
+  /** Settles when either side closes the connection. */
   readonly closed: Promise<void>
 }
 

@@ -13,39 +13,43 @@ import { CURSOR_PATTERN, type Cursor, type CursorInput, cursorText } from '../in
 export type { Cursor, CursorInput }
 
 /**
- * Called with a value that is there and is not a cursor. `value` is fit for a log: at most 64 characters, with U+FFFD in place
- * of every control, format, private or unassigned character and line separator. What the callback throws is swallowed.
+ * Called when a value is present but invalid. `value` is safe to log: at most 64 characters, with control, format,
+ * private-use and unassigned characters and line separators replaced by U+FFFD. Exceptions are ignored.
  */
 export type OnInvalidCursor = (value: string) => void
 
 const NUMBER = /^()(\d+)$/
 
 /**
- * The number in a `Last-Event-ID` header: ASCII digits only, at most 2^53 − 1, leading zeros allowed.
+ * Parses a numeric `Last-Event-ID` header: ASCII digits only, at most 2^53 − 1, leading zeros allowed.
  *
- * `undefined`, `null` and the empty string (what Node delivers for an empty header) are absent: `undefined`. Everything
- * else, of whatever type, is `undefined` and passed to `onInvalid`: signs, fractions, exponents, blanks at an end,
- * other scripts' digits, `5, 7` (a header that was sent twice), and a cursor with an epoch (see {@link parseCursor}).
- * Never throws.
+ * By default, `serveSse` and `sseResponse` write IDs as `<epoch>:<id>`, which this function rejects. Use
+ * {@link parseCursor} for those.
+ *
+ * Returns `undefined` for a missing header: `undefined`, `null` or the empty string. For any other value it cannot
+ * parse, calls `onInvalid` and returns `undefined`. That includes non-strings, signs, fractions, exponents, surrounding
+ * whitespace, non-ASCII digits and repeated headers (`5, 7`). Never throws.
  */
 export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): number | undefined {
   return parse(NUMBER, value, onInvalid)?.id
 }
 
 /**
- * The cursor in a `Last-Event-ID` header: what {@link parseLastEventId} accepts, or `<epoch>:<digits>` with an epoch of
- * [A-Za-z0-9_-]{1,64} and digits without leading zeros (`<epoch>:0` is valid), in whichever form the server writes its
- * ids. `epoch` is set only where the value had one. Absent and invalid as in {@link parseLastEventId}. Never throws.
+ * Parses a `Last-Event-ID` header in either format: a number, or `<epoch>:<digits>`. In the second format, the epoch
+ * must match [A-Za-z0-9_-]{1,64} and leading zeros are not allowed (`<epoch>:0` is valid). The result has `epoch` only
+ * if the header does.
+ *
+ * Handles numeric, missing and invalid values like {@link parseLastEventId}. Never throws.
  */
 export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor | undefined {
   return parse(CURSOR_PATTERN, value, onInvalid)
 }
 
 /**
- * `7`, or `<epoch>:7`: what {@link parseCursor} reads back to the same cursor, and what an `id:` line carries.
+ * Formats a cursor for an `id:` line, as `7` or `<epoch>:7`. The inverse of {@link parseCursor}.
  *
- * @throws TypeError where `cursor`, `id` or `epoch` is of a wrong type.
- * @throws RangeError where `id` is not an integer from 0 to 2^53 − 1, or `epoch` not of the form [A-Za-z0-9_-]{1,64}.
+ * @throws TypeError if `cursor`, `id` or `epoch` has the wrong type.
+ * @throws RangeError if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not match [A-Za-z0-9_-]{1,64}.
  */
 export function formatCursor(cursor: CursorInput): string {
   const { id, epoch } = cursor

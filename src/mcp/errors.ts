@@ -1,4 +1,7 @@
-/** The message was not stored: JSON cannot carry it, it is nested too deeply, or the bus has ended. Tell it by its `code`. */
+/**
+ * The message was not stored: it is not JSON-serializable, it is nested too deeply, or the bus has ended. Identify this
+ * error by its `code`.
+ */
 export class EventRejectedError extends Error {
   readonly code = 'event_rejected'
 

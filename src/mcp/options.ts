@@ -12,7 +12,7 @@ export interface MemoryStoreOptions {
   /** Messages kept for replay, default 8000; more than 1,000,000 is lowered to that; 0 keeps none. */
   ringSize?: number | undefined
   /**
-   * UTF-8 bytes of their JSON with its envelope, default 16 MiB; `Infinity` = no bound. A larger message empties the store.
+   * UTF-8 bytes of their JSON with its envelope, default 16 MiB; `Infinity` = no limit. A larger message empties the store.
    */
   maxBytes?: number | undefined
   /**
@@ -20,7 +20,7 @@ export interface MemoryStoreOptions {
    * as long at the latest.
    */
   ttlMs?: number | undefined
-  /** Part of every id; not empty. Default: random per store. */
+  /** Part of every ID; not empty. Default: random per store. */
   namespace?: string | undefined
   bus?: undefined
 }
@@ -28,7 +28,7 @@ export interface MemoryStoreOptions {
 /** A store on a bus, which several stores may share. The options of the bus decide what is kept, and for how long. */
 export interface BusStoreOptions {
   bus: BusLike
-  /** Separates the messages of this store from those of others on the bus. Usually the id of the session. Not empty. */
+  /** Separates the messages of this store from those of others on the bus. Usually the ID of the session. Not empty. */
   namespace: string
   ringSize?: undefined
   maxBytes?: undefined
@@ -52,7 +52,7 @@ const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
  *
  * It serves protocol revisions up to 2025-11-25. Later ones have no `Last-Event-ID`, so their clients cannot resume a stream.
  *
- * Throws `TypeError` or `RangeError` naming the option: also for `ringSize`, `maxBytes` and `ttlMs` beside `bus`, and for
+ * Throws `TypeError` or `RangeError` for an invalid option: also for `ringSize`, `maxBytes` and `ttlMs` combined with `bus`, and for
  * `bus` without `namespace`.
  */
 export function createEventStore(options: MemoryStoreOptions | BusStoreOptions = {}): EventStore {

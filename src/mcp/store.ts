@@ -19,22 +19,23 @@ import { type MessageBus, MessageReader } from './message-reader.ts'
  */
 export interface EventStore {
   /**
-   * Keeps a message and returns its id. Messages of one store keep the order of the calls.
+   * Stores a message and returns its ID. Messages are stored in call order.
    *
-   * Rejects with `EventRejectedError` (`code: 'event_rejected'`) where JSON cannot carry the message, it is nested more than
-   * 512 levels deep, or the bus has ended: then nothing is kept. Rejects with what a bus's `publish` rejects with, and with a `TypeError` for a wrong type.
+   * Rejects with `EventRejectedError` (`code: 'event_rejected'`), storing nothing, if the message is not
+   * JSON-serializable, is nested more than 512 levels deep, or the bus has ended. Rejects with a `TypeError` for an
+   * invalid argument. Errors from the bus's `publish` propagate.
    */
   storeEvent(streamId: string, message: object): Promise<string>
-  /** The stream of a message after which nothing is missing. Undefined for every other id. */
+  /** Returns the message's stream ID if all later messages are retained, otherwise undefined. */
   getStreamIdForEventId(eventId: string): Promise<string | undefined>
   /**
-   * Sends every later message of that stream in order, also those that are stored meanwhile, and returns the name of the
-   * stream. The SDK's empty priming messages are left out. For an id that `getStreamIdForEventId` does not know, it sends
-   * nothing and returns `''`.
+   * Sends every later message in the same stream in order, including those stored during the replay, and returns the
+   * stream ID. Skips the SDK's empty priming messages. For an ID unknown to `getStreamIdForEventId`, sends nothing and
+   * returns `''`.
    *
-   * Rejects with what `send` rejects with; with `code: 'replay_gap'` where messages left the ring during the replay, or
-   * since `getStreamIdForEventId` found the id, and with `code: 'backend_unavailable'` where the bus gives nothing for
-   * 30,000 ms.
+   * Rejects with `code: 'replay_gap'` if messages were dropped during the replay or since `getStreamIdForEventId` found
+   * the ID, and with `code: 'backend_unavailable'` if the bus delivers nothing for 30,000 ms. Errors from `send`
+   * propagate.
    */
   replayEventsAfter(lastEventId: string, replay: ReplayTarget): Promise<string>
 }

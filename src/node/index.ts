@@ -46,22 +46,19 @@ const nodeBytes: Bytes = {
 }
 
 /**
- * Answers a request with a stream of the bus (HTML standard, § 9.2): `retry:`, a cursor block for a client that brought no
- * cursor, then the events that it missed, then those that come. OPTIONS gets 204, never a stream.
+ * Streams the bus as an SSE response (HTML Standard § 9.2): `retry:`, a cursor block if the client sent no cursor,
+ * missed events, then live events. OPTIONS requests get a 204.
  *
- * It subscribes before it returns, so that the next event is in the stream; only if the client has sent several requests
- * at once (pipelining), not before it is this one's turn. Settles when the stream has ended, however it ended. Rejects for a
- * bad option only, with a `TypeError` or `RangeError` that names it; then the response is untouched. Does nothing to a
- * response that is over already.
+ * Subscribes synchronously, so the next published event is included; a pipelined request subscribes when its turn
+ * comes. Resolves when the stream ends for any reason. Rejects only for an invalid option, with a `TypeError` or
+ * `RangeError`, leaving the response untouched. Does nothing if the response has already ended.
  *
- * `req` and `res` are those of Node, which Express hands over, as do Koa (with `ctx.respond = false`) and Fastify (after
- * `reply.hijack()`). Headers that were set on `res` before stay. Fastify keeps those of its plugins on the reply until it sends
- * that: pass `headers: reply.getHeaders()`. The body of the request is dropped, unless it is read before or right after this
- * call.
+ * Takes Node's `req` and `res`, as provided by Express, Koa (with `ctx.respond = false`) and Fastify (after
+ * `reply.hijack()`). Headers already set on `res` are preserved. With Fastify, pass `headers: reply.getHeaders()` to
+ * include headers set by plugins. The request body is discarded unless you read it before or right after this call.
  *
- * A client is slow only if its socket takes no bytes. Events that come faster than it reads stay in the ring, and it gets
- * them from there; it is evicted if the ring no longer holds the next one. A client that takes nothing for
- * `stallTimeoutMs` is cut off.
+ * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
+ * client that reads nothing for `stallTimeoutMs` is disconnected.
  */
 export function serveSse<Events = AnyEvents>(
   bus: BusLike,
@@ -98,9 +95,9 @@ export function serveSse<Events = AnyEvents>(
 const transportSockets = /* @__PURE__ */ new WeakSet<NodeRequest['socket']>()
 
 /**
- * An SSE response that a session sends its messages to. `Last-Event-ID` is the session's business: parse it with
- * `parseCursor` and give it to `session.attach`. HEAD and OPTIONS get no body, and a transport that is over. Once it is
- * closed, a client that takes nothing for 500 ms is cut off. Throws `TypeError` or `RangeError` naming a bad option.
+ * Creates an SSE transport for a session. It does not read `Last-Event-ID`: parse that with `parseCursor` and pass it
+ * to `session.attach`. HEAD and OPTIONS requests get no body and a closed transport. After the transport closes, a
+ * client that reads nothing for 500 ms is disconnected. Throws a `TypeError` or `RangeError` for an invalid option.
  */
 export function sseTransport(
   req: NodeRequest,

@@ -31,10 +31,10 @@ export type FetchHandler = (request: Request) => Response | Promise<Response>
 /**
  * Adapts a fetch handler to `(req, res)`.
  *
- * The handler's `request.signal` aborts when the client is gone, and the body of its response is cancelled. The body is
- * read only as fast as the client takes it. A handler that throws or rejects, or gives no `Response`, is answered 500
- * without a word of why. If its body fails on the way, the client gets what was written before, and then sees that the rest
- * is missing. The promise settles when the response is over and never rejects. Throws `TypeError` if `handler` is no function.
+ * When the client disconnects, `request.signal` aborts and the response body is canceled. The body is streamed with
+ * backpressure. If the handler throws, rejects or returns no `Response`, the client gets a 500 without error details.
+ * If the body fails midway, the client receives the bytes written so far and sees an incomplete response. The promise
+ * resolves when the response ends and never rejects. Throws a `TypeError` if `handler` is not a function.
  */
 export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: NodeResponse) => Promise<void> {
   check('handler', handler, 'function')

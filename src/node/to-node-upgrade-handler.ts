@@ -7,12 +7,15 @@ import { forwardable } from '../internal/forwarding.ts'
 import { writeHead } from './exchange.ts'
 import { requestOf } from './request.ts'
 
-/** Decides on a request for a WebSocket: returns a function that takes the open socket, or the response that refuses it. */
+/**
+ * Handles a WebSocket upgrade request. Return a function that receives the open socket to accept it, or a `Response` to
+ * reject it.
+ */
 export type UpgradeHandler<Socket> = (
   request: Request,
 ) => Response | ((socket: Socket) => void) | Promise<Response | ((socket: Socket) => void)>
 
-/** The part of a `WebSocketServer` of the package `ws` that opens sockets. */
+/** The subset of `WebSocketServer` from the `ws` package that performs upgrades. */
 export interface WebSocketServerLike<Socket> {
   handleUpgrade(
     request: IncomingMessage,
@@ -23,12 +26,12 @@ export interface WebSocketServerLike<Socket> {
 }
 
 /**
- * Adapts such a handler to the event `upgrade` of a server:
+ * Adapts an `UpgradeHandler` to a server's `upgrade` event:
  *
  * `server.on('upgrade', toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true })))`
  *
- * A handler that throws, or returns neither, is answered 500 without a word of why. The promise never rejects. Throws `TypeError` if
- * `handler` is no function, or `server` has no `handleUpgrade`.
+ * If the handler throws or returns an invalid result, the client gets a 500 without error details. The promise never
+ * rejects. Throws a `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`.
  */
 export function toNodeUpgradeHandler<Socket>(
   handler: UpgradeHandler<Socket>,

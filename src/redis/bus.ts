@@ -102,17 +102,17 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     return this.#log.epoch
   }
 
-  /** The last id that this node has read. Another node may be ahead. */
+  /** The last ID that this node has read. Another node may be ahead. */
   get lastEventId(): number {
     return this.#log.head
   }
 
-  /** The oldest id that the stream retains, as far as this node knows. */
+  /** The oldest ID that the stream retains, as far as this node knows. */
   get earliestAvailableId(): number {
     return this.#log.earliestAvailableId
   }
 
-  /** The last event that the epoch has taken over from an earlier one, as after a failover. 0 if it has taken over none. */
+  /** The last event ID inherited from an earlier epoch, for example after a failover, or 0. */
   get inheritedId(): number {
     return this.#log.window.inheritedId
   }
@@ -122,7 +122,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     return this.#hub.subscribers.size
   }
 
-  /** No more events come: this node has read the end, whichever node recorded it. */
+  /** Whether this node has read the end of the stream, as recorded by any node. */
   get ended(): boolean {
     return this.#ended
   }
@@ -132,18 +132,19 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   }
 
   /**
-   * Appends an event to the stream. Calls are stored in their order, and each at most once.
+   * Appends an event to the stream. Events are stored in call order, at most once each.
    *
-   * Resolves with the event, as JSON made it, once this node has it: whoever subscribes afterwards without a cursor does not
-   * get it. Resolves with undefined where the bus has ended, and where the input cannot be an event, which includes data that
-   * JSON cannot carry. The diagnostic `event_rejected` says why.
+   * Resolves with the event, after a JSON round trip, once this node has received it; later subscribers without a
+   * cursor do not receive it. Resolves with undefined if the bus has ended or the input is invalid, including data that
+   * is not JSON-serializable. The `event_rejected` diagnostic gives the reason.
    *
-   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) when Redis has not confirmed the event within
-   * `timeoutMs`, or when an answer was lost and the stream no longer shows whether it has the event. It rejects at once while
-   * Redis is away and 10,000 others wait. The event may still be stored, so publish it again only where twice does no harm.
+   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if Redis does not confirm within
+   * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. Rejects immediately if Redis is
+   * unavailable and 10,000 publishes are pending. The event may still be stored, so retry only if duplicates are
+   * harmless.
    *
-   * The promise need not be awaited. It is never an unhandled rejection, and the diagnostic `backend_unavailable` says that
-   * events are being lost.
+   * Awaiting is optional. The promise never causes an unhandled rejection, and the `backend_unavailable` diagnostic
+   * reports that events are being lost.
    */
   publish(input: PublishInput<Events>): Promise<EventOf<Events> | undefined> {
     const published = this.#publish(input)
@@ -153,13 +154,13 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   }
 
   /**
-   * Registers a subscriber before it returns, like `EventBus.subscribe`. Without a cursor it gets the events above this node's
-   * `lastEventId`. With one, its first frames come when the stream was asked where the cursor stands. It may be ahead of this
-   * node, or come from another one.
+   * Registers a subscriber synchronously. Without a cursor, it receives the events after this node's `lastEventId`.
+   * With one, delivery starts after the cursor is checked against Redis, so it may come from another node or be ahead
+   * of this one.
    *
-   * While Redis is away, replays wait and live subscribers stay. Events that the stream has dropped before a slow reader got
-   * there are announced by `state_resync_required` in their place, and so is a stream that was deleted or replaced. Returns and
-   * throws what `EventBus.subscribe` does.
+   * While Redis is unavailable, replays wait and live subscriptions stay open. `state_resync_required` reports events
+   * trimmed before a slow reader reached them, and a deleted or replaced stream. Returns and throws like
+   * `EventBus.subscribe`.
    */
   subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {
     const checked = checkSubscribeOptions(options as SubscribeOptions, {
@@ -182,9 +183,8 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   }
 
   /**
-   * Resolves when this node has read all that the stream had at the time of the call. `lastEventId` is then at least the id of
-   * every event for which a `publish` had resolved, on any node. Rejects with `BackendUnavailableError` where Redis cannot be
-   * asked.
+   * Resolves when this node has read every event stored before the call. `lastEventId` then covers every `publish` that
+   * had resolved on any node. Rejects with `BackendUnavailableError` if Redis is unavailable.
    */
   async catchUp(): Promise<void> {
     try {
@@ -195,11 +195,11 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   }
 
   /**
-   * Ends the events, on every node: the end is recorded in the stream after what was published here before, and each node has
-   * `ended` once it has read that far. `publish` returns undefined from now on. What is retained stays readable until `close()`.
+   * Ends the bus on every node. The end is recorded after this node's earlier publishes, and each node sets `ended`
+   * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
    *
-   * Rejects with `BackendUnavailableError` when Redis has not confirmed that within `timeoutMs`, and the bus goes on. A second
-   * call does nothing.
+   * If Redis does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open.
+   * Idempotent.
    */
   end(): Promise<void> {
     this.#ending ??= this.#end().finally(() => {
@@ -210,11 +210,10 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   }
 
   /**
-   * Ends everything on this node, and nothing on others. What is queued may still be read; `drain: false` drops it. A replay
-   * gives the events that this node has in memory, and announces those that it can no longer read.
+   * Closes the bus on this node only. Queued frames stay readable unless `drain` is false. Replays in progress deliver
+   * the events in memory and report the rest as a gap.
    *
-   * Resolves when everything that was published before is confirmed or rejected, an `end` and the states of projections as well,
-   * and no connection is held any more.
+   * Resolves when pending publishes, `end` and projection saves have settled and the connections are released.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const drain = checkCloseOptions(options)
@@ -227,14 +226,14 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     return this.#closing
   }
 
-  /** For `createProjection`. Rejects where Redis cannot be asked. */
+  /** For `createProjection`. Rejects if Redis is unavailable. */
   loadState(name: string): Promise<PlacedSnapshot | null> {
     return this.#log.stream.loadState(name)
   }
 
   /**
-   * For `createProjection`. `close` waits for it. Rejects with `BackendUnavailableError` where Redis has not confirmed it within
-   * `timeoutMs`, and with Redis's own error where it refuses.
+   * For `createProjection`. `close` waits for it. Rejects with `BackendUnavailableError` if Redis has not confirmed it within
+   * `timeoutMs`, and with Redis's own error if it refuses.
    */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void> {
     const { timeoutMs } = this.#options
@@ -257,7 +256,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     this.#saving = Promise.all([this.#saving, over]).then(() => {})
   }
 
-  /** Figures of this node. `published` counts what was published here. */
+  /** Statistics for this node. `published` counts local publishes only. */
   stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {

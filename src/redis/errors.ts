@@ -1,6 +1,6 @@
 /**
- * Redis has not confirmed something in time. It may still happen: a publish that was on its way when it was given up reaches
- * every subscriber if Redis takes it after all. `cause` is the last error of the client, if there was one.
+ * Redis did not confirm an operation in time. It may still succeed: if Redis stores an in-flight publish, every
+ * subscriber receives it. `cause` is the client's last error, if any.
  */
 export class BackendUnavailableError extends Error {
   readonly code = 'backend_unavailable'

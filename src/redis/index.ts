@@ -17,12 +17,12 @@ export { BackendUnavailableError } from './errors.ts'
 export type { RedisBusOptions, RedisDiagnostic } from './options.ts'
 
 /**
- * Opens the bus of a key, and creates its stream where there is none. All buses of a process and server share two connections.
- * The client is their model, and is not used itself.
+ * Opens the bus for a key, creating its Redis stream if needed. All buses in a process share two connections per
+ * server, duplicated from `client`. The client itself is not used.
  *
- * Rejects with `TypeError` or `RangeError` naming a bad option; with `BackendUnavailableError` (`code: 'backend_unavailable'`)
- * when Redis has not answered within `timeoutMs`; and with Redis's own error where the key holds something else. No connection
- * is held then.
+ * Rejects with a `TypeError` or `RangeError` for an invalid option, with `BackendUnavailableError`
+ * (`code: 'backend_unavailable'`) if Redis does not respond within `timeoutMs`, and with the Redis error if the key
+ * holds other data. A failed call holds no connection.
  */
 export async function createRedisBus<Events extends EventMap<Events> = AnyEvents>(
   options: RedisBusOptions,

@@ -15,18 +15,21 @@ interface DiagnosticCallback {
 }
 
 export interface RedisBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
-  /** As for `EventBus`. Also called when Redis is lost or back. */
+  /** See `EventBus`. Also called when Redis becomes unavailable or recovers. */
   onDiagnostic?: DiagnosticCallback['call'] | undefined
   /**
-   * A client of `redis` 5 or later, or of `ioredis` 5 or 6; not one of a cluster. It is the model for the two connections that all
-   * buses of a process and server share. It is never written to itself, so it may be closed or busy.
+   * A `redis` 5+ or `ioredis` 5 or 6 client; cluster clients are not supported. It is duplicated for the two
+   * connections that a process shares per server. No commands are sent on it, so it may be closed or busy.
    */
   client: RedisClient
-  /** The key of the stream, after the client's `keyPrefix` and `prefix`. Buses with the same key are one bus, on whatever node. */
+  /**
+   * The stream key, appended to the client's `keyPrefix` and to `prefix`. Buses with the same key share events across
+   * all nodes.
+   */
   key: string
-  /** The beginning of each key; default none. */
+  /** A prefix for every key. Default: none. */
   prefix?: string | undefined
-  /** How many milliseconds a stream outlives its last open bus, at least 3,000. Default 0: it stays. */
+  /** Milliseconds until the stream expires after its last bus closes; at least 3,000. Default: 0 (never). */
   ttlMs?: number | undefined
   /** Milliseconds after which a publish that Redis has not confirmed is rejected; default 10,000. 0 and `Infinity`: never. */
   timeoutMs?: number | undefined

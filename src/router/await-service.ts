@@ -19,12 +19,12 @@ import { type Reply, Waiter, type WaiterOptions } from './waiter.ts'
 
 export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string = string>
   extends WaiterOptions {
-  /** A pattern. Left out, any system or none. */
+  /** A pattern for `system`. If omitted, the system is not checked. */
   readonly system?: string | undefined
   /** A pattern. */
   readonly type: Type
   /**
-   * Also finds a reply among the events that the bus retains after this id; 0 = all of them. An id above the bus's last one
+   * Also finds a reply among the events that the bus retains after this ID; 0 = all of them. An ID above the bus's last one
    * is from another epoch, and also means all. Default: only events that are published from now on.
    */
   readonly since?: number | undefined
@@ -41,7 +41,7 @@ const AWAIT_OPTIONS: OptionNames<AwaitOptions> = {
   signal: true,
 }
 
-/** A wait under way. */
+/** A wait in progress. */
 export interface ReplyWaiter<Event extends BusEvent = BusEvent> {
   /**
    * Resolves with the reply. Rejects with `AwaitTimeoutError` (code `await_timeout`), with an `AbortError` (code `aborted`),
@@ -62,17 +62,17 @@ export class AwaitService<Bus extends BusLike = BusLike> {
   readonly #searching = new Set<Waiter>()
   #isStopped = false
 
-  /** Subscribes to nothing until somebody waits. */
+  /** Does not subscribe until the first wait. */
   constructor(bus: Bus) {
     this.#bus = checkBus(bus)
   }
 
   /**
-   * Begins to wait. Publish the request after this call, then `await` the `wait()` of what it returns.
+   * Starts listening for a reply. Call this first, publish the request, then await `wait()` on the result.
    *
-   * The first event that matches is the reply. Several waits for the same event all get it. Throws `TypeError` or
-   * `RangeError` naming a bad option, what the bus throws at `maxSubscribers`, and an error with `code: 'stopped'` after
-   * `stop()`; nothing is left of the wait then.
+   * The first matching event is the reply, and one event can resolve several waits. Throws a `TypeError` or
+   * `RangeError` for an invalid option, the bus's error at `maxSubscribers`, and `code: 'stopped'` after `stop()`.
+   * Nothing is registered if it throws.
    */
   prepare<const Type extends string>(
     options: AwaitOptions<Bus, Type>,
@@ -96,7 +96,7 @@ export class AwaitService<Bus extends BusLike = BusLike> {
     return waiter
   }
 
-  /** `prepare` and `wait()` in one, for events that need no request. Rejects where those throw. */
+  /** Combines `prepare` and `wait()`, for events that need no request. Rejects instead of throwing. */
   await<const Type extends string>(
     options: AwaitOptions<Bus, Type>,
   ): Promise<Reply<Matched<EventIn<Bus>, Type>>> {

@@ -44,7 +44,7 @@ export interface BridgeOptions {
 const BRIDGE_OPTIONS: OptionNames<BridgeOptions> = { label: true }
 
 export interface PortBridge {
-  /** Nothing is posted any more: the bridge was closed, or its port or its bus is over. */
+  /** Whether forwarding has stopped because the bridge, port or bus has ended. */
   readonly closed: boolean
   /** Frees everything on this side. The port stays open. */
   close(): void
@@ -61,9 +61,9 @@ export interface PortBridge {
  * Messages wait in the port until the other side reads them. This side can neither see nor bound that: close the port of a
  * side that is stuck.
  *
- * Data that cannot be cloned is not posted, and reported as `event_not_serialisable`. A request with a bad pattern, or with
+ * Data that cannot be cloned is not posted, and reported as `event_not_serialisable`. A request with an invalid pattern, or with
  * an `id` that is neither a string nor an integer, changes nothing and is reported as `callback_error`. Throws `TypeError`
- * for a wrong port, and what the bus throws at `maxSubscribers`.
+ * for a wrong port, and the bus's error at `maxSubscribers`.
  */
 export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions = {}): PortBridge {
   checkBus(bus)

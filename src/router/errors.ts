@@ -1,6 +1,6 @@
 /** The errors of waits, handlers and routers. Each has a `code`, since a class of one bundle is unknown to another. */
 
-/** No reply came in time. */
+/** No reply arrived before the timeout. */
 export class AwaitTimeoutError extends Error {
   readonly code = 'await_timeout'
 

@@ -19,7 +19,7 @@ import { FIRST_TICKET, HandlerCall, type HandlerContext, HandlerGroup } from './
 import { type EventPattern, parseEventPattern, patternFilter } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
 
-/** Events that are gone before a handler got them: the ids `from` to `to`, both included. */
+/** Events dropped before a handler received them: IDs `from` to `to`, inclusive. */
 export interface Gap {
   readonly from: number
   readonly to: number
@@ -32,20 +32,20 @@ export interface ErrorSource {
 }
 
 export interface HandleEventsOptions<Type extends string = string> extends EventPattern<Type> {
-  /** Starts after this id, with what the bus retains. Default: only events that are published from now on. */
+  /** Starts after this ID, with what the bus retains. Default: only events that are published from now on. */
   readonly lastEventId?: number | undefined
   /**
    * The epoch that `lastEventId` belongs to. On a bus of another epoch a gap is reported, and the handler gets everything that
-   * the bus retains. Without it, a `lastEventId` that is not above the bus's last id is taken as one of this epoch.
+   * the bus retains. Without it, a `lastEventId` that is not above the bus's last ID is taken as one of this epoch.
    */
   readonly epoch?: string | undefined
   /** Closes the subscriber. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Calls of the handler that may run at the same time, default 1; `Infinity` = any number. They start in order.
+   * Maximum concurrent calls per handler, started in order. Default: 1; `Infinity` for no limit.
    *
-   * A handler that waits for another event of its own kind needs more than 1, as a job that starts smaller jobs and awaits
-   * them. With 1, the event that it waits for is not handled before its own call is over.
+   * Use more than 1 if a handler waits for an event that it must also handle, such as a job that awaits subjobs. With
+   * 1, that event is not handled until the waiting call finishes.
    */
   readonly concurrency?: number | undefined
   /** Names the subscriber in the bus's `stats()` and diagnostics. */
@@ -56,9 +56,9 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
    */
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
   /**
-   * Called when events are gone before the handler got them. Whether they matched is not known. After an epoch reset these
-   * are ids of the new epoch, and `to` is below `from` if none of them is gone; what was left of the old epoch is lost in any
-   * case.
+   * Called when events were dropped before the handler received them, whether or not they matched. After an epoch
+   * reset, the IDs belong to the new epoch, and `to` is less than `from` if none were dropped. Unhandled events from
+   * the old epoch are always lost.
    */
   readonly onGap?: ((gap: Gap) => unknown) | undefined
 }
@@ -78,35 +78,33 @@ const HANDLE_OPTIONS: OptionNames<HandleEventsOptions> = {
 
 export type Handler<Event> = (event: Event, context: HandlerContext) => unknown
 
-/** Closes a handler, and shows how far it has come. */
+/** Controls a handler and reports its progress. */
 export interface HandlerSubscription {
   /**
-   * No call of the handler starts any more, and what waits is dropped. Resolves when the calls under way have finished.
-   * Called by the handler itself before its first `await`, it does not wait for that call. Never rejects, and may be called
-   * again.
+   * Stops calling the handler and discards queued events. Resolves when running calls finish. If the handler calls this
+   * before its first `await`, that call is not awaited. Idempotent; never rejects.
    */
   readonly close: () => Promise<void>
-  /** Every event up to this id was handled, or did not match. Use it as `lastEventId` to go on another time. */
+  /** Every event up to this ID was handled or did not match. Pass it as `lastEventId` to resume. */
   readonly position: number
   /**
-   * No call of the handler starts any more: it was closed, or its bus is over and it has had the last event. True from the
-   * start on a bus that was closed before.
+   * True after `close`, or once the bus has ended and the handler has received the last event. Initially true on a
+   * closed bus.
    */
   readonly closed: boolean
   [Symbol.asyncDispose](): Promise<void>
 }
 
 /**
- * Calls `handler` for every event that matches, never within `publish` but right after the code that published. If it returns
- * a promise, the next event waits for that. If it throws or rejects, the error is reported, and the next event comes all the
- * same.
+ * Calls `handler` for each matching event, right after the publishing code and never inside `publish`. A returned
+ * promise is awaited before the next event. Errors are reported, and processing continues.
  *
- * Timers and sockets have their turn every 10 ms or so, however many events there are. A slow handler delays nobody else. It
- * is never evicted: events wait for it in the bus's queue and then in its ring, and what has left the ring before its turn is
- * reported as a gap. The subscriber ends with `close`, with its signal, and after the last event of a bus that ends.
+ * Yields to the event loop about every 10 ms. A slow handler does not delay other subscribers and is never evicted: it
+ * catches up from its queue and then the ring buffer, and events no longer retained are reported as a gap. The
+ * subscription ends on `close`, on abort, or after the last event of an ended bus.
  *
- * With an aborted signal, or on a closed bus, the handle is `closed` from the start. Throws `TypeError` or `RangeError`
- * naming a bad option, and what the bus throws at `maxSubscribers`.
+ * The result is already `closed` if the signal is aborted or the bus is closed. Throws a `TypeError` or `RangeError`
+ * for an invalid option, and the bus's error at `maxSubscribers`.
  */
 export function handleEvents<Bus extends BusLike, const Type extends string = string>(
   bus: Bus,

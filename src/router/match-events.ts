@@ -6,7 +6,7 @@ import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelle
 import { matchSegments, type PatternSegment, parsePattern, SEPARATOR, splitInput } from './pattern.ts'
 import { PatternTree } from './pattern-tree.ts'
 
-/** Patterns for the fields of an event. A field that is left out matches every event. */
+/** Patterns for the fields of an event. A field that is omitted matches every event. */
 export interface EventPattern<Type extends string = string> {
   readonly system?: string | undefined
   readonly type?: Type | undefined
@@ -20,11 +20,11 @@ interface PatternFilter extends Filter {
 }
 
 /**
- * A `filter` for `bus.subscribe`. An event without a system, or without a path, matches only where that pattern is left out
- * or `**`.
+ * Creates a `filter` for `bus.subscribe`. An event without a system or path matches only if that pattern is omitted or
+ * `**`.
  *
- * A bus does not ask such a filter about each event. It keeps one index of all of them, and an event costs what its matching
- * subscribers cost. Throws `TypeError` naming the pattern and its bad segment.
+ * The bus indexes these filters instead of calling each one, so the cost of publishing depends on the matching
+ * subscribers. Throws a `TypeError` that names the pattern and its invalid segment.
  */
 export function matchEvents(patterns: EventPattern = {}): (event: BusEvent) => boolean {
   return patternFilter(parseEventPattern(patterns))

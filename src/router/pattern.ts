@@ -21,12 +21,12 @@ const MAX_SEGMENTS = 1024
 export type PatternSegment = string | readonly string[]
 
 export interface CompiledPattern {
-  /** Whether the whole input matches. Case counts. Takes time linear in the input, whatever the pattern. */
+  /** Tests whether the whole input matches, case-sensitively. Runs in linear time for any pattern. */
   match(input: string): boolean
   readonly source: string
 }
 
-/** Throws a `TypeError` with `code: 'invalid_pattern'` for an empty pattern, a bad segment, or more than 1,024 segments. */
+/** Throws a `TypeError` with `code: 'invalid_pattern'` for an empty pattern, an invalid segment, or more than 1,024 segments. */
 export function compilePattern(pattern: string): CompiledPattern {
   const segments = parsePattern('pattern', check('pattern', pattern, 'string'))
   return { match: (input) => matchSegments(segments, splitInput(input)), source: pattern }

@@ -35,10 +35,10 @@ export type HandlerFor<Bus extends BusLike, Pattern extends RoutePattern> = Rout
 export interface RouterOptions<Bus extends BusLike, Patterns extends readonly RoutePattern[]> {
   readonly handlers: { readonly [Index in keyof Patterns]: HandlerFor<Bus, Patterns[Index]> }
   /**
-   * Calls of one handler that may run at the same time, default 1; `Infinity` = any number. They start in order.
+   * Maximum concurrent calls per handler, started in order. Default: 1; `Infinity` for no limit.
    *
-   * A handler that waits for another event of its own kind needs more than 1, as a job that starts smaller jobs and awaits
-   * them. With 1, the event that it waits for is not handled before its own call is over.
+   * Use more than 1 if a handler waits for an event that it must also handle, such as a job that awaits subjobs. With
+   * 1, that event is not handled until the waiting call finishes.
    */
   readonly concurrency?: number | undefined
   /** Names the handlers' subscribers in the bus's `stats()` and diagnostics. */
@@ -60,7 +60,7 @@ const ROUTER_OPTIONS: OptionNames<RouterOptions<BusLike, []>> = {
 /** The options that apply to every handler of a router. */
 type SharedOptions = Omit<RouterOptions<BusLike, []>, 'handlers'>
 
-/** Made by `startRouter`. */
+/** Created by `startRouter`. */
 export class EventRouter<Bus extends BusLike = BusLike> {
   readonly #bus: Bus
   readonly #options: SharedOptions
@@ -74,7 +74,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     this.#options = options
   }
 
-  /** No handler is called any more: the router was stopped, or its bus is over and every handler has had the last event. */
+  /** True after `stop`, or once the bus has ended and every handler has received the last event. */
   get closed(): boolean {
     const { aborted = false } = this.#options.signal ?? {}
     return this.#isStopped || aborted || (this.#bus.ended && this.#group.subscribers.size === 0)
@@ -84,7 +84,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
    * Subscribes a handler to the events that are published from now on. Does nothing for a handler that is subscribed.
    *
    * A handler that was removed may be added again while a call of it still runs. Both may then run at the same time, and
-   * `remove` waits for the newer one only; `stop()` waits for both. Throws `TypeError` for a bad pattern, what the bus throws
+   * `remove` waits for the newer one only; `stop()` waits for both. Throws `TypeError` for an invalid pattern, the bus's error
    * at `maxSubscribers`, and an error with `code: 'stopped'` after `stop()`.
    */
   add<const Pattern extends RoutePattern>(handler: HandlerFor<Bus, Pattern>): void {
@@ -100,16 +100,16 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Ends a handler: no call of it starts any more. Resolves when its calls under way have finished, also if the handler was
-   * removed before. Called by the handler itself before its first `await`, it does not wait for that call.
+   * Removes a handler. Resolves when its running calls finish, even if it was already removed. If the handler calls
+   * this before its first `await`, that call is not awaited.
    */
   async remove(handler: object): Promise<void> {
     await this.#subscribers.get(handler)?.close()
   }
 
   /**
-   * Ends all handlers, for good: no call starts any more, and what waits is dropped. Resolves when the calls under way have
-   * finished, as does every later `stop()`. Called by a handler before its first `await`, it does not wait for that call.
+   * Stops all handlers permanently and discards queued events. Every call to `stop()` resolves when running handlers
+   * finish. If a handler calls this before its first `await`, that call is not awaited.
    */
   stop(): Promise<void> {
     this.#isStopped = true

@@ -20,11 +20,11 @@ export interface Reply<Event extends BusEvent = BusEvent> {
 
 export interface WaiterOptions {
   readonly type: string
-  /** The reply's path, exactly. Left out, any path or none. */
+  /** The exact path of the reply. If omitted, the path is not checked. */
   readonly path?: string | undefined
   /** Milliseconds from `prepare` on, default 30,000; 0 or `Infinity` = no limit. */
   readonly timeoutMs?: number | undefined
-  /** Asked about each event that matches. What it throws ends this wait alone. */
+  /** A predicate called for each matching event. An exception rejects only this wait. */
   readonly where?: ((event: never) => boolean) | undefined
   readonly signal?: AbortSignal | undefined
 }

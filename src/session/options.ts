@@ -20,20 +20,20 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
   stallTimeoutMs?: number | undefined
   limits?: SessionLimits | undefined
   /**
-   * Returns the message for a frame, or undefined where none is to be sent. Default: the frame itself. Called once per frame
+   * Returns the message for a frame, or undefined if none is to be sent. Default: the frame itself. Called once per frame
    * and transport. An error is reported as `callback_error` and counts as undefined.
    */
   translate?: ((frame: EventIn<Bus> | ControlFrame) => unknown) | undefined
   /**
-   * The transport is gone, or is closed next; the session stays for `graceMs`. An error of this hook, as of every other, is
-   * reported as `callback_error`.
+   * Called when the transport has closed or is about to. The session stays open for `graceMs`. Exceptions in any hook
+   * are reported as `callback_error`.
    */
   onDetach?: (() => void) | undefined
-  /** A transport was attached within the grace. Not called for a session's first one. */
+  /** Called when a transport attaches during the grace period, but not for the session's first transport. */
   onReclaim?: (() => void) | undefined
-  /** A transport took the place of another one, which is closed next. */
+  /** Called when a transport replaces another, before the old one is closed. */
   onReplace?: (() => void) | undefined
-  /** The grace is over and no transport came. `onClose` follows. */
+  /** Called when the grace period expires without a new transport. `onClose` follows. */
   onExpire?: (() => void) | undefined
   /** `cancel` was called, and the signal is aborted. */
   onCancel?: ((reason: unknown) => void) | undefined
@@ -41,7 +41,7 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
   onClose?: ((reason: string | undefined) => void) | undefined
 }
 
-/** Bounds of the replies that a session keeps until a client has confirmed them. `Infinity` = no bound. */
+/** Limits on replies retained until the client acknowledges them. `Infinity` disables a limit. */
 export interface SessionLimits {
   /** Default 256. */
   maxReplies?: number | undefined
@@ -51,8 +51,8 @@ export interface SessionLimits {
 
 export interface AttachOptions {
   /**
-   * The client's cursor: the events after it are replayed, with 0 all that the bus retains. Without a cursor, the session
-   * goes on after what the last transport took. So give 0 for a new page that is to have the whole stream.
+   * Replays the events after this ID. Pass 0 to replay all retained events, for example for a new page. Default:
+   * resumes after the last message that the previous transport accepted.
    */
   lastEventId?: number | undefined
   /** The epoch that `lastEventId` belongs to; ignored without one. */

@@ -7,9 +7,9 @@ import { ReplyBudget } from './replies.ts'
 import { adopt, ResumableSession, type SessionOwner } from './session.ts'
 
 export interface SessionRegistryOptions {
-  /** Sessions at a time, default `Infinity`. */
+  /** Maximum concurrent sessions. Default: `Infinity`. */
   maxSessions?: number | undefined
-  /** UTF-8 bytes of the replies that all sessions keep together, default 64 MiB; `Infinity` = no bound. */
+  /** UTF-8 bytes of the replies that all sessions keep together, default 64 MiB; `Infinity` = no limit. */
   maxReplyBytes?: number | undefined
   /**
    * When unsent replies fill `maxReplyBytes`, close the session that holds the most, instead of the one that replies next. A client
@@ -25,15 +25,15 @@ const REGISTRY_OPTIONS: OptionNames<SessionRegistryOptions> = {
 }
 
 /**
- * Sessions by their id, and a bound for the bytes of their replies together. Where a reply does not fit, replies that a
- * transport took before are dropped, those of its own session first. Where none is left to drop, that session is closed.
+ * Manages sessions by ID and limits the total size of their replies. If a reply does not fit, replies already sent are
+ * dropped, starting with the same session's. If none remain, that session is closed.
  */
 export class SessionRegistry {
   readonly #sessions = new Map<string, ResumableSession>()
   readonly #maxSessions: number
   readonly #owner: SessionOwner
 
-  /** Throws `TypeError` or `RangeError` naming the option. */
+  /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: SessionRegistryOptions = {}) {
     warnOfMisspelledOptions(options, REGISTRY_OPTIONS)
     this.#maxSessions = option(options, 'maxSessions', 'number', Infinity)
@@ -51,9 +51,9 @@ export class SessionRegistry {
   }
 
   /**
-   * Makes a session and keeps it until it is closed. Throws an error with `code: 'session_exists'` where a session has this
-   * id, with `code: 'session_limit_exceeded'` at `maxSessions`, and what `new ResumableSession` throws; then nothing has
-   * changed.
+   * Creates a session and tracks it until it closes. Throws with `code: 'session_exists'` for a duplicate ID and
+   * `code: 'session_limit_exceeded'` at `maxSessions`. Errors from `new ResumableSession` propagate. A failed call has
+   * no effect.
    */
   create<Bus extends BusLike>(options: SessionOptions<Bus>): ResumableSession {
     if (this.#sessions.has(check('options', options, 'object').id)) {
@@ -73,7 +73,7 @@ export class SessionRegistry {
     return this.#sessions.get(id)
   }
 
-  /** Returns false where there is no such session. */
+  /** Returns false if there is no such session. */
   close(id: string, reason?: string): boolean {
     const session = this.get(id)
     session?.close(reason)

@@ -138,18 +138,18 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Makes `transport` the one that the session sends to. With a cursor, the client gets every event after it once, in order,
-   * led by one `state_resync_required` where some are gone, and `replay_complete` after the last one. Without a cursor it
-   * gets what no transport took yet. Replies that the cursor does not confirm come in their place among the events; those
-   * that no event follows come after `replay_complete`.
+   * Makes `transport` the session's active transport. With a cursor, the client receives every later event once and in
+   * order, preceded by one `state_resync_required` if there is a gap and followed by `replay_complete`. Without a
+   * cursor, it receives everything not yet sent. Unacknowledged replies keep their position among the events; those
+   * after the last event follow `replay_complete`.
    *
-   * The transport that was attached is closed as `session_taken_over`, so that its client stays away. Where both clients came
-   * with a cursor, it is closed without a reason: they may be one client, whose older request comes late. Should both come
-   * back, one of them gets `session_taken_over` after all. On a closed session the new transport is closed as `gone`.
+   * The previous transport is closed with `session_taken_over`, so its client does not reconnect. If both clients sent
+   * a cursor, it is closed without a reason, because they may be one client with a delayed request. If both then
+   * reconnect, one receives `session_taken_over`. On a closed session, the new transport is closed with `gone`.
    *
-   * Returns false where the transport is not attached: closed session, transport already over (nothing changes), no
-   * subscriber slot on the bus (it is closed with the error's code; the session stays), or a hook that closed the session or
-   * attached another one. Throws `TypeError` or `RangeError` naming the option, and then nothing has changed.
+   * Returns false if the session is closed, the transport is already closed (no effect), the bus is at its subscriber
+   * limit (the transport is closed with the error's code; the session stays open), or a hook closed the session or
+   * attached another transport. An invalid option throws a `TypeError` or `RangeError` and has no effect.
    */
   attach(transport: TransportStream, options: AttachOptions = {}): boolean {
     checkTransport(transport)
@@ -181,13 +181,13 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Sends a message that is no event: after every event that was published before, ahead of those that come later. Replies
-   * keep their order. A reply is kept until a client's cursor confirms it, and is sent again to a client whose cursor does
-   * not, so clients must drop one that they have. `message` is kept, not copied.
+   * Sends a non-event message, ordered after earlier events and replies and before later ones. A reply is retained and
+   * resent on reconnect until the client's cursor acknowledges it, so clients must deduplicate replies. `message` is
+   * not copied.
    *
-   * Returns false where the session is closed, or is closed by this reply: a reply that no transport has taken is never
-   * dropped, so a session that would exceed its limits ends with `reply_limit_exceeded`. Throws `TypeError` for a message
-   * that JSON cannot carry, with `code: 'too_deep'` if it is nested more than 512 levels deep.
+   * Returns false if the session is closed or this reply closes it. Unsent replies are never dropped, so a session that
+   * would exceed its limits closes with `reply_limit_exceeded`. Throws a `TypeError` if the message is not
+   * JSON-serializable, with `code: 'too_deep'` beyond 512 levels of nesting.
    */
   reply(message: unknown): boolean {
     const bytes = bytesOf(message)
@@ -210,10 +210,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     if (!this.#isClosed) this.#controller = new AbortController()
   }
 
-  /**
-   * Ends the session at once, and its transport after what was sent, with `reason` if there is one. A second call does
-   * nothing.
-   */
+  /** Closes the session immediately, and its transport after flushing, with the optional `reason`. Idempotent. */
   close(reason?: string): void {
     this.#end(reason)
   }

@@ -26,12 +26,12 @@ const CLOSED_WITH_REASON = 4000
 const MAX_REASON_BYTES = 123
 
 /**
- * A WebSocket as the transport of a session. Each message is sent as one text of JSON, without its id, so a client has no
- * cursor unless the messages carry one.
+ * Wraps a WebSocket as a session transport. Each message is a JSON text frame without its ID, so the client has a
+ * cursor only if the messages include one.
  *
- * `send` settles when the message has left (`ws`), or when the socket holds little (platform). It rejects with
- * `code: 'transport_closed'` on a socket that is closing or closed. A reason for closing goes into the close frame, with the
- * code 4000. Throws `TypeError` where `socket` is not a socket.
+ * `send` resolves when the message is written (`ws`) or the send buffer is low (native WebSocket). It rejects with
+ * `code: 'transport_closed'` if the socket is closing or closed. A close reason is sent with code 4000. Throws a
+ * `TypeError` if `socket` is not a WebSocket.
  */
 export function wsTransport(socket: WebSocketLike): TransportStream {
   for (const name of ['send', 'close', 'addEventListener'] as const) {

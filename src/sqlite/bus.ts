@@ -72,27 +72,27 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     if (log.hasEnded) super.end()
   }
 
-  /** The id of the last event. What was published in this turn of the event loop is stored and delivered first. */
+  /** The ID of the last event. What was published in this turn of the event loop is stored and delivered first. */
   override get lastEventId(): number {
     this.#file.queue.settle()
     return super.lastEventId
   }
 
-  /** The oldest retained id, or the next id where nothing is retained. */
+  /** The oldest retained ID, or the next ID if nothing is retained. */
   override get earliestAvailableId(): number {
     this.#file.queue.settle()
     return super.earliestAvailableId
   }
 
   /**
-   * Stores an event, and gives it to every subscriber when the present turn of the event loop ends. Never throws.
+   * Stores an event and delivers it at the end of the current event loop turn. Never throws.
    *
-   * Returns the event, with its id, at once. Returns undefined where `EventBus.publish` does, where JSON cannot carry the data,
-   * and where the file does not take the event: the diagnostic `event_rejected` then has the reason `not_stored`, and the error.
+   * Returns the event and its ID synchronously. Returns undefined in the same cases as `EventBus.publish`, if the data
+   * is not JSON-serializable, or if the write fails. A failed write reports `event_rejected` with the reason
+   * `not_stored` and the error.
    *
-   * Publishes of one turn share a transaction. If that fails after their return, their events keep their ids, and reach
-   * subscribers as soon as the file takes them. The diagnostic `backend_unavailable` says so; if the process ends before, they
-   * are lost.
+   * Publishes in one turn share a transaction. If it fails after they return, `backend_unavailable` is reported. The
+   * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first.
    */
   override publish(input: PublishInput<Events>): EventOf<Events> | undefined {
     if (this.#isOver) return undefined
@@ -120,14 +120,14 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     else this.#hub.reject({ ...rejection('not_stored', type), error })
   }
 
-  /** Ends the events of this key, as `EventBus.end` does: for every bus that has it open, and also after a restart. */
+  /** Like `EventBus.end`, but applies to every bus with this key and persists across restarts. */
   override end(): void {
     if (!this.#isOver) this.#file.queue.end(this.#log)
   }
 
   /**
-   * Stores what was published, and ends everything on this bus, as `EventBus.close` does. The events stay in the file. The last
-   * bus of a file closes it.
+   * Flushes pending events, then closes like `EventBus.close`. Events stay in the file, which is closed with its last
+   * bus.
    */
   override close(options: CloseOptions = {}): void {
     checkCloseOptions(options)
@@ -146,7 +146,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     return this.#log.earlierEpochs?.get(epoch) ?? 0
   }
 
-  /** For `createProjection`. Throws `SqliteBusError` where the file cannot be read. */
+  /** For `createProjection`. Throws `SqliteBusError` if the file cannot be read. */
   keepState(name: string, read: () => StateText | undefined): ReturnType<StateKeeper['keepState']> {
     const log = this.#log
     const state = { name, read, storedId: undefined }

@@ -1,4 +1,4 @@
-/** Why a file of events cannot be opened, or does not take an event. */
+/** Why the database could not be opened or written to. */
 export type SqliteBusErrorCode =
   /** Another process has it, or another connection of this one. */
   | 'file_in_use'
@@ -14,7 +14,7 @@ export type SqliteBusErrorCode =
   /** This runtime has no SQLite that can be loaded: pass `database`. */
   | 'sqlite_missing'
 
-/** Says why a file cannot be used. `cause` is the error of SQLite, where there was one. */
+/** The database cannot be used. `cause` is the SQLite error, if any. */
 export class SqliteBusError extends Error {
   readonly code: SqliteBusErrorCode
 

@@ -13,15 +13,15 @@ export { SqliteBusError, type SqliteBusErrorCode } from './errors.ts'
 export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
 
 /**
- * Opens the bus of a key, with the epoch, the ids and the events that it had. All buses of a process and file share one
- * connection; buses with the same key are one bus.
+ * Opens the bus for a key and restores its epoch, IDs and events. All buses in a process share one connection per file,
+ * and buses with the same key share events.
  *
- * `publish` is that of `EventBus`: it returns the event with its id at once. Subscribers get it at the end of the present turn
- * of the event loop, when it is stored. Where the file does not take it, `publish` returns undefined, and the diagnostic
- * `event_rejected` has the reason `not_stored` and the error. Data must be JSON, and comes back as JSON made it after a restart.
+ * As on `EventBus`, `publish` returns the event and its ID synchronously. Subscribers receive it once it is stored, at
+ * the end of the current event loop turn. If the write fails, `publish` returns undefined and reports `event_rejected`
+ * with the reason `not_stored` and the error. Data must be JSON-serializable and is restored from JSON after a restart.
  *
- * Throws `TypeError` or `RangeError` naming a bad option, and `SqliteBusError` where the file cannot be used: its `code` is
- * `file_in_use` where another process has it. Nothing is held then.
+ * Throws a `TypeError` or `RangeError` for an invalid option, and `SqliteBusError` if the file cannot be used
+ * (`code: 'file_in_use'` if another process has it open). A failed call holds no resources.
  */
 export function createSqliteBus<Events extends EventMap<Events> = AnyEvents>(
   options: SqliteBusOptions,

@@ -16,23 +16,23 @@ interface DiagnosticCallback {
 }
 
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
-  /** As for `EventBus`. Also called when the file does not take events that were published, and when it does again. */
+  /** See `EventBus`. Also called when writing published events fails or recovers. */
   onDiagnostic?: DiagnosticCallback['call'] | undefined
-  /** The path of the file, which is made where there is none. Opened with `node:sqlite` or `bun:sqlite`. */
+  /** Path to the database file, which is created if needed. Opened with `node:sqlite` or `bun:sqlite`. */
   file?: string | undefined
   /**
-   * Instead of `file`: an open database of `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite`. It stays yours to close,
-   * after its last bus.
+   * Alternative to `file`: an open `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite` database. Close it
+   * yourself after closing its last bus.
    */
   database?: SqliteDatabase | undefined
   /** The name of the bus in the file. Buses with the same key are one bus. */
   key: string
-  /** How many milliseconds the events outlive the last open bus of their key. Default 0: they stay. */
+  /** Milliseconds until a key's events expire after its last bus closes. Default: 0 (never). */
   ttlMs?: number | undefined
   /**
-   * What the events of a file survive. `'process'`, the default: the death of the process. If the machine goes down, the last
-   * ones may be missing, and the epoch is a new one. `'machine'`: that too, but each transaction waits for the disk. It then
-   * does so for all buses of the file.
+   * `'process'` (default): events survive a process crash. After a machine crash, the latest events may be lost and the
+   * epoch changes. `'machine'`: events survive both, but every transaction waits for the disk, for all buses in the
+   * file.
    */
   durability?: Durability | undefined
 }

@@ -19,13 +19,17 @@ import { cursorBlock, frameBlock } from './block.ts'
 export type { Cursor, CursorInput }
 
 export interface SseFrameOptions {
-  /** Written into the id, `<epoch>:<id>`, so that a browser's cursor survives a restart. Default: the bare id. */
+  /**
+   * Writes IDs as `<epoch>:<id>`, so that a cursor from before a restart can be recognized. Default: the numeric ID
+   * alone.
+   */
   readonly epoch?: string | undefined
   /** `envelope`, the default: the whole frame, keys in the order of the envelope. `payload`: `frame.data` alone. */
   readonly data?: 'envelope' | 'payload' | undefined
   /**
-   * Whether the `event:` line is written. Default: true for `envelope`, false for `payload`. A control frame has it
-   * always; the types `error` and `open` have it never, since they would reach a page's connection handlers.
+   * Whether to write the `event:` line. Default: true for `envelope`, false for `payload`. Always written for control
+   * frames. Never written for the types `error` and `open`, which would trigger the connection handlers of an
+   * `EventSource`.
    */
   readonly event?: boolean | undefined
 }
@@ -34,9 +38,9 @@ const FRAME_OPTIONS: OptionNames<SseFrameOptions> = { epoch: true, data: true, e
 
 /** At least one field. */
 export interface SseFields {
-  /** 1 to 256 characters of printable ASCII without a blank at an end. */
+  /** 1 to 256 printable ASCII characters, without leading or trailing spaces. */
   readonly id?: string | undefined
-  /** No CR, LF or NUL. Empty: the line is left out, which means the same (§ 9.2.6). */
+  /** Must not contain CR, LF or NUL. An empty string omits the line, which is equivalent (§ 9.2.6). */
   readonly event?: string | undefined
   /** Any text; each CRLF, LF and CR arrives as one LF. */
   readonly data?: string | undefined
@@ -52,14 +56,15 @@ const ONE_LINE = /^[^\r\n\0]*$/
 const EPOCH = /^[\w-]{1,64}$/
 
 /**
- * One frame of a bus as one block: `id: 7`, `event: <type>`, `data: <JSON>` and a blank line.
+ * Formats a frame as an SSE block: `id: 7`, `event: <type>`, `data: <JSON>` and a blank line.
  *
- * Only an event gets an `id:` line, so no control frame ever moves a client's cursor (§ 9.2.6: the last event ID changes
- * where a block has an `id` field). `data` is `null` where JSON gives nothing (undefined, a function, a symbol). The JSON of
- * a frame that came from a bus is made once, however often it is formatted; a frame written by hand is encoded each time.
+ * Only events get an `id:` line, so control frames never move a client's cursor (HTML Standard § 9.2.6). Data with no
+ * JSON representation (undefined, a function, a symbol) becomes `null`. JSON is cached for frames from a bus; other
+ * frames are serialized on each call.
  *
- * @throws TypeError for a wrong option; a frame whose id is not an integer from 0 to 2^53 − 1, or whose type has CR, LF or
- * NUL. Throws what `JSON.stringify` throws for the data, and a `RangeError` with `code: 'too_deep'` beyond 512 levels of nesting.
+ * @throws TypeError for an invalid option, an ID that is not an integer from 0 to 2^53 − 1, or a type containing CR, LF
+ * or NUL.
+ * @throws RangeError with `code: 'too_deep'` beyond 512 levels of nesting. Errors from `JSON.stringify` propagate.
  */
 export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
   warnOfMisspelledOptions(options, FRAME_OPTIONS)
@@ -73,14 +78,13 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
 }
 
 /**
- * The **cursor block**, `id: <cursor>`, `event: cursor`, an empty `data:` and a blank line: moves the cursor of every
- * known client and shows nothing to `onmessage`.
+ * Formats a **cursor block**: `id: <cursor>`, `event: cursor`, an empty `data:` and a blank line. It moves the client's
+ * cursor without triggering `onmessage`.
  *
- * By the standard, a block with an `id:` line alone moves the cursor (§ 9.2.6), but Firefox, WebKit and several parsers
- * ignore a block without a data line. With an empty `data:` line they dispatch it, so it needs a name that no page listens
- * for: a listener for `message` does not hear it.
+ * The standard requires only the `id:` line (§ 9.2.6), but Firefox, WebKit and several parsers ignore blocks without
+ * data. The empty `data:` line makes them dispatch the block, and the event name hides it from `message` listeners.
  *
- * @throws TypeError where `id` is not an integer from 0 to 2^53 − 1 or `epoch` not of the form [A-Za-z0-9_-]{1,64}.
+ * @throws TypeError if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not match [A-Za-z0-9_-]{1,64}.
  */
 export function formatSseCursor({ id, epoch }: CursorInput): string {
   checkCursor(id, epoch)
@@ -88,15 +92,15 @@ export function formatSseCursor({ id, epoch }: CursorInput): string {
 }
 
 /**
- * One block from strings, the low-level form. Fields that are undefined are left out; a block without data dispatches
- * nothing, and moves the cursor or sets the reconnection time all the same (§ 9.2.6).
+ * Formats an SSE block from raw fields, omitting undefined ones. A block without data dispatches no event, but still
+ * sets the cursor or the reconnection time (HTML Standard § 9.2.6).
  *
- * `data` is split at CRLF, LF and CR and nowhere else (U+2028 is a character like any other), one `data:` line each, so
- * that a conforming parser gives it back with every break, as LF, and every leading space.
+ * `data` is split into `data:` lines at CRLF, LF and CR only (not U+2028). A conforming parser restores every line
+ * break as LF and preserves leading spaces.
  *
- * @throws TypeError for a field of a wrong type; CR, LF or NUL in `id` or `event`; an `id` that is empty, longer than 256
- * characters, not printable ASCII or with a blank at an end (clients send it back in a header); a `retry` that is not an
- * integer ≥ 0; and where no field is left.
+ * @throws TypeError if no field is set, a field has the wrong type, `event` contains CR, LF or NUL, `retry` is not an
+ * integer ≥ 0, or `id` is not 1 to 256 printable ASCII characters without leading or trailing spaces (clients send it
+ * back in a header).
  */
 export function formatSseFields(fields: SseFields): string {
   warnOfMisspelledOptions(fields, FIELDS)
@@ -111,19 +115,19 @@ export function formatSseFields(fields: SseFields): string {
 }
 
 /**
- * A comment, one `: line` per line of the text, and a blank line. Clients ignore it, whatever it says (§ 9.2.6); it keeps
- * proxies from closing an idle connection (§ 9.2.7).
+ * Formats an SSE comment: each line prefixed with a colon, then a blank line. Clients ignore comments (§ 9.2.6), but
+ * they keep proxies from closing idle connections (§ 9.2.7).
  *
- * @throws TypeError where `comment` is no text.
+ * @throws TypeError if `comment` is not a string.
  */
 export function formatSseComment(comment: string): string {
   return `${prefixed(': ', checkText('comment', comment))}\n`
 }
 
 /**
- * `retry: <ms>` and a blank line: how long a client waits before it reconnects (§ 9.2.6).
+ * Formats `retry: <ms>` and a blank line, which sets the client's reconnection delay (§ 9.2.6).
  *
- * @throws TypeError where `retry` is not an integer ≥ 0, also for a string of digits.
+ * @throws TypeError if `retry` is not an integer ≥ 0. Numeric strings are rejected.
  */
 export function formatSseRetry(retry: number): string {
   return `retry: ${checkInteger('retry', retry)}\n\n`

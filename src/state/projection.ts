@@ -44,25 +44,26 @@ const MIN_RETRY_MS = 1000
 const MAX_RETRY_MS = 30_000
 
 export interface ProjectionOptions<State, Event = BusEvent> {
-  /** The state before the first event of the bus. It is frozen, with everything in it. */
+  /** The state before the first event. It is deeply frozen. */
   initial: State
-  /** Returns the state after an event, which it gets as pages do: as JSON carries it. It must not change the state that it is given. */
+  /**
+   * Returns the next state without mutating the current one. Receives events as clients do, after a JSON round trip.
+   */
   reduce: (state: State, event: Event) => State
   /**
-   * Returns the state to begin with, and the id of the last event in it; or nothing where there is none yet, which means
-   * `initial`. Called when the projection is created, again if the bus has lost events, and, after a while, if it failed or took
-   * longer than a minute.
+   * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and
+   * whenever the bus loses events. Retried after a delay if it fails or takes longer than a minute.
    */
   load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**
-   * Stores what `load` is to return, in this process or the next. Called a second after an event, with all that came meanwhile,
-   * not before the last call has settled, and at the end for what is not saved yet. One that fails is repeated. Needs `load`.
+   * Persists the state for `load`. Called one second after an event with the latest state, and on close if there are
+   * unsaved changes. Calls never overlap, and failures are retried. Requires `load`.
    */
   save?: ((snapshot: PlacedSnapshot<State>) => unknown) | undefined
   /**
-   * On a bus in a file or on Redis: has the bus store the state, under this name, so that no restart loses it. The name is for one
-   * projection of the bus. Give it another one when you change what `reduce` makes of events. `load` is then only called where no
-   * state is stored, or one that is too old.
+   * Persists the state under this name on a SQLite or Redis bus, so that it survives restarts. The name must be unique
+   * per bus; change it when the behavior of `reduce` changes. `load` is then called only if the stored state is missing
+   * or too old.
    */
   storeAs?: string | undefined
 }
@@ -77,24 +78,25 @@ const PROJECTION_OPTIONS: OptionNames<ProjectionOptions<unknown>> = {
 
 type LoadedSnapshot<State> = Snapshot<State> | null | undefined
 
-/** A state that follows a bus. `value` and `lastEventId` belong together whenever they are read. */
+/** State derived from a bus. `value` and `lastEventId` are always consistent with each other. */
 export interface Projection<State> extends ProjectedState<State> {
-  /** Stops following. The state stays as it is. */
+  /** Stops applying events and keeps the current state. */
   close(): void
 }
 
 /**
- * Keeps a state up to date with a bus, to be given to `serveSse` or `sseResponse` as `snapshot`. Make one per bus, not one per
+ * Derives state from a bus. Pass the result to `serveSse` or `sseResponse` as `snapshot`. Create one per bus, not per
  * request.
  *
- * It begins with the events that the bus still has. If the first ones are gone, as at some time on Redis and in a file, it needs
- * `storeAs`, or `load`. Without them `ready` rejects with `code: 'snapshot_too_old'`, and clients get a `stream_error`. If `reduce`
- * throws or returns no state, `value` stays as it was before that event, and `ready` rejects with the error. Each failure is
- * reported to the bus as `callback_error`.
+ * Starts from the retained events. If the earliest events were dropped, as eventually happens with Redis and SQLite, it
+ * requires `storeAs` or `load`. Otherwise `ready` rejects with `code: 'snapshot_too_old'` and clients receive
+ * `stream_error`. If `reduce` throws or returns no state, `value` keeps its previous state and `ready` rejects with the
+ * error. Each failure is reported to the bus as `callback_error`.
  *
- * It takes no subscriber's slot on an `EventBus`, and does not keep a bus in its `BusRegistry`. It lives as long as the bus.
+ * A projection lives as long as its bus. It does not count as a subscriber on an `EventBus` or keep a bus in a
+ * `BusRegistry`.
  *
- * Throws `TypeError` naming the option.
+ * Throws a `TypeError` for an invalid option.
  */
 export function createProjection<State, Event = BusEvent>(
   bus: BusLike,

@@ -27,9 +27,9 @@ import { type StateHandler, StateReader } from './state-reader.ts'
 export type StoreStatus = 'connecting' | 'live' | 'reconnecting' | 'closed'
 
 export interface StoreOptions<State, Event = BusEvent> extends SseOptions {
-  /** The state until the server's has come. It is frozen, with everything in it. */
+  /** The state until the first snapshot arrives. It is deeply frozen. */
   initial: State
-  /** Returns the state after an event. It must not change the state that it is given, which is frozen once it was read. */
+  /** Returns the next state without mutating the current one, which is frozen once it has been read. */
   reduce: (state: State, event: Event) => State
   /**
    * Connects only while the store has listeners, and resumes from its cursor when it gets one again; default false. Creating a lazy
@@ -46,43 +46,39 @@ const STORE_OPTIONS: OptionNames<StoreOptions<unknown>> = {
   lazy: true,
 }
 
-/** None of its functions needs `this`. */
+/** A client-side store. Its methods can be called unbound. */
 export interface StateStore<State> {
-  /** The present state: the same value until it changes. */
+  /** The current state: the same value until it changes. */
   readonly getSnapshot: () => State
-  /**
-   * Calls back when the state or the status has changed, once for all events that came together. Returns a function that ends
-   * this.
-   */
+  /** Calls the listener when the state or status changes, once per batch of events. Returns an unsubscribe function. */
   readonly subscribe: (listener: () => void) => () => void
   readonly status: StoreStatus
   /** Why the store ended. Undefined while it runs, after `close()`, and when the bus has ended. */
   readonly error: unknown
   /** Resolves when the store is live for the first time. Rejects if it ends before. */
   readonly ready: Promise<void>
-  /** Ends the stream. The state stays, and no listener is called any more. */
+  /** Closes the stream, keeps the current state and stops notifying listeners. */
   readonly close: () => void
 }
 
 /**
- * Shows the state of a server in a page. The server is `serveSse` or `sseResponse` with the option `snapshot`: the stream brings
- * the state first, and then each event that changes it, once and in order. Where events are gone, it brings the state again.
+ * Mirrors server state on the client. Requires `serveSse` or `sseResponse` with the `snapshot` option. The store
+ * receives a snapshot, then each event once and in order, and a new snapshot after a gap.
  *
  * ```ts
  * const store = createStore('/events', { initial: 0, reduce: (total, { data }: BusEvent<'paid', number>) => total + data })
  * store.subscribe(() => show(store.getSnapshot()))
  * ```
  *
- * The store may show an old state while it reconnects, but none that the server never had. It reconnects like `connectBus`, whose
- * options it takes. With the state of an earlier page as `initial` and the cursor of its last event as `lastEventId`, it goes on
- * from there.
+ * The state may be stale while reconnecting, but is always one that the server had. The store reconnects like
+ * `connectBus` and accepts its options. To resume from a saved state, pass it as `initial` and its cursor as
+ * `lastEventId`.
  *
- * It ends with an `error` where its state would be wrong: if the server sends no state, or one that is larger than
- * `maxBufferSize`, and if `reduce` throws.
+ * Closes with an `error` if the server sends no snapshot, the snapshot exceeds `maxBufferSize`, or `reduce` throws.
  *
- * With a relative URL outside browsers, where a server renders the page, it opens no connection and keeps `initial`.
+ * With a relative URL outside a browser, as in server-side rendering, it does not connect and keeps `initial`.
  *
- * Throws `TypeError` or `RangeError` naming the option.
+ * Throws a `TypeError` or `RangeError` for an invalid option.
  */
 export function createStore<State, Event = BusEvent>(
   url: string | URL,

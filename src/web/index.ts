@@ -19,16 +19,15 @@ export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } fr
 export type { SseTransportOptions } from './transport.ts'
 
 /**
- * Answers a request with a stream of the bus (HTML standard, § 9.2): `retry:`, a cursor block for a client that brought no
- * cursor, then the events that it missed, then those that come.
+ * Returns an SSE response that streams the bus (HTML Standard § 9.2): `retry:`, a cursor block if the client sent no
+ * cursor, missed events, then live events.
  *
- * It subscribes before it returns, so that the next event is in the stream. The status is 200; 204 if the bus has ended
- * and the client has everything, which stops an `EventSource`; 400 and 503 as the options say. Throws `TypeError` or
- * `RangeError` naming a bad option; then nobody is subscribed. Nothing is thrown later.
+ * Subscribes synchronously, so the next published event is included. The status is 200, or 204 if the bus has ended and
+ * the client is up to date, which stops an `EventSource`. See the options for 400 and 503. An invalid option throws a
+ * `TypeError` or `RangeError` and leaves no subscription. Nothing is thrown later.
  *
- * A client is slow only if it takes no bytes. Events that come faster than it reads stay in the ring, and it gets them
- * from there; it is evicted if the ring no longer holds the next one. A client that takes nothing for `stallTimeoutMs` is
- * cut off.
+ * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
+ * client that reads nothing for `stallTimeoutMs` is disconnected.
  */
 export function sseResponse<Events = AnyEvents>(
   bus: BusLike,
@@ -43,9 +42,9 @@ export function sseResponse<Events = AnyEvents>(
 }
 
 /**
- * An SSE response that a session sends its messages to. `Last-Event-ID` is the session's business: parse it with
- * `parseCursor` and give it to `session.attach`. HEAD and OPTIONS get no body, and a transport that is over. Throws `TypeError` or
- * `RangeError` naming a bad option.
+ * Creates an SSE transport for a session. It does not read `Last-Event-ID`: parse that with `parseCursor` and pass it
+ * to `session.attach`. HEAD and OPTIONS requests get no body and a closed transport. Throws a `TypeError` or
+ * `RangeError` for an invalid option.
  */
 export function sseTransport(
   request: Request,

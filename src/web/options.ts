@@ -7,15 +7,15 @@ import type { OptionNames } from '../internal/misspelled-options.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
 
-/** Headers as frameworks keep them, too: with numbers, with lists for headers that come several times, and with gaps. */
+/** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */
 export type ResponseHeaders =
   | Readonly<Record<string, string | number | readonly string[] | undefined>>
   | Headers
 
 export interface StreamOpened {
-  /** The cursor that the client brought, if it was a valid one. */
+  /** The cursor that the client sent, if valid. */
   readonly cursor: Cursor | undefined
-  /** It brought one, and the stream goes on from there. */
+  /** Whether the stream resumed from the client's cursor. */
   readonly resumed: boolean
 }
 
@@ -25,43 +25,43 @@ export interface StreamClosed {
   readonly frames: number
   /** Bytes of the body written, heartbeats included. */
   readonly bytes: number
-  /** The last id written, in an event or a cursor block. */
+  /** The last ID written, in an event or a cursor block. */
   readonly lastId: number | undefined
 }
 
 /**
- * Options of both `sseResponse` and `serveSse`: those of `subscribe`, but for the cursor, which the client brings, and
- * `onEvicted`, since a client that takes bytes is not evicted for a full queue.
+ * Options for `sseResponse` and `serveSse`. Includes the `subscribe` options except the cursor, which the client sends,
+ * and `onEvicted`, because a full queue does not evict a client that keeps reading.
  */
 export interface SseStreamOptions<Events = AnyEvents>
   extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted'> {
   /** Ends this stream. An abort reason `{ code, error }` of two strings is written as `stream_error`. */
   signal?: AbortSignal | undefined
   /**
-   * The state that the events change: a projection, or a function that returns `{ data, lastEventId, epoch? }`, also
-   * asynchronously. The stream begins with it, as a `snapshot` frame, and the events after it follow. A client that has missed
-   * events gets it again, after `state_resync_required`; one that resumes without a gap does not.
+   * The state to send: a projection, or a sync or async function that returns `{ data, lastEventId, epoch? }`. The
+   * stream starts with a `snapshot` frame, followed by later events. A reconnecting client receives a new snapshot,
+   * after `state_resync_required`, only if there is a gap.
    *
-   * What a function returns is for this request alone. A projection is the same for all clients, so it is a `TypeError` beside
-   * `filter`, and so is any `snapshot` beside `from`. If there is no state within a minute, or three further ones are older than
-   * the ring too, the stream ends with `stream_error`. `onDiagnostic` of the bus gets a `callback_error`: one for each failed
-   * call of a function, and one in all for a projection that failed.
+   * A function's result applies to this request only. A projection is shared by all clients, so combining it with
+   * `filter` throws a `TypeError`, as does combining any `snapshot` with `from`. The stream ends with `stream_error` if
+   * no state arrives within a minute, or if the state is still older than the ring buffer after three retries. The
+   * bus's `onDiagnostic` receives a `callback_error` for each failed call, or once for a failed projection.
    */
   snapshot?: SnapshotOption | undefined
   /**
    * Names what `snapshot` and `filter` depend on, such as the user's team or role; any string. If it differs from the view of the
    * client's last connection, the client gets `state_resync_required` and a fresh snapshot. Only a hash of it is sent, in place of
-   * the epoch in the ids. `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
+   * the epoch in the IDs. `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
    */
   view?: string | undefined
   /**
-   * `'epoch'` (default) writes `id: <epoch>:<id>`, which survives a restart of the bus; `'id'` the bare id. `false` writes no
-   * ids and no cursor blocks: a client that reconnects gets what comes from then on.
+   * `'epoch'` (default) writes `id: <epoch>:<id>`, so that a bus restart is detected. `'id'` writes the numeric ID
+   * alone. `false` writes no IDs or cursor blocks, so a reconnecting client receives only new events.
    */
   cursor?: 'epoch' | 'id' | false | undefined
   /**
-   * `false` leaves out the cursor blocks (`event: cursor` with empty data), for clients that parse the data of every block.
-   * The ids stay. A client that has had no event yet then reconnects without a cursor. Default true.
+   * `false` omits the cursor blocks (`event: cursor` with empty data), for clients that parse the data of every block.
+   * The IDs stay. A client that has had no event yet then reconnects without a cursor. Default true.
    */
   cursorBlocks?: boolean | undefined
   /** `'envelope'` (default): the whole frame as JSON; `'payload'`: its `data` alone. */
@@ -69,31 +69,34 @@ export interface SseStreamOptions<Events = AnyEvents>
   /** Whether events have an `event:` line; default true for `'envelope'`, false for `'payload'`. */
   event?: boolean | undefined
   /**
-   * An idle stream gets a heartbeat every so many milliseconds, default 8000; 0 = none. The stream begins with a comment that
-   * says how often, by which our clients know when a connection is dead.
+   * Heartbeat interval on an idle stream. Default: 8000 ms; 0 disables heartbeats. An opening comment announces the
+   * interval, which this package's clients use to detect dead connections.
    */
   heartbeatMs?: number | undefined
-  /** The heartbeat as an event of that name, with `{}` for data and no id; default a comment. */
+  /** Sends heartbeats as events with this name, `{}` as data and no ID. Default: SSE comments. */
   heartbeatEvent?: string | undefined
-  /** The `retry:` of the stream in milliseconds, default 3000, or drawn from `[min, max]`; 0 = no such line. */
+  /** The `retry:` value in milliseconds, or `[min, max]` for a random one. Default: 3000; 0 omits the line. */
   retryMs?: number | readonly [number, number] | undefined
-  /** A client that takes nothing for so many milliseconds, while there is something for it, is cut off; default 30,000, 0 = never. */
+  /**
+   * Disconnects a client that reads nothing for this long while data is pending. Default: 30,000 ms; 0 disables the
+   * timeout.
+   */
   stallTimeoutMs?: number | undefined
-  /** How long a client may take to read the rest when the bus closes; default 500 ms, 0 = destroyed at once. */
+  /** How long a client may take to read the rest when the bus closes; default 500 ms, 0 = destroyed immediately. */
   closeTimeoutMs?: number | undefined
-  /** Further headers of the response. `TypeError` for those that belong to the connection. */
+  /** Additional response headers. Connection-specific headers throw a `TypeError`. */
   headers?: ResponseHeaders | undefined
-  /** A frame as one block of text, or undefined to leave it out. Asked once per event, function and epoch. */
+  /** Formats a frame as an SSE block, or returns undefined to skip it. Called once per event, function and epoch. */
   format?: ((frame: Frame<Events>) => string | undefined) | undefined
   /** The query parameter that may hold the cursor if the header is missing; default `lastEventId`. */
   lastEventIdParam?: string | undefined
-  /** A query parameter that may set `maxQueued`, from 16 to 2048; default none. Other values are answered 400. */
+  /** A query parameter that may set `maxQueued`, from 16 to 2048; default none. Other values get a 400. */
   maxQueuedParam?: string | undefined
   /** At the subscriber limit: `'frame'` (default) is a stream with one `stream_error`; `'status'` is 503. */
   onLimit?: 'frame' | 'status' | undefined
-  /** The head and the opening were written. What it throws is reported as `callback_error`. */
+  /** Called after the headers and the stream preamble are written. Exceptions are reported as `callback_error`. */
   onOpen?: ((opened: StreamOpened) => void) | undefined
-  /** The stream is over; once per response. What it throws is reported as `callback_error`. */
+  /** Called once per response, when the stream ends. Exceptions are reported as `callback_error`. */
   onClose?: ((closed: StreamClosed) => void) | undefined
 }
 
@@ -125,7 +128,7 @@ export const STREAM_OPTIONS: OptionNames<SseStreamOptions> = {
   onClose: true,
 }
 
-/** The options that every kind of stream has. They mean what they mean in `SseStreamOptions`. */
+/** Options shared by all stream types. See `SseStreamOptions`. */
 export interface CommonStreamOptions {
   heartbeatMs?: number | undefined
   retryMs?: number | readonly [number, number] | undefined

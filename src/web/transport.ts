@@ -10,9 +10,9 @@ import type { Bytes } from './encoder.ts'
 import { type CommonStreamOptions, checkServerOptions, HEARTBEAT } from './options.ts'
 
 export interface SseTransportOptions extends CommonStreamOptions {
-  /** Written into each id, `<epoch>:<id>`; default the bare id. */
+  /** Written into each ID, `<epoch>:<id>`; default the bare ID. */
   epoch?: string | undefined
-  /** `false` writes no ids, and the transport has no `cursor`. */
+  /** `false` writes no IDs, and the transport has no `cursor`. */
   cursor?: false | undefined
   /** `false`: the transport has no `cursor`, so that a session writes no cursor blocks. */
   cursorBlocks?: boolean | undefined

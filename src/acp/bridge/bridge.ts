@@ -35,40 +35,41 @@ import { SocketConnection } from './socket-connection.ts'
 
 export interface AcpBridgeStats {
   readonly connections: number
-  /** Sessions that have a stream, with a client or in their grace. */
+  /** Sessions with a stream, either connected or in their grace period. */
   readonly sessions: number
   /** Streams that a client reads, those of connections included. */
   readonly streams: number
-  /** Requests that wait for an answer, of clients and of agents. */
+  /** Client and agent requests awaiting a response. */
   readonly pending: number
 }
 
 export interface AcpBridge {
-  /** Answers one request of ACP over HTTP. Never rejects. */
+  /** Handles one ACP HTTP request. Never rejects. */
   handleRequest(request: Request): Promise<Response>
   /**
-   * Decides on a request for a WebSocket. Resolves with a function that takes the opened socket, or with the response that refuses
-   * it. Never rejects.
+   * Handles a WebSocket upgrade request. Resolves with a function that receives the open socket, or with an error
+   * response. Never rejects.
    */
   handleUpgrade(request: Request): Promise<Response | ((socket: ServerWebSocket) => void)>
-  /** Ends every connection: streams end cleanly, and agents are closed. From then on `initialize` is answered 503. */
+  /** Ends every connection: streams end cleanly, and agents are closed. From then on `initialize` gets a 503. */
   close(): Promise<void>
   stats(): AcpBridgeStats
 }
 
 /**
- * Serves ACP agents over Streamable HTTP and WebSockets (the wire of `@agentclientprotocol/sdk` 2.12), with connections that
- * survive a cut.
+ * Serves ACP agents over Streamable HTTP and WebSockets, with connections that survive disconnects. Uses the wire
+ * format of `@agentclientprotocol/sdk` 2.12.
  *
- * Notifications and requests of the agent have ids. A GET with `Last-Event-ID` gets what the client missed, each message once
- * and in order; what has left the ring is announced by one `_resumable_bus/state_resync_required`. A GET without
- * `Last-Event-ID` goes on after the last message that was sent. Answers have no id. They come after every message that was
- * sent before them, and come again until the client has confirmed them.
+ * Agent notifications and requests have event IDs. A GET with `Last-Event-ID` receives missed messages once and in
+ * order; one `_resumable_bus/state_resync_required` reports those no longer retained. A GET without it resumes after
+ * the last message sent. Responses have no event ID. They follow all earlier messages and are resent until the client
+ * acknowledges them.
  *
- * Connections of one owner, whom `authorize` names, share an agent and its sessions. A turn goes on while nobody is there, and is
- * cancelled when `agentGraceMs` is over. Without an owner, a connection has an agent of its own, and `sessionGraceMs` counts.
+ * Connections with the same owner, as returned by `authorize`, share an agent and its sessions. A turn continues with
+ * no client connected and is canceled after `agentGraceMs`. Without an owner, each connection has its own agent and
+ * `sessionGraceMs` applies.
  *
- * Throws `TypeError` or `RangeError` naming a bad option.
+ * Throws a `TypeError` or `RangeError` for an invalid option.
  */
 export function createAcpBridge(options: AcpBridgeOptions): AcpBridge {
   const bridge = new HttpBridge(checkBridgeOptions(options))

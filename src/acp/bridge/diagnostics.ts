@@ -17,7 +17,7 @@ export type ConnectionEnd =
 
 interface OfStream {
   readonly connectionId: string
-  /** Left out where the stream is the connection's own. */
+  /** Left out if the stream is the connection's own. */
   readonly sessionId?: string
 }
 

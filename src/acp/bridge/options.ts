@@ -12,13 +12,13 @@ export interface AgentContext {
   readonly request: Request
   /** Who sent it, if `authorize` returned a name. */
   readonly owner: string | undefined
-  /** Aborts when nobody needs the agent any more, or the bridge is closed. This is the time to end a child process. */
+  /** Aborts when the agent is no longer needed or the bridge closes. Use it to terminate the child process. */
   readonly signal: AbortSignal
 }
 
 /** Every limit is for one connection, unless it says otherwise. `Infinity` = none. */
 export interface AcpLimits {
-  /** Connections of the bridge, default 4096. One more `initialize` is answered 503. */
+  /** Maximum connections across the bridge. Default: 4096. At the limit, `initialize` gets a 503. */
   maxConnections?: number | undefined
   /**
    * Running agents of the bridge; default: `maxConnections`. At the limit, an agent without a connection or a running turn is closed
@@ -27,83 +27,86 @@ export interface AcpLimits {
   maxAgents?: number | undefined
   /** The same for the agents of one owner, default 32. Reaching it never closes another owner's agent. */
   maxAgentsPerOwner?: number | undefined
-  /** Sessions that have a stream, default 1024. A GET or POST for one more is answered 409. */
+  /** Maximum sessions with a stream. Default: 1024. A GET or POST for another session gets a 409. */
   maxSessions?: number | undefined
   /**
-   * Client requests that the agent has not answered, default 1024, and as many client messages that it has not read. One more
-   * POST is answered 429.
+   * Maximum client requests awaiting a response and, separately, client messages that the agent has not read. Default:
+   * 1024. Further POSTs get a 429.
    */
   maxPendingRequests?: number | undefined
-  /** Bytes of the body of one POST, default 16,777,216. A larger one is answered 413. */
+  /** Bytes of the body of one POST, default 16,777,216. A larger one gets a 413. */
   maxBodyBytes?: number | undefined
-  /** Characters of a session id or a request id, default 1024. A longer one is answered 400. */
+  /** Characters of a session ID or a request ID, default 1024. A longer one gets a 400. */
   maxIdLength?: number | undefined
-  /** Bytes of JSON that are kept of each session, for clients that join it later; default 16,777,216. The oldest go first. */
+  /**
+   * Maximum JSON bytes retained per session for clients that join later. Default: 16,777,216. The oldest messages are
+   * dropped first.
+   */
   maxTranscriptBytes?: number | undefined
   /**
-   * Bytes of JSON that are kept so of all sessions of the bridge, default 268,435,456. Above that, the session in which nothing was
-   * said for longest is forgotten first. Its agent loads it again for the next client, as soon as no turn runs.
+   * Maximum transcript bytes across the bridge. Default: 268,435,456. The least recently active transcript is dropped
+   * first. Its agent reloads it for the next client once no turn is running.
    */
   maxTotalTranscriptBytes?: number | undefined
   /** Bytes of JSON that one stream keeps for replay, default 4,194,304. */
   maxRingBytes?: number | undefined
-  /** Answers that one stream keeps until the client has confirmed them, default 256. */
+  /** Maximum unacknowledged responses per stream. Default: 256. */
   maxReplies?: number | undefined
-  /** Bytes of those answers in one stream, default 4,194,304. */
+  /** Maximum bytes of unacknowledged responses per stream. Default: 4,194,304. */
   maxReplyBytes?: number | undefined
-  /** Bytes of those answers in the whole bridge, default 67,108,864. */
+  /** Maximum bytes of unacknowledged responses across the bridge. Default: 67,108,864. */
   maxTotalReplyBytes?: number | undefined
 }
 
 export interface AcpBridgeOptions {
   /**
-   * Starts an agent for a new connection and returns its two streams: `readable` has what the agent says, `writable` takes
-   * what it is sent. Both are closed when nobody needs the agent any more. If this throws or rejects, that `initialize` alone fails.
+   * Starts an agent for a new connection and returns its output (`readable`) and input (`writable`). Both are closed
+   * when the agent is no longer needed. If this throws or rejects, only that `initialize` fails.
    */
   connectAgent: (context: AgentContext) => MessageStream | Promise<MessageStream>
   /**
-   * Called with each request before anything else. A string lets it in, and names its owner: the owner's connections share an
-   * agent, and nobody else can reach them. `true` lets it in without an owner. A `Response` is sent as it is. Anything else is
-   * answered 401, also the empty string and an error. It must not read the body.
+   * Called first for each request; must not read the body. Return a string to accept the request and identify its
+   * owner. An owner's connections share an agent and are inaccessible to others. Return `true` to accept it without an
+   * owner, or a `Response` to send instead. Anything else, including an empty string or an exception, results in a 401.
    *
-   * Default: everybody is let in, and a connection is protected by nothing but its id, which nobody can guess.
+   * Default: all requests are accepted, and a connection is protected only by its unguessable ID.
    */
   authorize?:
     | ((request: Request) => boolean | string | Response | Promise<boolean | string | Response>)
     | undefined
   /**
-   * The values of the `Host` header with which a client may start an agent: names with their port, as `agents.example.com` or
-   * `localhost:3000`. Default: those of this machine (`localhost`, `127.0.0.1`, `[::1]`) with any port; any at all if there is
-   * `authorize`. Any other is answered 403.
+   * `Host` header values allowed to start an agent, including any port, such as `agents.example.com` or
+   * `localhost:3000`. Others get a 403. Default: `localhost`, `127.0.0.1` and `[::1]` on any port, or any host if
+   * `authorize` is set.
    */
   allowedHosts?: readonly string[] | undefined
   /**
-   * The origins from whose pages an agent may be started, as `https://app.example.com`. The origin of the bridge itself is one of
-   * them, unless there is `authorize` without `allowedHosts`.
+   * Origins allowed to start an agent, such as `https://app.example.com`. Others get a 403. The bridge's own origin is
+   * included, unless `authorize` is set without `allowedHosts`.
    *
-   * Default: those of this machine with any port; any at all if there is `authorize`. Any other is answered 403. A browser
-   * sends cookies with a WebSocket to another origin: name the origins if `authorize` looks at cookies.
+   * Default: loopback origins on any port, or any origin if `authorize` is set. Browsers send cookies with cross-origin
+   * WebSockets, so set this option if `authorize` uses cookies.
    */
   allowedOrigins?: readonly string[] | undefined
   /**
-   * How long the stream of a session waits for its client to come back, default 60,000 ms. After that the client has to load the
-   * session again, and its turn is cancelled if no other client is in the session and `agentGraceMs` does not apply. The client has
+   * How long the stream of a session waits for its client to reconnect, default 60,000 ms. After that the client has to load the
+   * session again, and its turn is canceled if no other client is in the session and `agentGraceMs` does not apply. The client has
    * the same time to open the stream of a new session, or `connectionGraceMs` if this is 0.
    */
   sessionGraceMs?: number | undefined
   /**
-   * How long a connection lives without its own stream, default 60,000 ms, from the answer to `initialize` on. It lives on
-   * while one of its sessions has a stream, or may still get it back.
+   * How long a connection survives without its own stream, starting at the `initialize` response. Default: 60,000 ms.
+   * It stays open while any of its sessions has a stream or can still resume one.
    */
   connectionGraceMs?: number | undefined
   /**
-   * How long an agent lives while no client of its owner is connected, default 600,000 ms. Its turns go on meanwhile. Only for
-   * agents that a later connection can find: `authorize` has named the owner, and the client has declared neither `fs` nor
-   * `terminal`. Any other agent ends with its last connection.
+   * How long an agent and its turns keep running with none of its owner's clients connected. Default: 600,000 ms.
+   * Applies only if `authorize` returned an owner and the client declared neither `fs` nor `terminal`. Other agents
+   * stop with their last connection.
    */
   agentGraceMs?: number | undefined
   /**
-   * How long an agent may stay completely silent after a client has cancelled a turn or a request, default 10,000 ms; 0 or `Infinity`
+   * How long an agent may stay completely silent after a client has canceled a turn or a request, default 10,000 ms; 0 or `Infinity`
    * = no limit. It is pinged halfway. After that it counts as frozen and is closed, with all its turns and connections. The next
    * connection starts a new agent.
    */
@@ -115,10 +118,10 @@ export interface AcpBridgeOptions {
   heartbeatMs?: number | undefined
   /**
    * How long the user may take to answer `session/request_permission`, whether connected or not. After that the agent is told
-   * that the permission is cancelled. Default `Infinity`: as long as the session lives.
+   * that the permission is canceled. Default `Infinity`: as long as the session lives.
    */
   permissionTimeoutMs?: number | undefined
-  /** Called with what happens, for logs and metrics. Errors that it throws are ignored. */
+  /** Receives diagnostics for logs and metrics. Exceptions are ignored. */
   onDiagnostic?: ((diagnostic: AcpDiagnostic) => void) | undefined
 }
 

@@ -4,7 +4,7 @@ import type { WebSocketLike } from '../../session/index.ts'
 import { batchRefusal, errorResponse, isMessage, type Message, RPC_INVALID_REQUEST } from '../messages.ts'
 import type { BridgeSettings } from './options.ts'
 
-/** The socket of a server: one of `ws`, or the platform's. */
+/** A server-side WebSocket, native or from the `ws` package. */
 export interface ServerWebSocket extends Omit<WebSocketLike, 'addEventListener'> {
   // biome-ignore lint/suspicious/noExplicitAny: the events of the platforms and of `ws` share no type.
   addEventListener(type: 'open' | 'message' | 'close' | 'error', listener: (event?: any) => void): void

@@ -49,8 +49,8 @@ const MAX_LOST = 4
 /** The two message streams of a client, and its sessions. */
 export interface AcpClientStream extends MessageStream {
   /**
-   * The ids of the sessions that were used and not closed, the last one at the end. One that could not be loaded is left out. With
-   * the option `state`, those of the page before are among them, so that this page can load them.
+   * IDs of the sessions that were used and not closed, most recent last, excluding any that failed to load. With the
+   * `state` option, includes the previous page's sessions so that this page can load them.
    */
   readonly sessions: readonly string[]
 }

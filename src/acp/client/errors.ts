@@ -2,18 +2,19 @@
 
 import { isHttpError } from './posts.ts'
 
-/** Ends both ends of a client's stream. The message says what to do. `cause` is the error of the last request. */
+/** A fatal error on both sides of a client stream. The message suggests a fix. `cause` is the last request's error. */
 export class AcpClientError extends Error {
   /**
-   * - `unauthorized`, `forbidden`: the server has answered 401, or 403.
+   * - `unauthorized`, `forbidden`: the server responded with 401 or 403.
    * - `not_found`: there is no ACP server at this URL.
-   * - `cross_origin`: the page belongs to another origin, and may not read what the server answers.
-   * - `connection_lost`: the server forgets its connections again and again, or a restarted agent refuses the provider settings.
+   * - `cross_origin`: CORS blocks the page from reading the response.
+   * - `connection_lost`: the server repeatedly fails to recognize its connections, or a restarted agent rejects the
+   *   provider settings.
    */
   readonly code: 'unauthorized' | 'forbidden' | 'not_found' | 'cross_origin' | 'connection_lost'
-  /** The status of the last response; 0 where there was none. */
+  /** The status of the last response; 0 if there was none. */
   readonly status: number
-  /** The text of the last response, cut at 65,536 characters. */
+  /** The last response body, truncated to 65,536 characters. */
   readonly body: string
 
   constructor(code: AcpClientError['code'], message: string, cause?: unknown) {

@@ -5,7 +5,7 @@ import { option } from '../../internal/check.ts'
 import { CookieJar } from './cookies.ts'
 import type { PageStorage } from './saved-state.ts'
 
-/** Options that `connectSse` has, too, mean the same here. */
+/** Options shared with `connectSse` have the same meaning. */
 export interface AcpHttpStreamOptions
   extends Pick<
     SseOptions,
@@ -19,20 +19,20 @@ export interface AcpHttpStreamOptions
     | 'notFoundGraceMs'
     | 'onRetry'
   > {
-  /** The headers of every request, or a function that is asked for them before each one. It may be asynchronous. */
+  /** Request headers, or a sync or async function called before each request. */
   headers?: SseOptions['headers']
-  /** The first delay after a failure of a stream or a POST; default 1000 ms, 0 = always at once. */
+  /** The first delay after a failure of a stream or a POST; default 1000 ms, 0 = always immediately. */
   retryMs?: number | undefined
   /**
-   * Characters that one message may have; default 33,554,432. A larger one is skipped, and announced by a notification
-   * `_resumable_bus/state_resync_required` with the reason `too_large`. Where it is an answer, its request gets an error.
+   * Maximum characters per message. Default: 33,554,432. A larger message is skipped and reported by
+   * `_resumable_bus/state_resync_required` with the reason `too_large`. If it was a response, its request fails.
    */
   maxBufferSize?: number | undefined
   /** Called for each message that cannot be read and is skipped. */
   onError?: ((error: Error) => void) | undefined
   /**
-   * Keeps the id of the connection and those of its sessions for the next page, as `sessionStorage` does over a reload. That page
-   * then comes back to the same agent, and finds the sessions in `sessions` of its stream. Without it, each page begins anew.
+   * Storage for the connection and session IDs, such as `sessionStorage`. After a reload, the page reconnects to the
+   * same agent and finds its sessions in `stream.sessions`. Default: nothing is restored.
    */
   state?: PageStorage | undefined
 }

@@ -8,7 +8,7 @@ import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
 import type { WebSocketConstructor } from './socket.ts'
 import { SocketWire } from './socket-connection.ts'
 
-/** Options that `createAcpHttpStream` has, too, mean the same here. */
+/** Options shared with `createAcpHttpStream` have the same meaning. */
 export interface AcpWebSocketStreamOptions
   extends Pick<
     AcpHttpStreamOptions,
@@ -23,11 +23,11 @@ export interface AcpWebSocketStreamOptions
     | 'onError'
     | 'state'
   > {
-  /** Default: the platform's. Node has one from version 22 on, and before that the `WebSocket` of `ws` does. */
+  /** Default: the global `WebSocket`. Before Node 22, pass the class from the `ws` package. */
   WebSocket?: WebSocketConstructor | undefined
   /**
-   * The headers of every handshake, or a function that is asked for them before each one. A browser sends none: there a cookie
-   * or the query of the URL says who the user is.
+   * Handshake headers, or a function called before each handshake. Browsers cannot set them; authenticate with a cookie
+   * or query parameter instead.
    */
   headers?: SseOptions['headers']
 }
@@ -48,19 +48,19 @@ const SOCKET_OPTIONS: OptionNames<AcpWebSocketStreamOptions> = {
 }
 
 /**
- * ACP over WebSocket, in the place of {@link createAcpHttpStream} or of the SDK's `createWebSocketStream`. One socket carries all
- * sessions. `url` may begin with `http` or `ws`. The first message must be `initialize`.
+ * ACP over WebSocket, as a replacement for {@link createAcpHttpStream} or the SDK's `createWebSocketStream`. One socket
+ * carries all sessions. `url` may start with `http` or `ws`. The first message must be `initialize`.
  *
- * - With {@link createAcpBridge}, it keeps all that {@link createAcpHttpStream} promises: cuts, restarts of the bridge and long
- *   absences end in the sessions that the user had, and are announced in the same way.
- * - With any other server it is plain ACP: the stream is over when its socket is.
- * - If the first socket cannot be opened, `initialize` fails. It is not tried again, since a browser does not tell whether the server
- *   is away or refuses the client.
- * - `write` resolves when a socket has taken the message. While there is none, it waits.
+ * - With {@link createAcpBridge}, it has the same guarantees and notifications as {@link createAcpHttpStream}: sessions
+ *   are restored after disconnects, bridge restarts and long periods offline.
+ * - With other servers it is plain ACP, and the stream ends when the socket closes.
+ * - If the first socket cannot be opened, `initialize` fails without a retry, because browsers do not distinguish an
+ *   unavailable server from a rejection.
+ * - `write` waits for an open socket and resolves when it accepts the message.
  *
- * Closing or aborting either end, or the option `signal`, ends the connection.
+ * Closing or aborting either side, or aborting `signal`, closes the connection.
  *
- * @throws TypeError or RangeError naming the option.
+ * @throws TypeError or RangeError for an invalid option.
  */
 export function createAcpWebSocketStream(
   url: string | URL,

@@ -23,7 +23,7 @@ const MAX_ENDPOINTS = 1000
  * server's, or `http_error` if something else refused the resume, as with 401. A response that does not come from
  * `resumable` is returned unchanged.
  *
- * @throws TypeError or RangeError naming the option.
+ * @throws TypeError or RangeError for an invalid option.
  */
 export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch {
   const settings = checkOptions(options)
