@@ -30,7 +30,7 @@ const MAX_QUEUED = 256
 /** How many events "Send again" repeats. */
 const REPEATED = 5
 const BURST = 1000
-/** "Stay away" lets bursts go by, so that nobody has to wait until the ring has moved on by itself. */
+/** "Go offline" lets bursts go by, so that nobody has to wait until the ring has moved on by itself. */
 const BURSTS_EVERY_MS = 250
 
 const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')

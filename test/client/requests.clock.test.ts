@@ -146,7 +146,7 @@ describe('headers given as a function', () => {
 
   test.each([
     ['rejects', () => Promise.reject(new Error('no token')), 'no token'],
-    ['gives what no header can carry', () => ({ authorization: 'secret\n!' }), /^headers: nothing that/],
+    ['gives what no header can carry', () => ({ authorization: 'secret\n!' }), /^headers: not valid/],
   ])('that %s fail the request, which is tried again', async (_, fails, message) => {
     vi.useFakeTimers()
     const server = fakeServer()

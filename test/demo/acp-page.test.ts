@@ -54,7 +54,7 @@ describeInBrowser('the page of the ACP example', () => {
     await open()
     await ask('Is it whole?')
     await allow()
-    await waitForWords('3. I am')
+    await waitForWords('3. I run')
     await page.click('#cut')
     await waitFor('[data-complete]')
 
@@ -120,7 +120,7 @@ describeInBrowser('the page of the ACP example', () => {
     it('says so with its last words, and begins anew with another', async () => {
       await open(tether.agent('--mortal'))
       await ask('go')
-      await page.locator('#state-text', { hasText: 'exit code 7: out of words' }).waitFor(PATIENCE)
+      await page.locator('#state-text', { hasText: 'exited with code 7: out of words' }).waitFor(PATIENCE)
       await page.click('[data-mark="fault"] button')
       await ready()
     })

@@ -45,7 +45,7 @@ describeInBrowser('the panel of createStore', () => {
     expect((await store.rows()).map(({ data }) => data)).toEqual(lines(1, 20))
     expect(await runsFrom(store, 'cut')).toEqual(['cut', 'note', 'applied'])
     expect(await store.happened('cut').textContent()).toMatch(
-      /last id seen is 10\. Attempt 1 follows in \d\.\d s/,
+      /last event ID is 10\. Attempt 1 follows in \d\.\d s/,
     )
     expect(await store.part('retry').textContent()).toMatch(/^attempt 1, \d\.\d s$/)
     expect([await store.states(), await store.reconnects()]).toEqual([1, 1])

@@ -7,8 +7,8 @@ import { showNative, showStore } from './readers.js'
 import { counted, element, number, write } from './text.js'
 
 const STATS_EVERY_MS = 250
-const NATIVE = { id: 'eventsource', name: 'EventSource', about: 'built into the browser' }
-const STORE = { id: 'store', name: 'createStore', about: 'with server snapshots' }
+const NATIVE = { id: 'eventsource', name: 'EventSource', about: 'browser built-in' }
+const STORE = { id: 'store', name: 'createStore', about: 'with snapshots' }
 const COLOURS = { [NATIVE.id]: 0, [STORE.id]: 2 }
 const NAMES = { [NATIVE.id]: NATIVE.name, [STORE.id]: STORE.name }
 

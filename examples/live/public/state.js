@@ -23,7 +23,7 @@ export function stateOf({ reader, phase, cursor, waiting }, stats) {
       ? say('away', 'Offline', `${counted(left, 'more event')} until the ring has passed the cursor.`)
       : say('away', 'Going online', `The ring has passed the cursor. ${waiting}`)
   }
-  if (stats?.silent.includes(reader)) return say('silent', 'Silent', SILENT[reader])
+  if (stats?.silent.includes(reader)) return say('silent', 'Stalled', SILENT[reader])
   if (phase === 'replaying') {
     return say('replaying', 'Replaying', 'Missed events arrive first, in order.')
   }
