@@ -1,0 +1,39 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createServer } from 'node:net'
+import { fileURLToPath } from 'node:url'
+
+/**
+ * Starts a private Redis on loopback without persistence, unless `REDIS_URL` names a server.
+ * @returns {Promise<{ url: string, stop(): void }>}
+ */
+export async function startRedis() {
+  if (process.env.REDIS_URL) return { url: process.env.REDIS_URL, stop() {} }
+
+  const probe = createServer().listen(0, '127.0.0.1')
+  await once(probe, 'listening')
+  const { port } = probe.address()
+  await once(probe.close(), 'close')
+
+  const child = spawn(
+    process.env.REDIS_SERVER ?? 'redis-server',
+    ['--port', `${port}`, '--bind', '127.0.0.1', '--save', ''],
+    {
+      // Redis would load a dump.rdb from the caller's directory.
+      cwd: fileURLToPath(new URL('.', import.meta.url)),
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  )
+  await new Promise((resolve, reject) => {
+    let output = ''
+    child.stdout.on('data', (text) => {
+      output += text
+      if (output.includes('Ready to accept connections')) resolve()
+    })
+    child.on('error', (cause) =>
+      reject(new Error('Install redis-server, or set REDIS_SERVER or REDIS_URL', { cause })),
+    )
+    child.on('exit', () => reject(new Error(`redis-server exited:\n${output}`)))
+  })
+  return { url: `redis://127.0.0.1:${port}`, stop: () => child.kill() }
+}

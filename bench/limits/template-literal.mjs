@@ -1,4 +1,0 @@
-/** Limit for one frame on the wire: a template literal around `JSON.stringify`. */
-export function formatSseFrame(frame) {
-  return `id: ${frame.id}\nevent: ${frame.type}\ndata: ${JSON.stringify(frame)}\n\n`
-}

@@ -1,0 +1,101 @@
+/** Publishes to a SQLite bus with a full ring, and reopens it. Measures CPU time, because other programs share the disk. */
+
+import Database from 'libsql'
+import { createSqliteBus } from '../dist/sqlite.js'
+import { temporaryDatabase } from './harness/tools.mjs'
+
+const bus = { name: 'SQLite bus', open: openBus }
+const inserts = { name: 'Bare inserts', open: openTable }
+
+export default [
+  {
+    section: 'SQLite',
+    sampling: { rounds: 2, warmups: 2, samples: 7 },
+    options: { burst: 1, count: 10_000 },
+    prepare,
+    rows: [{ title: '`publish` with libsql, CPU per event', unit: 'µs', subject: bus, baselines: [inserts] }],
+  },
+  {
+    section: 'SQLite',
+    sampling: { rounds: 2, warmups: 2, samples: 7 },
+    options: { burst: 16, count: 32_000 },
+    prepare,
+    rows: [{ title: '… in bursts of 16', unit: 'µs', subject: bus, baselines: [inserts] }],
+  },
+  {
+    section: 'SQLite',
+    sampling: { rounds: 2, warmups: 2, samples: 7 },
+    options: { burst: 16, reopens: true },
+    prepare,
+    rows: [{ title: 'Opening 8,000 events, CPU', unit: 'ms', subject: bus }],
+  },
+]
+
+async function prepare({ open, burst, count, reopens = false }) {
+  const file = temporaryDatabase()
+  let contender = open(file)
+  const input = { type: 'tick', data: { text: 'a payload of some length, as an agent would stream it' } }
+
+  async function run(events) {
+    for (let left = events; left > 0; left -= burst) {
+      contender.publish(input, burst)
+      await undefined
+    }
+  }
+
+  await run(9000)
+  return {
+    async sample() {
+      if (reopens) {
+        contender.close()
+        const before = process.cpuUsage()
+        contender = open(file)
+        return cpuTime(before) / 1000
+      }
+      const before = process.cpuUsage()
+      await run(count)
+      return cpuTime(before) / count
+    },
+  }
+}
+
+/** In microseconds. */
+function cpuTime(before) {
+  const { user, system } = process.cpuUsage(before)
+  return user + system
+}
+
+function openBus(file) {
+  const database = new Database(file)
+  const bus = createSqliteBus({ database, key: 'bus' })
+  return {
+    publish(input, count) {
+      for (let n = 0; n < count; n++) bus.publish(input)
+    },
+    close() {
+      bus.close()
+      database.close()
+    },
+  }
+}
+
+/** A prepared insert per event and a transaction per burst, with the same pragmas. Deletes nothing. */
+function openTable(file) {
+  const database = new Database(file)
+  database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL')
+  database.exec('CREATE TABLE events (id INTEGER PRIMARY KEY, json TEXT NOT NULL)')
+  const insert = database.prepare('INSERT INTO events (id, json) VALUES (?, ?)')
+  const begin = database.prepare('BEGIN')
+  const commit = database.prepare('COMMIT')
+  let id = 0
+  return {
+    publish({ type, data }, count) {
+      if (count > 1) begin.run()
+      for (let n = 0; n < count; n++) {
+        id++
+        insert.run(id, JSON.stringify(Object.freeze({ id, v: 1, type, data })))
+      }
+      if (count > 1) commit.run()
+    },
+  }
+}
