@@ -43,6 +43,7 @@ function appWith(send: typeof fetch): {
 } {
   return runInNewContext(`${outputFiles[0]?.text}; clients`, {
     ...{ Headers, Request, ReadableStream, TextEncoder, TextDecoder },
+    ...{ URL: globalThis.URL, URLSearchParams, FormData },
     ...{ performance, setTimeout, clearTimeout, queueMicrotask },
     AbortController: BareAbortController,
     Response: StreamlessResponse,
