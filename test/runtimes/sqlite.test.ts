@@ -26,6 +26,8 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
         'run',
         '--project',
         'unit',
+        '--project',
+        'unit-clock',
         '--reporter',
         'json',
       ]
