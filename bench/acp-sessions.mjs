@@ -42,6 +42,10 @@ const WORDS = 'the quick brown fox jumps over the lazy dog and '.repeat(8)
 async function prepare({ stalled }) {
   // The bridge's own timers keep no process alive, and without a network nothing else would.
   setInterval(() => {}, 1000)
+  // The bridge disconnects a stream that is not read for 30 s. A clock that wraps sooner keeps stalled streams open
+  // for the whole run, and leaves short intervals, such as event loop yielding, intact.
+  const realNow = performance.now.bind(performance)
+  performance.now = () => realNow() % 20_000
   const before = usedBytes()
   const agents = []
   const bridge = createAcpBridge({
@@ -74,15 +78,15 @@ async function prepare({ stalled }) {
   }
   while (round < ROUNDS) await say()
   const bytes = (usedBytes() - before) / SESSIONS
-  const { sessions, streams } = bridge.stats()
-  if (sessions !== SESSIONS || streams !== SESSIONS)
-    throw new Error(`${sessions} sessions, ${streams} streams`)
 
   return {
     async sample() {
-      const start = performance.now()
+      const { sessions, streams } = bridge.stats()
+      if (sessions !== SESSIONS || streams !== SESSIONS)
+        throw new Error(`${sessions} sessions, ${streams} streams`)
+      const start = realNow()
       for (let n = 0; n < 10; n++) await say()
-      return { us: ((performance.now() - start) * 1000) / (10 * reading.length), bytes }
+      return { us: ((realNow() - start) * 1000) / (10 * reading.length), bytes }
     },
   }
 }
