@@ -16,6 +16,7 @@ const entry = {
   router: 'src/router/index.ts',
   fetch: 'src/fetch/index.ts',
   state: 'src/state/index.ts',
+  testing: 'src/testing/index.ts',
 }
 
 /**

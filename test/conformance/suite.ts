@@ -11,7 +11,9 @@
  * within so many microtasks.
  */
 
-import { afterEach, describe } from 'vitest'
+import { afterEach, describe, test } from 'vitest'
+import { checkBus } from '../../src/testing/index.ts'
+import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { backpressure } from './backpressure.ts'
 import { bytes } from './bytes.ts'
 import { closing } from './closing.ts'
@@ -73,6 +75,9 @@ export function describeBus(name: string, backend: Backend): void {
         return bus
       },
     }
+    test('passes checkBus', { timeout: 4 * PROPERTY_TIMEOUT }, () =>
+      checkBus(async (options) => (await open(options)).bus, { ...runs(100), seed: 1, timeout: 10_000 }),
+    )
     const all = world.has('several nodes') ? { ...parts, nodes } : parts
     for (const [title, part] of Object.entries(all)) describe(title, () => part(world))
   })

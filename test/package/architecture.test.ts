@@ -26,6 +26,7 @@ const MAY_IMPORT: Record<string, Allowance> = {
   sqlite: { values: ['core'], types: [] },
   router: { values: ['core'], types: [] },
   fetch: { values: ['core', 'client'], types: [] },
+  testing: { values: ['core', 'client', 'web'], types: [] },
   state: { values: ['core', 'client'], types: [] },
 }
 
@@ -60,10 +61,11 @@ describe('the source', () => {
     expect(cyclesOf(files, (one) => !one.typeOnly)).toEqual([])
   })
 
-  test('imports no package but what is bundled', () => {
+  test('imports no package but what is bundled, and fast-check in ./testing', () => {
     const packages = files.flatMap((file) =>
       file.imports
         .filter((one) => !one.local && !one.target.startsWith('node:'))
+        .filter((one) => !(file.unit === 'testing' && one.target === 'fast-check'))
         .map((one) => `${file.path} imports ${one.target}`),
     )
     expect(packages).toEqual(BUNDLED)

@@ -4,6 +4,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import {
   copyPrograms,
   entriesOf,
+  link,
   neutralEntriesOf,
   run,
   runJson,
@@ -12,7 +13,10 @@ import {
 
 const project = usePackedProject()
 
-beforeAll(() => copyPrograms(project(), 'test/package/programs'))
+beforeAll(async () => {
+  await copyPrograms(project(), 'test/package/programs')
+  await link(project(), 'fast-check')
+})
 
 /** What each entry exports at run time. A name that comes or goes is a change of the public surface: change it here. */
 const SURFACE: Record<string, string[]> = {
@@ -36,6 +40,15 @@ const SURFACE: Record<string, string[]> = {
   '/mcp': ['EventRejectedError', 'createEventStore'],
   '/fetch': ['resumable', 'resumingFetch'],
   '/state': ['createProjection', 'createStore'],
+  '/testing': [
+    'assertReplayInvariants',
+    'busScenarios',
+    'checkBus',
+    'checkConsumer',
+    'checkEndpoint',
+    'faultPlans',
+    'faultyFetch',
+  ],
   '/router': [
     'AwaitService',
     'AwaitTimeoutError',
@@ -79,6 +92,17 @@ describe('every entry', () => {
       "require('resumable-bus/package.json').name",
     ])
     expect(stdout.trim()).toBe('resumable-bus')
+  })
+})
+
+describe('without fast-check', () => {
+  const bare = usePackedProject()
+  beforeAll(() => copyPrograms(bare(), 'test/package/programs'))
+
+  test.each(['names.mjs', 'names.cjs'])('only ./testing fails to load: %s', async (program) => {
+    const { '/testing': _, ...others } = SURFACE
+    expect(await runJson(bare(), program, ...Object.keys(others))).toEqual(others)
+    await expect(runJson(bare(), program, '/testing')).rejects.toThrow('fast-check')
   })
 })
 

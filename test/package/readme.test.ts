@@ -13,6 +13,7 @@ import { deadLinksOf, fencesOf, mistakesOf, readPages, type Snippet, snippetsOf 
 /** The packages that snippets import beside this one. */
 const FRAMEWORKS = [
   'express',
+  'fast-check',
   'fastify',
   'hono',
   'koa',

@@ -1,0 +1,134 @@
+import { type Arbitrary, constantFrom, nat, record } from 'fast-check'
+import { EventBus } from '../core/bus.ts'
+import type { PublishInput } from '../core/event.ts'
+import { check, option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { type SseStreamOptions, sseResponse } from '../web/index.ts'
+import { type Fault, faultyFetch } from './faulty-fetch.ts'
+import { assertProperty, type CheckParameters, type Trial } from './property.ts'
+import { checkArbitrary, faultPlans } from './scenarios.ts'
+import { countOf, isEqual, show } from './values.ts'
+import { Violation } from './violation.ts'
+
+export interface ConsumerSubject<Events extends readonly PublishInput[], Result> {
+  /** Arrays of inputs for `publish`. */
+  events: Arbitrary<Events>
+  /** Reads the stream at any URL through this `fetch` until it ends, and returns a result. */
+  consume(fetch: typeof globalThis.fetch): Result | PromiseLike<Result>
+  /** The result that `consume` must deeply equal. */
+  expected(events: NoInfer<Events>): Result | PromiseLike<Result>
+  /** Default: resets, early closes and gateway errors, all after the server's `retry: 1` has arrived. */
+  faults?: Arbitrary<readonly Fault[]> | undefined
+  /** Options for `sseResponse`, such as `snapshot`. Called once for each bus. Without a snapshot, a new client gets all events. */
+  streamOptions?: ((bus: EventBus) => SseStreamOptions) | undefined
+}
+
+type AnyConsumer = ConsumerSubject<readonly PublishInput[], unknown>
+
+interface ConsumerScenario {
+  readonly faults: readonly Fault[]
+  readonly events: readonly PublishInput[]
+  /** How many of the events are published after the first connection has opened. */
+  readonly liveCount: number
+  readonly chunkBytes: number
+}
+
+const CONSUMER_OPTIONS: OptionNames<AnyConsumer> = {
+  events: true,
+  consume: true,
+  expected: true,
+  faults: true,
+  streamOptions: true,
+}
+const RETRY_BLOCK_BYTES = 'retry: 1\n\n'.length
+/** A consumer needs one request after its last fault, and may send one more to learn that the bus has ended. */
+const SPARE_REQUESTS = 5
+
+/**
+ * Checks that a consumer of an SSE stream gets the right result through disconnects, gateway errors and split chunks.
+ *
+ * Rejects with the shrunk scenario and its seed, or with `TypeError` or `RangeError` naming a bad argument.
+ */
+export async function checkConsumer<Events extends readonly PublishInput[], Result>(
+  subject: ConsumerSubject<Events, Result>,
+  parameters: CheckParameters = {},
+): Promise<void> {
+  warnOfMisspelledOptions(check('subject', subject, 'object'), CONSUMER_OPTIONS)
+  const events = checkArbitrary('events', subject.events)
+  check('consume', subject.consume, 'function')
+  check('expected', subject.expected, 'function')
+  option(subject, 'streamOptions', 'function')
+  const scenarios = record<ConsumerScenario>({
+    faults: checkArbitrary('faults', subject.faults ?? quickFaultPlans()),
+    events,
+    liveCount: nat(5),
+    chunkBytes: constantFrom(Infinity, 1, 7, 64),
+  })
+  const run = (scenario: ConsumerScenario, trial: Trial) => runConsumer(subject, scenario, trial)
+  await assertProperty({ name: 'checkConsumer', scenarios, run }, parameters)
+}
+
+/** A client would wait seconds after a stall, and after any fault that comes before it has read `retry:`. */
+function quickFaultPlans(): Arbitrary<Fault[]> {
+  return faultPlans({ kinds: ['reset', 'close', 'status'] }).map(([first, ...rest]): Fault[] => {
+    if (!first) return []
+    if (first.kind === 'status') return [{ kind: 'reset', afterBytes: RETRY_BLOCK_BYTES }, first, ...rest]
+    return [{ ...first, afterBytes: first.afterBytes + RETRY_BLOCK_BYTES }, ...rest]
+  })
+}
+
+async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, trial: Trial): Promise<void> {
+  const { events, faults, liveCount, chunkBytes } = scenario
+  if (!Array.isArray(events)) throw wrongType('each value of events', 'an array', events)
+  // A byte limit makes `publish` refuse what JSON cannot carry.
+  const bus = new EventBus({ epoch: 'test', ringSize: events.length, maxRingBytes: Number.MAX_SAFE_INTEGER })
+  trial.defer(() => bus.close({ drain: false }))
+  const given = subject.streamOptions?.(bus)
+  const options: SseStreamOptions = { retryMs: 1, from: given?.snapshot ? undefined : 'earliest', ...given }
+  const unpublished = [...events]
+  const publish = (count: number) => {
+    const inputs = unpublished.splice(0, count)
+    if (inputs.length > 0) trial.step(`publish ${show(inputs)}`)
+    for (const input of inputs) {
+      if (!bus.publish(input))
+        trial.fail(new TypeError(`events has an input that publish refuses: ${show(input)}`))
+    }
+  }
+  const respond = (request: Request) => {
+    const response = sseResponse(bus, request, options)
+    publish(Infinity)
+    bus.end()
+    return response
+  }
+  const send = faultyFetch(respond, faults, { chunkBytes })
+  const maxRequests = faults.length + SPARE_REQUESTS
+  let requests = 0
+
+  publish(events.length - liveCount)
+  trial.step(
+    `start the consumer${chunkBytes < Infinity ? `, with chunks of ${countOf(chunkBytes, 'byte')}` : ''}`,
+  )
+  const result = await subject.consume(async (input, init) => {
+    const fault = faults[requests++]
+    if (requests > maxRequests)
+      trial.fail(new Violation('hung', 'the consumer keeps reconnecting after the stream has ended'))
+    // A 204 stops most abandoned consumers. Any other is left waiting, or its loop could starve the event loop.
+    if (requests > 2 * maxRequests) return new Promise<never>(() => {})
+    if (trial.isOver || requests > maxRequests) return new Response(null, { status: 204 })
+    const cursor = new Headers(init?.headers ?? (input as Request).headers).get('last-event-id')
+    trial.step(`request ${requests}${cursor ? ` with Last-Event-ID ${cursor}` : ''}: ${describeFault(fault)}`)
+    return send(input, init)
+  })
+  if (requests === 0)
+    throw new Violation('mismatch', 'consume returned without calling the fetch that it was given')
+  const expected = await subject.expected(events)
+  if (!isEqual(result, expected))
+    throw new Violation('mismatch', `expected ${show(expected)}, got ${show(result)}`)
+}
+
+function describeFault(fault: Fault | undefined): string {
+  if (!fault) return 'no fault'
+  return fault.kind === 'status'
+    ? `status ${fault.status}`
+    : `${fault.kind} after ${countOf(fault.afterBytes, 'byte')}`
+}

@@ -1,0 +1,77 @@
+/** A client that resumes as `EventSource` does, and audits every block that it reads. */
+
+import type { EventBus } from '../core/bus.ts'
+import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
+import type { WireBlock } from './endpoint-connection.ts'
+import { type ReceivedFrame, ReplayAudit, type StreamExpectations } from './invariants.ts'
+import { show } from './values.ts'
+import { Violation } from './violation.ts'
+
+export class EndpointClient {
+  /** The next `Last-Event-ID`. */
+  cursor: string | undefined
+  readonly audit: ReplayAudit
+  readonly #bus: EventBus
+  readonly #published: BusEvent[]
+
+  /** A client without a cursor starts wherever the endpoint's first ID puts it. */
+  constructor(bus: EventBus, published: BusEvent[], after: 0 | undefined, expectations: StreamExpectations) {
+    this.#bus = bus
+    this.#published = published
+    this.cursor = after?.toString()
+    this.audit = new ReplayAudit([{ events: published }], after, expectations)
+  }
+
+  get isBehind(): boolean {
+    return this.audit.position.due < Infinity
+  }
+
+  /** Returns the frame in a block. A cursor block or a heartbeat has none. */
+  take(block: WireBlock): ReceivedFrame | undefined {
+    const id = block.id === undefined ? undefined : Number(/\d+$/.exec(block.id)?.[0])
+    const frame = this.#frameIn(block, id)
+    if (frame?.type === 'state_resync_required') this.#checkResync(frame.data ?? {})
+    if (frame?.type === 'snapshot' && !Number.isInteger(id)) {
+      throw new Violation(
+        'altered',
+        'a snapshot needs an `id:` line with the ID of the last event in its state',
+      )
+    }
+    if (frame) this.audit.add([frame])
+    else if (Number.isInteger(id)) this.audit.position.id ??= id
+    if (block.id !== undefined) this.cursor = block.id || undefined
+    return frame
+  }
+
+  /** Accepts whole frames as JSON, and bare payloads with `id:` and `event:` lines. */
+  #frameIn({ event, data }: WireBlock, id: number | undefined): ReceivedFrame | undefined {
+    if (data === '' || event === 'cursor') return undefined
+    const value = parseOrKeep(data)
+    const envelope = value as (ReceivedFrame & { v?: unknown }) | null
+    if (envelope?.v === 1 && typeof envelope.type === 'string') return { ...envelope, id: envelope.id ?? id }
+    if (event && isReservedType(event)) return { id, type: event, data: value }
+    if (id === undefined) return undefined
+    const published = this.#published[id - 1]
+    return { ...published, id, type: event ?? published?.type ?? 'message', data: value }
+  }
+
+  /** Otherwise an endpoint that never replays could pass by announcing a gap each time. */
+  #checkResync({ reason, earliestAvailableId = 0, snapshot }: Partial<StateResyncRequired['data']>): void {
+    const isRefused = reason === 'invalid_cursor' || reason === 'epoch_reset'
+    const isNeedless = isRefused ? this.cursor !== '0' : earliestAvailableId > this.#bus.earliestAvailableId
+    if (isNeedless && !snapshot) {
+      throw new Violation(
+        'mismatch',
+        `the endpoint announced a loss (${reason}) that did not happen, for the cursor ${show(this.cursor)}`,
+      )
+    }
+  }
+}
+
+function parseOrKeep(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return text
+  }
+}

@@ -1,0 +1,262 @@
+/** Checks what one consumer received against what was published. */
+
+import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
+import { check, option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { ConsumerPosition } from './position.ts'
+import { isEqualOverJson, show } from './values.ts'
+import { Violation } from './violation.ts'
+
+/** An event or a control frame. A `snapshot` frame may have the ID of the last event in its state. */
+export interface ReceivedFrame {
+  readonly id?: number | undefined
+  readonly type: string
+  readonly data?: unknown
+}
+
+type Published<Event> = readonly (Event | undefined)[]
+
+export interface StreamExpectations<Event extends BusEvent = BusEvent, State = unknown> {
+  /** The consumer's filter. Events that it rejects must not arrive, and leave no gap. */
+  filter?: ((event: Event) => boolean) | undefined
+  /** Each snapshot must equal the reduced events up to its position. Default: the contents of snapshots are not checked. */
+  state?: { initial: State; reduce(state: State, event: Event): State } | undefined
+}
+
+export interface ReplayOptions<Event extends BusEvent = BusEvent, State = unknown>
+  extends StreamExpectations<Event, State> {
+  /**
+   * What `publish` returned, in order. A new ID sequence begins where the IDs start again. If the consumer may skip a whole epoch,
+   * pass a `Map` from each epoch to its events, beginning with the consumer's first.
+   */
+  published: Published<Event> | ReadonlyMap<string, Published<Event>>
+  /** The ID after which the consumer started, default 0. */
+  after?: number | undefined
+}
+
+const REPLAY_OPTIONS: OptionNames<ReplayOptions> = { published: true, after: true, filter: true, state: true }
+const FRAMES_AROUND = 3
+
+/**
+ * Asserts that a consumer got every published event once, in order and unchanged, except where `state_resync_required` or a snapshot
+ * covers a gap. `frames` is what it received over all its connections.
+ *
+ * Throws an error with the code `duplicate`, `out_of_order`, `silent_gap`, `altered` or `incomplete`, whose message shows the frames
+ * around the fault. Throws `TypeError` or `RangeError` naming a bad argument.
+ */
+export function assertReplayInvariants<Event extends BusEvent, State>(
+  frames: readonly ReceivedFrame[],
+  options: ReplayOptions<Event, State>,
+): void {
+  warnOfMisspelledOptions(options, REPLAY_OPTIONS)
+  checkFrames('frames', frames, (frame) => typeof frame?.type === 'string')
+  const after = option(options, 'after', 'number', 0, 0, Number.MAX_SAFE_INTEGER)
+  const audit = new ReplayAudit(sequencesOf(options.published), after, checkExpectations(options))
+  audit.add(frames)
+  audit.finish()
+}
+
+export function checkExpectations<Event extends BusEvent, State>(
+  options: StreamExpectations<Event, State>,
+): StreamExpectations {
+  const state = option(options, 'state', 'object')
+  if (state) check('state.reduce', state.reduce, 'function')
+  return { filter: option(options, 'filter', 'function'), state } as StreamExpectations
+}
+
+/** The events of one epoch, by ascending ID. */
+interface IdSequence {
+  readonly epoch?: string
+  readonly events: BusEvent[]
+}
+
+/** The incremental form of `assertReplayInvariants`. Events may be appended to a sequence between the calls. */
+export class ReplayAudit {
+  readonly position: ConsumerPosition
+  readonly #sequences: readonly IdSequence[]
+  readonly #expectations: StreamExpectations
+  #sequence: IdSequence
+  /** The last epoch that a frame has named. */
+  #epoch: string | undefined
+  #frames: readonly ReceivedFrame[] = []
+  /** A snapshot without an ID. The next event, or the end, shows its position. */
+  #unplacedSnapshot: ReceivedFrame | undefined
+  #isSnapshotDue = false
+
+  constructor(sequences: readonly IdSequence[], after: number | undefined, expectations: StreamExpectations) {
+    this.#sequences = sequences
+    this.#sequence = sequences[0] ?? { events: [] }
+    this.#expectations = expectations
+    this.position = new ConsumerPosition(after, (id) => this.#nextDue(id))
+  }
+
+  add(frames: readonly ReceivedFrame[]): void {
+    const first = this.#frames.length
+    this.#frames = this.#frames.concat(frames)
+    for (const [index, frame] of frames.entries()) this.#atFrame(first + index, () => this.#take(frame))
+  }
+
+  /** Throws unless the consumer has reached the last published event. */
+  finish(): void {
+    this.#atFrame(this.#frames.length, () => {
+      this.#placeSnapshot(Infinity)
+      const { due } = this.position
+      if (due < Infinity) throw new Violation('incomplete', `the frames end before event ${due}`)
+      if (this.#isSnapshotDue) throw new Violation('incomplete', 'the announced snapshot never arrived')
+      const later = this.#sequences.slice(this.#sequences.indexOf(this.#sequence) + 1)
+      if (later.some(({ events }) => events.some((event) => this.#passes(event)))) {
+        throw new Violation('incomplete', 'the frames end before the last epoch')
+      }
+    })
+  }
+
+  #take(frame: ReceivedFrame): void {
+    const { id, type, data } = frame
+    if (type === 'snapshot') {
+      this.#isSnapshotDue = false
+      this.#unplacedSnapshot = frame
+      this.position.restartAt(id)
+      if (id !== undefined) this.#placeSnapshot(id)
+    } else if (!isReservedType(type)) this.#takeEvent(frame)
+    else if (id !== undefined)
+      throw new Violation('altered', `the control frame ${type} has an ID, which moves the client's cursor`)
+    else if (type === 'state_resync_required') this.#takeResync(data ?? {})
+  }
+
+  #takeEvent(frame: ReceivedFrame): void {
+    const event = this.#sequence.events[this.#indexAfter(Number(frame.id) - 1)]
+    if (!event || event.id !== frame.id)
+      throw new Violation('altered', `no event with the ID ${show(frame.id)} was published`)
+    if (this.#isSnapshotDue)
+      throw new Violation('silent_gap', 'an event arrived before the announced snapshot')
+    this.#placeSnapshot(event.id - 1)
+    this.position.receive(event.id)
+    if (!this.#passes(event))
+      throw new Violation('altered', `event ${event.id} should have been filtered out`)
+    const isIntact =
+      isEqualOverJson(frame.data, event.data) &&
+      isEqualOverJson({ v: 1, ...frame, data: 0 }, { ...event, v: 1, data: 0 })
+    if (!isIntact) throw new Violation('altered', `published ${show(event)}, received ${show(frame)}`)
+  }
+
+  #takeResync(data: Partial<StateResyncRequired['data']>): void {
+    const { reason, epoch, earliestAvailableId, snapshot } = data
+    this.#unplacedSnapshot = undefined
+    this.#isSnapshotDue = snapshot === true
+    if (reason === 'epoch_reset') {
+      // A client that disconnects right after this frame gets it again.
+      if (epoch === undefined || epoch !== this.#epoch) this.#sequence = this.#sequenceOf(epoch)
+      this.position.restartAt(earliestAvailableId && earliestAvailableId - 1)
+    } else this.position.skip(data)
+    this.#epoch = epoch
+  }
+
+  /** Without a further sequence, the new epoch continues the IDs, as after a failover. */
+  #sequenceOf(epoch: string | undefined): IdSequence {
+    const named = this.#sequences.find((sequence) => epoch !== undefined && sequence.epoch === epoch)
+    return named ?? this.#sequences[this.#sequences.indexOf(this.#sequence) + 1] ?? this.#sequence
+  }
+
+  #placeSnapshot(lastId: number): void {
+    const snapshot = this.#unplacedSnapshot
+    const { state } = this.#expectations
+    this.#unplacedSnapshot = undefined
+    if (!snapshot || !state) return
+    const events = this.#sequence.events.filter((event) => event.id <= lastId && this.#passes(event))
+    const expected = events.reduce(
+      (value, event) => state.reduce(value, event),
+      structuredClone(state.initial),
+    )
+    if (isEqualOverJson(snapshot.data, expected)) return
+    const position = events.at(-1)?.id ?? 0
+    throw new Violation(
+      'altered',
+      `the state after event ${position} is ${show(expected)}, but the snapshot has ${show(snapshot.data)}`,
+    )
+  }
+
+  #passes(event: BusEvent): boolean {
+    const { filter } = this.#expectations
+    return !filter || filter(event)
+  }
+
+  #nextDue(after: number): number {
+    const { events } = this.#sequence
+    for (let index = this.#indexAfter(after); index < events.length; index++) {
+      const event = events[index] as BusEvent
+      if (this.#passes(event)) return event.id
+    }
+    return Infinity
+  }
+
+  #indexAfter(id: number): number {
+    const { events } = this.#sequence
+    let low = 0
+    for (let high = events.length; low < high; ) {
+      const middle = (low + high) >>> 1
+      if ((events[middle] as BusEvent).id > id) high = middle
+      else low = middle + 1
+    }
+    return low
+  }
+
+  /** Adds the surrounding frames to a violation. */
+  #atFrame(index: number, verify: () => void): void {
+    try {
+      verify()
+    } catch (error) {
+      if (!(error instanceof Violation)) throw error
+      const { due } = this.position
+      const next = this.#frames
+        .slice(index + 1)
+        .find(({ id, type }) => id === due || type === 'state_resync_required')
+      const isLate = error.code === 'silent_gap' && next?.id === due
+      const reason = isLate ? `event ${this.#frames[index]?.id} arrived before event ${due}` : error.message
+      throw new Violation(
+        isLate ? 'out_of_order' : error.code,
+        `${reason}\n${framesAround(this.#frames, index)}`,
+      )
+    }
+  }
+}
+
+export function describeFrame(frame: ReceivedFrame | undefined): string {
+  if (!frame) return 'the end of the stream'
+  return `${frame.id === undefined ? '' : `#${frame.id} `}${frame.type} ${show(frame.data)}`
+}
+
+function framesAround(frames: readonly ReceivedFrame[], index: number): string {
+  const lines: string[] = []
+  const last = Math.max(index, Math.min(frames.length - 1, index + FRAMES_AROUND))
+  for (let at = Math.max(0, index - FRAMES_AROUND); at <= last; at++) {
+    lines.push(`  ${at === index ? '>' : ' '} [${at}] ${describeFrame(frames[at])}`)
+  }
+  return lines.join('\n')
+}
+
+function sequencesOf(published: ReplayOptions['published']): IdSequence[] {
+  const eventsIn = (list: Published<BusEvent>) => {
+    checkFrames('published', list, (event) => event === undefined || typeof event?.id === 'number')
+    return list.filter((event) => event !== undefined)
+  }
+  if (published instanceof Map)
+    return [...published].map(([epoch, list]) => ({ epoch, events: eventsIn(list) }))
+  const sequences: IdSequence[] = []
+  let lastId = Infinity
+  for (const event of eventsIn(published as Published<BusEvent>)) {
+    if (event.id <= lastId) sequences.push({ events: [] })
+    sequences.at(-1)?.events.push(event)
+    lastId = event.id
+  }
+  return sequences
+}
+
+function checkFrames(
+  name: string,
+  list: unknown,
+  isValid: (frame: ReceivedFrame | undefined) => boolean,
+): void {
+  if (!Array.isArray(list)) throw wrongType(name, 'an array', list)
+  const index = list.findIndex((frame) => !isValid(frame))
+  if (index >= 0) throw new TypeError(`${name}[${index}] must be a frame of a bus, got ${show(list[index])}`)
+}

@@ -1,0 +1,170 @@
+/** Runs a property with fast-check, fails scenarios that hang, and reports the shrunk scenario as steps. */
+
+import {
+  type Arbitrary,
+  asyncProperty,
+  check as checkProperty,
+  type Parameters,
+  readConfigureGlobal,
+} from 'fast-check'
+import { option } from '../internal/check.ts'
+import { show } from './values.ts'
+import { Violation } from './violation.ts'
+
+/** fast-check's parameters, such as `numRuns` (default 100) and `seed`. */
+export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter' | 'asyncReporter'> {
+  /** Milliseconds that one step may take before the scenario fails with `hung`, default 1500. */
+  timeout?: number
+}
+
+// Taken at import, so that a subject that hangs still fails when a test has faked the clock.
+const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout, Date: RealDate } = globalThis
+
+const MIN_SHRINK_TIMEOUT_MS = 50
+const MAX_REPORTED_STEPS = 40
+
+/** One execution of a scenario. */
+export class Trial {
+  readonly steps: string[] = []
+  isOver = false
+  /** The longest time between two steps. */
+  slowestMs = 0
+  /** Fails the scenario from outside its own control flow. */
+  fail: (error: unknown) => void = () => {}
+  readonly #timeoutMs: number
+  readonly #cleanups: (() => unknown)[] = []
+  #timer: ReturnType<typeof setTimeout> | undefined
+  #lastStepAt = RealDate.now()
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs
+  }
+
+  /** Records the step that is about to be taken. */
+  step(text: string): void {
+    if (this.isOver) throw new Error('the scenario is over')
+    this.steps.push(text)
+    this.#restartTimer()
+  }
+
+  /** Calls back when the scenario is over, however it ends. */
+  defer(cleanup: () => unknown): void {
+    if (this.isOver) void this.#cleanUp(cleanup)
+    else this.#cleanups.push(cleanup)
+  }
+
+  async run(scenario: () => Promise<void>): Promise<void> {
+    try {
+      await new Promise<void>((resolve, reject) => {
+        this.fail = reject
+        this.#restartTimer()
+        scenario().then(resolve, reject)
+      })
+      this.#restartTimer()
+    } finally {
+      this.isOver = true
+      clearRealTimeout(this.#timer)
+      for (const cleanup of this.#cleanups) await this.#cleanUp(cleanup)
+    }
+  }
+
+  async #cleanUp(cleanup: () => unknown): Promise<void> {
+    // Its failure would hide the one that the report is about.
+    await waitAtMost(MIN_SHRINK_TIMEOUT_MS, Promise.resolve().then(cleanup)).catch(() => {})
+  }
+
+  #restartTimer(): void {
+    this.slowestMs = Math.max(this.slowestMs, RealDate.now() - this.#lastStepAt)
+    this.#lastStepAt = RealDate.now()
+    clearRealTimeout(this.#timer)
+    this.#timer = setRealTimeout(
+      () =>
+        this.fail(
+          new Violation('hung', 'the last step did not finish. If the subject is just slow, raise `timeout`'),
+        ),
+      this.#timeoutMs,
+    )
+  }
+}
+
+/** Resolves with whether the promise has resolved within `ms` real milliseconds. */
+export function waitAtMost(ms: number, promise: Promise<unknown>): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    const timer = setRealTimeout(() => resolve(false), ms)
+    promise.finally(() => clearRealTimeout(timer)).then(() => resolve(true), reject)
+  })
+}
+
+interface Property<Scenario> {
+  readonly name: string
+  readonly scenarios: Arbitrary<Scenario>
+  readonly examples?: readonly Scenario[]
+  run(scenario: Scenario, trial: Trial): Promise<void>
+}
+
+export async function assertProperty<Scenario>(
+  { name, scenarios, examples = [], run }: Property<Scenario>,
+  parameters: CheckParameters,
+): Promise<void> {
+  if (typeof parameters !== 'object' || parameters === null)
+    throw new TypeError('parameters must be an object')
+  const timeoutMs = option(
+    parameters,
+    'timeout',
+    'number',
+    readConfigureGlobal().timeout ?? 1500,
+    1,
+    2 ** 31 - 1,
+  )
+  option(parameters, 'numRuns', 'number')
+  option(parameters, 'seed', 'number', undefined, -Infinity)
+  let failure: { steps: string[]; error: unknown } | undefined
+  let slowestMs = 0
+  // Each hang while shrinking costs a timeout. Together they may take one more, so that the test runner's limit is not reached.
+  let hangBudgetMs = timeoutMs
+
+  const property = asyncProperty(scenarios, async (scenario) => {
+    if (hangBudgetMs <= 0) return
+    const limitMs =
+      failure && isHang(failure.error)
+        ? Math.min(timeoutMs, MIN_SHRINK_TIMEOUT_MS + 2 * slowestMs)
+        : timeoutMs
+    const trial = new Trial(limitMs)
+    try {
+      await trial.run(() => run(scenario, trial))
+    } catch (error) {
+      if (failure && isHang(error)) hangBudgetMs -= limitMs
+      failure = { steps: trial.steps, error }
+      throw error
+    } finally {
+      slowestMs = Math.max(slowestMs, trial.slowestMs)
+    }
+  })
+  const settings = { ...parameters, timeout: undefined, examples: examples.map((example) => [example]) }
+  const { failed, seed, numRuns, counterexample } = await checkProperty(
+    property,
+    settings as unknown as Parameters<[Scenario]>,
+  )
+  if (!failed) return
+  const { steps, error } = failure ?? {
+    steps: [],
+    error: new Violation('hung', 'fast-check interrupted the run'),
+  }
+  const code = error instanceof Violation ? error.code : 'subject_threw'
+  const report = [
+    `${name} failed on run ${numRuns}. Repeat it with { seed: ${seed} }`,
+    ...steps.slice(0, MAX_REPORTED_STEPS).map((step, index) => `  ${index + 1}. ${step}`),
+    `${code}: ${(error as Error | undefined)?.message ?? show(error)}`,
+  ]
+  const cause = error instanceof Violation ? {} : { cause: error }
+  throw Object.assign(new Error(report.join('\n'), cause), {
+    code,
+    seed,
+    steps,
+    scenario: counterexample?.[0],
+  })
+}
+
+function isHang(error: unknown): boolean {
+  return error instanceof Violation && error.code === 'hung'
+}

@@ -1,0 +1,121 @@
+/** The arbitraries. Every step is valid in any position, so fast-check can shrink by dropping steps and lowering numbers. */
+
+import {
+  type Arbitrary,
+  array,
+  boolean,
+  constant,
+  constantFrom,
+  integer,
+  nat,
+  oneof,
+  record,
+} from 'fast-check'
+import { option, wrongType } from '../internal/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
+
+export interface FaultPlanOptions {
+  /** Default: all four kinds. A `stall` lasts until the client times out. */
+  kinds?: readonly Fault['kind'][] | undefined
+  /** The length of the longest plan, default 4. */
+  maxFaults?: number | undefined
+  /** The largest `afterBytes`, default 600. */
+  maxBytes?: number | undefined
+}
+
+const FAULT_PLAN_OPTIONS: OptionNames<FaultPlanOptions> = { kinds: true, maxFaults: true, maxBytes: true }
+/** Plain objects print and compare better than fast-check's objects without a prototype. */
+const PLAIN = { noNullPrototype: true } as const
+
+/** Lists of faults for `faultyFetch`. Statuses are 502, 503 and 504. Throws `TypeError` or `RangeError` naming a bad option. */
+export function faultPlans(options: FaultPlanOptions = {}): Arbitrary<Fault[]> {
+  warnOfMisspelledOptions(options, FAULT_PLAN_OPTIONS)
+  const kinds = option(options, 'kinds', 'object', FAULT_KINDS)
+  if (!Array.isArray(kinds) || kinds.length === 0 || !kinds.every((kind) => FAULT_KINDS.includes(kind))) {
+    throw new RangeError(`kinds must list one or more of ${FAULT_KINDS.join(', ')}`)
+  }
+  const afterBytes = nat(option(options, 'maxBytes', 'number', 600, 0, 2 ** 31 - 1))
+  const faults = kinds.map(
+    (kind: Fault['kind']): Arbitrary<Fault> =>
+      kind === 'status'
+        ? record({ kind: constant(kind), status: constantFrom(502, 503, 504) }, PLAIN)
+        : record({ kind: constant(kind), afterBytes }, PLAIN),
+  )
+  return array(oneof(...faults), {
+    maxLength: option(options, 'maxFaults', 'number', 4, 0, 1000),
+    size: 'max',
+  })
+}
+
+/** Where a subscriber starts: after its last event, or as a new client does, or with a cursor that the bus cannot resume. */
+export type StartPoint = 'cursor' | 'live' | 'earliest' | 'other_epoch' | 'ahead'
+
+/** A step that does not apply, such as `read` while disconnected, does nothing. `connect` ends an open connection first. */
+export type BusStep =
+  | { readonly kind: 'publish' | 'read'; readonly count: number }
+  | { readonly kind: 'disconnect' }
+  /** `racing`: events are published while the connection is being set up. */
+  | { readonly kind: 'connect'; readonly from: StartPoint; readonly racing: boolean }
+
+/** The life of one bus and one subscriber, which starts disconnected, with the cursor 0. */
+export interface BusScenario {
+  readonly steps: readonly BusStep[]
+  readonly ringSize: number
+  readonly maxQueued: number
+  /** `end()`, `close()` or `close({ drain: false })`, after the last step. */
+  readonly ending: 'end' | 'close' | 'discard'
+}
+
+/** Scenarios of up to 20 steps, with a ring and a queue small enough to overflow. */
+export function busScenarios(): Arbitrary<BusScenario> {
+  const count = integer({ min: 1, max: 16 })
+  const from = constantFrom<StartPoint>(
+    'cursor',
+    'cursor',
+    'cursor',
+    'live',
+    'live',
+    'earliest',
+    'other_epoch',
+    'ahead',
+  )
+  const step = oneof(
+    { weight: 5, arbitrary: record({ kind: constantFrom('publish', 'read'), count }, PLAIN) },
+    { weight: 2, arbitrary: record({ kind: constant('connect'), from, racing: boolean() }, PLAIN) },
+    { weight: 1, arbitrary: record({ kind: constant('disconnect') }, PLAIN) },
+  )
+  return record(
+    {
+      steps: array(step, { maxLength: 20, size: 'max' }),
+      ringSize: integer({ min: 1, max: 32 }),
+      maxQueued: count,
+      ending: constantFrom('end', 'close', 'discard'),
+    },
+    PLAIN,
+  )
+}
+
+/** Boundaries that a hundred random scenarios could miss: the edge of the ring, the warning and its reset, and races. */
+export function boundaryScenarios(): BusScenario[] {
+  const connect = (from: StartPoint, racing = false): BusStep => ({ kind: 'connect', from, racing })
+  const publish = (count: number): BusStep => ({ kind: 'publish', count })
+  const read = (count: number): BusStep => ({ kind: 'read', count })
+  const plans = [
+    ...[8, 9].map((count) => [publish(count), connect('cursor')]),
+    ...[5, 6].map((count) => [connect('live'), publish(12), read(count), publish(12)]),
+    [connect('live', true)],
+    [connect('cursor', true)],
+  ]
+  return plans.map((steps) => ({ steps, ringSize: 8, maxQueued: 16, ending: 'end' }))
+}
+
+/** The text has a line break and multi-byte characters, which careless encoders damage. */
+export function sampleEvent(n: number): { type: string; data: unknown } {
+  return { type: 'message', data: { n, text: 'é\n🙂' } }
+}
+
+export function checkArbitrary<T>(name: string, value: Arbitrary<T>): Arbitrary<T> {
+  if (typeof value?.generate !== 'function') throw wrongType(name, 'a fast-check arbitrary', value)
+  return value
+}

@@ -1,0 +1,54 @@
+/** Compares and prints the values in a failure report. */
+
+import { stringify } from 'fast-check'
+
+const MAX_SHOWN = 400
+
+export function show(value: unknown): string {
+  const text = stringify(value)
+  return text.length > MAX_SHOWN ? `${text.slice(0, MAX_SHOWN)}…` : text
+}
+
+export function countOf(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+/** Deep equality that ignores key order, undefined properties and prototypes, which differ between the realms of some test runners. */
+export function isEqual(a: unknown, b: unknown, ancestors: readonly unknown[] = []): boolean {
+  if (a === b || Object.is(a, b) || ancestors.includes(a)) return true
+  const tag = tagOf(a)
+  if (typeof a !== 'object' || tag !== tagOf(b)) return false
+  const areEqual = (left: unknown, right: unknown) => isEqual(left, right, [...ancestors, a])
+  if (tag === 'Map' || tag === 'Set') {
+    const unmatched = [...(b as Set<unknown>)]
+    for (const entry of a as Set<unknown>) {
+      const index = unmatched.findIndex((other) => areEqual(entry, other))
+      if (index < 0) return false
+      unmatched.splice(index, 1)
+    }
+    return unmatched.length === 0
+  }
+  if (tag === 'ArrayBuffer')
+    return areEqual(new Uint8Array(a as ArrayBuffer), new Uint8Array(b as ArrayBuffer))
+  if (tag === 'Array' && (a as unknown[]).length !== (b as unknown[]).length) return false
+  if (tag !== 'Object' && !tag.endsWith('Array')) return stringify(a) === stringify(b)
+  const left = new Map(Object.entries(a as object))
+  const right = new Map(Object.entries(b as object))
+  return [...new Set([...left.keys(), ...right.keys()])].every((key) =>
+    areEqual(left.get(key), right.get(key)),
+  )
+}
+
+/** Whether `received` equals `sent`, or what JSON makes of it. */
+export function isEqualOverJson(received: unknown, sent: unknown): boolean {
+  if (isEqual(received, sent)) return true
+  try {
+    return isEqual(received, JSON.parse(JSON.stringify(sent) ?? 'null'))
+  } catch {
+    return false
+  }
+}
+
+function tagOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice(8, -1)
+}
