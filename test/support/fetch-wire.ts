@@ -1,4 +1,6 @@
-/** A `fetch` that calls a handler in this process, over a path that loses and cuts what a test says. */
+/** `faultyFetch` behind a proxy that also loses requests and rewrites headers. */
+
+import { type Fault, faultyFetch } from '../../src/testing/index.ts'
 
 /** What happens to one request. */
 export interface RequestFate {
@@ -61,76 +63,33 @@ export function fetchWire(handler: Handler, nextFate: () => RequestFate = () => 
       const sent = new Request(input, { duplex: 'half', ...init } as RequestInit)
       requests.push(sent)
       if (fate.loses === 'request') throw new TypeError('fetch failed')
-      if (fate.gatewayStatus) return new Response(null, { status: fate.gatewayStatus })
-      sent.signal.throwIfAborted()
-      const connection = new AbortController()
       const headers = new Headers(sent.headers)
       if (fate.dropsRange) headers.delete('range')
-      const arrived = new Request(sent, { headers, signal: connection.signal })
-      const aborted = new Promise<never>((_, reject) => {
-        sent.signal.addEventListener('abort', () => {
-          connection.abort()
-          reject(sent.signal.reason)
-        })
-      })
-      aborted.catch(() => {})
-      const response = await Promise.race([handler(arrived), aborted])
+      const connection = new AbortController()
+      sent.signal.throwIfAborted()
+      sent.signal.addEventListener('abort', () => connection.abort(sent.signal.reason))
+      const send = faultyFetch(handler, [faultOf(fate)], { chunkBytes: fate.pieces })
+      const response = await send(sent, { headers, signal: connection.signal })
       if (fate.loses === 'head') {
         connection.abort()
-        void response.body?.cancel()
         throw new TypeError('fetch failed')
       }
+      if (fate.cutAfterMs !== undefined)
+        setTimeout(() => connection.abort(new TypeError('terminated')), fate.cutAfterMs)
       if (!response.body) return response
-      const answer = new Response(carried(response.body, fate, connection, aborted), response)
-      if (fate.rewritesCaching) answer.headers.set('cache-control', 'private')
+      if (fate.rewritesCaching) response.headers.set('cache-control', 'private')
       if (fate.isOtherOrigin) {
-        for (const name of [...answer.headers.keys()]) {
-          if (!SAFELISTED.includes(name)) answer.headers.delete(name)
+        for (const name of [...response.headers.keys()]) {
+          if (!SAFELISTED.includes(name)) response.headers.delete(name)
         }
       }
-      return answer
+      return response
     },
   }
 }
 
-function carried(
-  body: ReadableStream<Uint8Array>,
-  { cutAt = Infinity, cutAfterMs, endsCleanly, stalls, pieces = Infinity }: RequestFate,
-  connection: AbortController,
-  aborted: Promise<never>,
-): ReadableStream<Uint8Array> {
-  const reader = body.getReader()
-  let passed = 0
-  const hangUp = () => {
-    connection.abort()
-    reader.cancel().catch(() => {})
-  }
-  aborted.catch(hangUp)
-  const late = new Promise<never>((_, reject) => {
-    if (cutAfterMs !== undefined) setTimeout(() => reject(new TypeError('terminated')), cutAfterMs)
-  })
-  late.catch(hangUp)
-  let rest = new Uint8Array()
-  return new ReadableStream<Uint8Array>(
-    {
-      async pull(controller) {
-        if (rest.length === 0) {
-          const { done, value } = await Promise.race([reader.read(), aborted, late])
-          if (done) return controller.close()
-          rest = new Uint8Array(value)
-        }
-        const size = Math.min(rest.length, pieces, cutAt - passed)
-        if (size > 0) controller.enqueue(rest.slice(0, size))
-        rest = rest.slice(size)
-        passed += size
-        if (passed < cutAt) return
-        if (stalls) await aborted
-        hangUp()
-        if (endsCleanly) controller.close()
-        else controller.error(new TypeError('terminated'))
-      },
-      cancel: hangUp,
-    },
-    { highWaterMark: 0 },
-  )
+function faultOf({ gatewayStatus, cutAt = Infinity, stalls, endsCleanly }: RequestFate): Fault {
+  if (gatewayStatus) return { kind: 'status', status: gatewayStatus }
+  if (stalls) return { kind: 'stall', afterBytes: cutAt }
+  return { kind: endsCleanly ? 'close' : 'reset', afterBytes: cutAt }
 }

@@ -1,9 +1,7 @@
-/**
- * The books of one client over any number of streams: what it received and what it was told is lost must be, together,
- * every id once and in order.
- */
+/** Adds to the ordering rules of `./testing` what only our own buses promise: exact figures in every control frame. */
 
 import { type Frame, isControlFrame } from '../../src/index.ts'
+import { ConsumerPosition } from '../../src/testing/position.ts'
 
 export interface Cursor {
   readonly lastEventId: number
@@ -19,7 +17,7 @@ interface LedgerOptions {
 
 export class Ledger {
   #epoch: string
-  #expected: number
+  readonly #position: ConsumerPosition
   #replayed: number | undefined
   #lastReplayed: number | undefined
   readonly #resyncAnywhere: boolean
@@ -32,14 +30,18 @@ export class Ledger {
     { resyncAnywhere = false, hides = () => false }: LedgerOptions = {},
   ) {
     this.#epoch = epoch
-    this.#expected = firstId
+    this.#position = new ConsumerPosition(firstId - 1, (after) => {
+      let id = after + 1
+      while (hides(this.#epoch, id)) id++
+      return id
+    })
     this.#resyncAnywhere = resyncAnywhere
     this.#hides = hides
   }
 
   /** Where the client goes on. */
   get cursor(): Cursor {
-    return { lastEventId: this.#expected - 1, epoch: this.#epoch }
+    return { lastEventId: this.#position.id as number, epoch: this.#epoch }
   }
 
   /** A new stream begins; with a replay, exactly one `replay_complete` is due before any live event. */
@@ -56,22 +58,14 @@ export class Ledger {
     else if (frame.type === 'client_evicted') this.#evicted(frame.data.droppedAfter)
   }
 
-  /** The next event that the client's filter passes. */
-  get #nextVisible(): number {
-    let id = this.#expected
-    while (this.#hides(this.#epoch, id)) id++
-    return id
-  }
-
   /** Whether the client has every event up to `id` that it wants, and none after it. */
   #standsAt(id: unknown): boolean {
-    return typeof id === 'number' && id >= this.#expected - 1 && id < this.#nextVisible
+    return typeof id === 'number' && id >= this.cursor.lastEventId && id < this.#position.due
   }
 
   #delivered(id: number): void {
-    this.#expected = this.#nextVisible
-    if (id !== this.#expected) throw new Error(`event ${id} came where ${this.#expected} was due`)
-    this.#expected++
+    if (this.#hides(this.#epoch, id)) throw new Error(`event ${id} should have been filtered out`)
+    this.#position.receive(id)
     if (this.#replayed === undefined) return
     this.#replayed++
     this.#lastReplayed = id
@@ -87,14 +81,14 @@ export class Ledger {
       throw new Error(`${data.reason} announced in the middle of a stream`)
     }
     if (!this.#standsAt(data.lastDeliveredId)) {
-      throw new Error(`told to have ${data.lastDeliveredId}, has ${this.#expected - 1}`)
+      throw new Error(`told to have ${data.lastDeliveredId}, has ${this.cursor.lastEventId}`)
     }
     const reset = data.reason === 'epoch_reset'
     if (reset !== (data.epoch !== this.#epoch)) throw new Error(`${data.reason} in epoch ${data.epoch}`)
     if (!reset && data.earliestAvailableId <= (data.lastDeliveredId as number) + 1)
       throw new Error('a gap was announced that is none')
     this.#epoch = data.epoch
-    this.#expected = data.earliestAvailableId
+    this.#position.restartAt(data.earliestAvailableId - 1)
   }
 
   #replayComplete(data: { replayedCount: number; lastReplayedEventId?: number }): void {
@@ -108,13 +102,14 @@ export class Ledger {
 
   #evicted(droppedAfter: number): void {
     if (!this.#standsAt(droppedAfter)) {
-      throw new Error(`dropped after ${droppedAfter}, has ${this.#expected - 1}`)
+      throw new Error(`dropped after ${droppedAfter}, has ${this.cursor.lastEventId}`)
     }
   }
 
   /** Throws unless every id up to `lastId` of `epoch` is accounted for. */
   close(epoch: string, lastId: number): void {
     if (epoch !== this.#epoch) throw new Error(`the books are in epoch ${this.#epoch}, the bus in ${epoch}`)
-    if (!this.#standsAt(lastId)) throw new Error(`${lastId} published, ${this.#expected - 1} accounted for`)
+    if (!this.#standsAt(lastId))
+      throw new Error(`${lastId} published, ${this.cursor.lastEventId} accounted for`)
   }
 }
