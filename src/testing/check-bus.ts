@@ -11,6 +11,7 @@ import {
   busScenarios,
   type StartPoint,
   sampleEvent,
+  thresholdScenarios,
 } from './scenarios.ts'
 import { countOf, isEqual, show } from './values.ts'
 import { Violation } from './violation.ts'
@@ -40,7 +41,12 @@ export async function checkBus(createBus: BusFactory, parameters: CheckParameter
     await new BusRun(bus, new BusModel(bus.epoch, ringSize, maxQueued), trial).run(scenario)
   }
   await assertProperty(
-    { name: 'checkBus', scenarios: busScenarios(), examples: boundaryScenarios(), run },
+    {
+      name: 'checkBus',
+      scenarios: busScenarios(),
+      examples: [...boundaryScenarios(), ...thresholdScenarios()],
+      run,
+    },
     parameters,
   )
 }
@@ -91,6 +97,7 @@ class BusRun {
     const id = this.#model.lastEventId + 1
     const expected: BusEvent = { id, v: 1, ...sampleEvent(id) }
     expectMembers('the result of publish', await this.#bus.publish(sampleEvent(id)), expected)
+    this.#trial.noteProgress()
     this.#model.publish(expected)
     expectMembers('the bus', this.#bus, {
       lastEventId: id,
@@ -165,7 +172,14 @@ class BusRun {
   }
 
   #subscribe(options: SubscribeOptions): FrameIterator {
-    return this.#bus.subscribe(options)[Symbol.asyncIterator]()
+    const frames = this.#bus.subscribe(options)[Symbol.asyncIterator]()
+    return {
+      next: () => {
+        this.#trial.noteProgress()
+        return frames.next()
+      },
+      return: async () => frames.return?.() ?? { done: true, value: undefined },
+    }
   }
 }
 

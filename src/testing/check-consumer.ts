@@ -43,6 +43,7 @@ const CONSUMER_OPTIONS: OptionNames<AnyConsumer> = {
 const RETRY_BLOCK_BYTES = 'retry: 1\n\n'.length
 /** A consumer needs one request after its last fault, and may send one more to learn that the bus has ended. */
 const SPARE_REQUESTS = 5
+const SPARE_READS = 100
 
 /**
  * Checks that a consumer of an SSE stream gets the right result through disconnects, gateway errors and split chunks.
@@ -117,13 +118,36 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
     if (trial.isOver || requests > maxRequests) return new Response(null, { status: 204 })
     const cursor = new Headers(init?.headers ?? (input as Request).headers).get('last-event-id')
     trial.step(`request ${requests}${cursor ? ` with Last-Event-ID ${cursor}` : ''}: ${describeFault(fault)}`)
-    return send(input, init)
+    return limitReads(await send(input, init), trial)
   })
   if (requests === 0)
     throw new Violation('mismatch', 'consume returned without calling the fetch that it was given')
   const expected = await subject.expected(events)
   if (!isEqual(result, expected))
     throw new Violation('mismatch', `expected ${show(expected)}, got ${show(result)}`)
+}
+
+/** A loop that ignores `done` or a read error never yields to the event loop, so the timeout could not stop it. */
+function limitReads(response: Response, trial: Trial): Response {
+  const { body } = response
+  if (!body) return response
+  const getReader = body.getReader.bind(body)
+  let emptyReads = 0
+  body.getReader = (() => {
+    const reader = getReader()
+    const read = reader.read.bind(reader)
+    reader.read = async () => {
+      if (++emptyReads > SPARE_READS) {
+        trial.fail(new Violation('hung', 'the consumer keeps reading after the body has ended or failed'))
+        return new Promise<never>(() => {})
+      }
+      const result = await read()
+      if (!result.done) emptyReads = 0
+      return result
+    }
+    return reader
+  }) as typeof getReader
+  return response
 }
 
 function describeFault(fault: Fault | undefined): string {

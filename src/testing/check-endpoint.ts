@@ -1,14 +1,13 @@
-import { type Arbitrary, constant, record } from 'fast-check'
+import { type Arbitrary, boolean, constant, pre, record } from 'fast-check'
 import { isLastFrame } from '../client/connection.ts'
 import { EventBus } from '../core/bus.ts'
 import type { BusEvent, PublishInput } from '../core/event.ts'
-import { afterTurn } from '../internal/after-turn.ts'
 import { check, wrongType } from '../internal/check.ts'
 import { EndpointClient } from './endpoint-client.ts'
 import { EndpointConnection } from './endpoint-connection.ts'
 import { faultyFetch, type RequestHandler } from './faulty-fetch.ts'
 import { checkExpectations, type StreamExpectations } from './invariants.ts'
-import { assertProperty, type CheckParameters, type Trial, waitAtMost } from './property.ts'
+import { assertProperty, type CheckParameters, nextTurn, type Trial, waitAtMost } from './property.ts'
 import {
   type BusScenario,
   type BusStep,
@@ -31,12 +30,16 @@ export interface EndpointParameters<State = unknown>
 }
 
 interface EndpointScenario {
+  /** Whether the client must catch up before the bus ends. It shrinks first, since without it a lost event costs no timeout. */
+  readonly mustCatchUp: boolean
   readonly plan: BusScenario
   readonly events: readonly PublishInput[] | undefined
 }
 
 /** How long a `read` step waits for an event that is due. Only the last step has to get it. */
 const READ_PATIENCE_MS = 10
+/** How long a new client waits for its first ID at the end. None may be due, and the route may keep its response open. */
+const FIRST_ID_PATIENCE_MS = 100
 /** Reconnects in a row that may bring nothing. */
 const MAX_FRUITLESS = 2
 
@@ -59,8 +62,10 @@ export async function checkEndpoint<State>(
   await assertProperty<EndpointScenario>(
     {
       name: 'checkEndpoint',
-      scenarios: record({ plan: busScenarios(), events }),
-      examples: parameters.events ? [] : boundaryScenarios().map((plan) => ({ plan, events: undefined })),
+      scenarios: record({ mustCatchUp: boolean(), plan: busScenarios(), events }),
+      examples: parameters.events
+        ? []
+        : boundaryScenarios().map((plan) => ({ mustCatchUp: false, plan, events: undefined })),
       run: (scenario, trial) => new EndpointRun(scenario, expectations, trial).run(createEndpoint),
     },
     parameters,
@@ -114,7 +119,7 @@ class EndpointRun {
     const { plan, events } = this.#scenario
     if (events !== undefined && !Array.isArray(events))
       throw wrongType('each value of events', 'an array', events)
-    if (events?.length === 0) return
+    pre(events?.length !== 0)
     this.#fetch = faultyFetch(
       check('the result of createEndpoint', await createEndpoint(this.#bus), 'function'),
     )
@@ -142,21 +147,31 @@ class EndpointRun {
   async #finish(): Promise<void> {
     if (!this.#connection) await this.#connect(false)
     this.#publish(1)
+    if (this.#scenario.mustCatchUp && this.#client.isBehind) {
+      this.#trial.step('read all events while the bus is still open')
+      await this.#catchUp()
+    }
     this.#trial.step('end the bus and read the rest')
     this.#bus.end()
+    await this.#catchUp()
+  }
+
+  async #catchUp(): Promise<void> {
     const client = this.#client
     for (let fruitless = 0; ; ) {
       const before = client.audit.position.id
       while (this.#connection) {
-        if (client.isBehind || client.audit.position.id === undefined) await this.#connection.receive()
-        else if (!(await this.#isReadable())) break
+        if (client.isBehind) await this.#connection.receive()
+        else if (client.audit.position.id === undefined) {
+          if (!(await waitAtMost(FIRST_ID_PATIENCE_MS, this.#connection.receive()))) break
+        } else if (!(await this.#isReadable())) break
         this.#readBlock()
       }
       fruitless = client.audit.position.id === before ? fruitless + 1 : 0
       if (!client.isBehind || fruitless > MAX_FRUITLESS) break
       await this.#connect(false)
     }
-    client.audit.finish()
+    if (client.isBehind || this.#bus.ended) client.audit.finish()
   }
 
   #publish(count: number, when = ''): void {
@@ -208,11 +223,10 @@ class EndpointRun {
   }
 
   #readBlock(): void {
+    const { position } = this.#client.audit
+    const before = position.id ?? 0
     const block = this.#connection?.blocks.shift()
     if (!block || isLastFrame(this.#client.take(block)?.type ?? '')) this.#disconnect()
+    if ((position.id ?? 0) > before) this.#trial.noteProgress()
   }
-}
-
-function nextTurn(): Promise<false> {
-  return new Promise((resolve) => afterTurn(() => resolve(false)))
 }

@@ -78,7 +78,7 @@ export class ReplayAudit {
   #sequence: IdSequence
   /** The last epoch that a frame has named. */
   #epoch: string | undefined
-  #frames: readonly ReceivedFrame[] = []
+  readonly #frames: ReceivedFrame[] = []
   /** A snapshot without an ID. The next event, or the end, shows its position. */
   #unplacedSnapshot: ReceivedFrame | undefined
   #isSnapshotDue = false
@@ -92,7 +92,7 @@ export class ReplayAudit {
 
   add(frames: readonly ReceivedFrame[]): void {
     const first = this.#frames.length
-    this.#frames = this.#frames.concat(frames)
+    for (const frame of frames) this.#frames.push(frame)
     for (const [index, frame] of frames.entries()) this.#atFrame(first + index, () => this.#take(frame))
   }
 

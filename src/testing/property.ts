@@ -5,15 +5,17 @@ import {
   asyncProperty,
   check as checkProperty,
   type Parameters,
+  PreconditionFailure,
   readConfigureGlobal,
 } from 'fast-check'
+import { afterTurn } from '../internal/after-turn.ts'
 import { option } from '../internal/check.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
 
 /** fast-check's parameters, such as `numRuns` (default 100) and `seed`. */
 export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter' | 'asyncReporter'> {
-  /** Milliseconds that one step may take before the scenario fails with `hung`, default 1500. */
+  /** Milliseconds that the subject may make no progress before the scenario fails with `hung`, default 1500. */
   timeout?: number
 }
 
@@ -27,7 +29,7 @@ const MAX_REPORTED_STEPS = 40
 export class Trial {
   readonly steps: string[] = []
   isOver = false
-  /** The longest time between two steps. */
+  /** The longest time without progress. */
   slowestMs = 0
   /** Fails the scenario from outside its own control flow. */
   fail: (error: unknown) => void = () => {}
@@ -44,7 +46,7 @@ export class Trial {
   step(text: string): void {
     if (this.isOver) throw new Error('the scenario is over')
     this.steps.push(text)
-    this.#restartTimer()
+    this.noteProgress()
   }
 
   /** Calls back when the scenario is over, however it ends. */
@@ -57,10 +59,10 @@ export class Trial {
     try {
       await new Promise<void>((resolve, reject) => {
         this.fail = reject
-        this.#restartTimer()
+        this.noteProgress()
         scenario().then(resolve, reject)
       })
-      this.#restartTimer()
+      this.noteProgress()
     } finally {
       this.isOver = true
       clearRealTimeout(this.#timer)
@@ -73,14 +75,19 @@ export class Trial {
     await waitAtMost(MIN_SHRINK_TIMEOUT_MS, Promise.resolve().then(cleanup)).catch(() => {})
   }
 
-  #restartTimer(): void {
+  /** Restarts the timeout, so that a step with many events does not fail a slow subject. */
+  noteProgress(): void {
+    if (this.isOver) return
     this.slowestMs = Math.max(this.slowestMs, RealDate.now() - this.#lastStepAt)
     this.#lastStepAt = RealDate.now()
     clearRealTimeout(this.#timer)
     this.#timer = setRealTimeout(
       () =>
         this.fail(
-          new Violation('hung', 'the last step did not finish. If the subject is just slow, raise `timeout`'),
+          new Violation(
+            'hung',
+            'the last step did not finish. If the subject is just slow, raise `timeout`. If it needs timers, use real ones',
+          ),
         ),
       this.#timeoutMs,
     )
@@ -93,6 +100,10 @@ export function waitAtMost(ms: number, promise: Promise<unknown>): Promise<boole
     const timer = setRealTimeout(() => resolve(false), ms)
     promise.finally(() => clearRealTimeout(timer)).then(() => resolve(true), reject)
   })
+}
+
+export function nextTurn(): Promise<false> {
+  return new Promise((resolve) => afterTurn(() => resolve(false)))
 }
 
 interface Property<Scenario> {
@@ -125,6 +136,9 @@ export async function assertProperty<Scenario>(
 
   const property = asyncProperty(scenarios, async (scenario) => {
     if (hangBudgetMs <= 0) return
+    // Runs that need only microtasks would starve the timers of concurrent checks, which would then fail as hung.
+    await nextTurn()
+    const startedAt = RealDate.now()
     const limitMs =
       failure && isHang(failure.error)
         ? Math.min(timeoutMs, MIN_SHRINK_TIMEOUT_MS + 2 * slowestMs)
@@ -133,7 +147,8 @@ export async function assertProperty<Scenario>(
     try {
       await trial.run(() => run(scenario, trial))
     } catch (error) {
-      if (failure && isHang(error)) hangBudgetMs -= limitMs
+      if (PreconditionFailure.isFailure(error)) throw error
+      if (failure && isHang(error)) hangBudgetMs -= RealDate.now() - startedAt
       failure = { steps: trial.steps, error }
       throw error
     } finally {
@@ -148,7 +163,10 @@ export async function assertProperty<Scenario>(
   if (!failed) return
   const { steps, error } = failure ?? {
     steps: [],
-    error: new Violation('hung', 'fast-check interrupted the run'),
+    error: new Violation(
+      'hung',
+      'fast-check was interrupted, or skipped too many scenarios for `fc.pre` or empty `events`',
+    ),
   }
   const code = error instanceof Violation ? error.code : 'subject_threw'
   const report = [

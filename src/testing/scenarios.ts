@@ -96,11 +96,22 @@ export function busScenarios(): Arbitrary<BusScenario> {
   )
 }
 
+const connect = (from: StartPoint, racing = false): BusStep => ({ kind: 'connect', from, racing })
+const publish = (count: number): BusStep => ({ kind: 'publish', count })
+const read = (count: number): BusStep => ({ kind: 'read', count })
+
+/** Both sides of the warning and its reset, to half a percent. A queue of 16 cannot tell 37.5% from 40%. */
+export function thresholdScenarios(): BusScenario[] {
+  return [74, 75].map((count) => ({
+    steps: [connect('live'), publish(150), read(count), publish(count)],
+    ringSize: 8,
+    maxQueued: 200,
+    ending: 'end',
+  }))
+}
+
 /** Boundaries that a hundred random scenarios could miss: the edge of the ring, the warning and its reset, and races. */
 export function boundaryScenarios(): BusScenario[] {
-  const connect = (from: StartPoint, racing = false): BusStep => ({ kind: 'connect', from, racing })
-  const publish = (count: number): BusStep => ({ kind: 'publish', count })
-  const read = (count: number): BusStep => ({ kind: 'read', count })
   const plans = [
     ...[8, 9].map((count) => [publish(count), connect('cursor')]),
     ...[5, 6].map((count) => [connect('live'), publish(12), read(count), publish(12)]),
