@@ -183,10 +183,10 @@ test.each<[string, () => unknown]>([
   ['createEndpoint', () => checkEndpoint(undefined as never)],
   ['the result of createEndpoint', () => checkEndpoint(() => new Response() as never)],
   ['state.reduce', () => checkEndpoint(endpointWith(), { state: {} as never })],
-  ['events', () => checkConsumer({ ...texts, consume: consumerWith(), events: [] as never })],
+  ['events', () => checkConsumer({ ...texts, consume: consumerWith(), events: [] } as never)],
   [
     'each value of events',
-    () => checkConsumer({ ...texts, consume: consumerWith(), events: fc.nat() as never }),
+    () => checkConsumer({ ...texts, consume: consumerWith(), events: fc.nat() } as never),
   ],
   ['consume', () => checkConsumer(texts as never)],
   ['kinds', () => faultPlans({ kinds: [] })],
