@@ -28,7 +28,7 @@ describe('an answer', () => {
       new Response('made', { status: 201, statusText: 'Made', headers: { 'content-type': 'text/x-model' } })
     const { ask } = await warm(resumable(handler))
     const response = await ask()
-    expect(response).toMatchObject({ status: 201, statusText: 'Made', url: '' })
+    expect(response).toMatchObject({ status: 201, statusText: 'Made', url: URL })
     expect(response.headers.get('content-type')).toBe('text/x-model')
     expect(await response.text()).toBe('made')
   })

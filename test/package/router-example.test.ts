@@ -21,7 +21,7 @@ test('the job system of examples/router accepts, rejects, reports progress, canc
     'ended { cancelled: false }',
   ])
   expect(of('job.2')).toEqual(['progress 1/3 fetch', 'done', 'ended { cancelled: true }'])
-  expect(of('refused')).toEqual(['no step is called guess', 'job.2 is not running'])
+  expect(of('refused')).toEqual(['unknown step: guess', 'job.2 is not running'])
   expect(of('audit')).toEqual([
     'commands.start job.1',
     'commands.start job.2',
