@@ -126,7 +126,7 @@ class BusRun {
     const frames = this.#subscribe({ lastEventId: this.#cursor, maxQueued: AMPLE_QUEUE })
     const audit = new ReplayAudit([this.#model], this.#cursor, {})
     await this.#publish()
-    for (let count = 0; count < AMPLE_QUEUE && audit.position.due < Infinity; count++) {
+    for (let count = 0; count < AMPLE_QUEUE && audit.isBehind; count++) {
       const { done, value } = await frames.next()
       if (done) break
       audit.add([value])

@@ -4,8 +4,9 @@ import type { PublishInput } from '../core/event.ts'
 import { check, option, wrongType } from '../internal/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { type SseStreamOptions, sseResponse } from '../web/index.ts'
+import { busOptionsFor } from './bus-options.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
-import { assertProperty, type CheckParameters, type Trial } from './property.ts'
+import { assertProperty, type CheckParameters, nextTurn, type Trial } from './property.ts'
 import { checkArbitrary, faultPlans } from './scenarios.ts'
 import { countOf, isEqual, show } from './values.ts'
 import { Violation } from './violation.ts'
@@ -81,8 +82,7 @@ function quickFaultPlans(): Arbitrary<Fault[]> {
 async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, trial: Trial): Promise<void> {
   const { events, faults, liveCount, chunkBytes } = scenario
   if (!Array.isArray(events)) throw wrongType('each value of events', 'an array', events)
-  // A byte limit makes `publish` refuse what JSON cannot carry.
-  const bus = new EventBus({ epoch: 'test', ringSize: events.length, maxRingBytes: Number.MAX_SAFE_INTEGER })
+  const bus = new EventBus({ ...busOptionsFor(trial), ringSize: events.length })
   trial.defer(() => bus.close({ drain: false }))
   const given = subject.streamOptions?.(bus)
   const options: SseStreamOptions = { retryMs: 1, from: given?.snapshot ? undefined : 'earliest', ...given }
@@ -95,11 +95,14 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
         trial.fail(new TypeError(`events has an input that publish refuses: ${show(input)}`))
     }
   }
-  const respond = (request: Request) => {
-    const response = sseResponse(bus, request, options)
+  const publishRest = () => {
     publish(Infinity)
     bus.end()
-    return response
+  }
+  const respond = (request: Request) => {
+    // Only after the consumer has begun to read. Otherwise a snapshot would hold every event, and its reducer would never run.
+    if (!bus.ended) nextTurn().then(publishRest).catch(trial.fail)
+    return sseResponse(bus, request, options)
   }
   const send = faultyFetch(respond, faults, { chunkBytes })
   const maxRequests = faults.length + SPARE_REQUESTS

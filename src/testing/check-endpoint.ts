@@ -1,8 +1,9 @@
 import { type Arbitrary, boolean, constant, pre, record } from 'fast-check'
 import { isLastFrame } from '../client/connection.ts'
 import { EventBus } from '../core/bus.ts'
-import type { BusEvent, PublishInput } from '../core/event.ts'
+import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../internal/check.ts'
+import { busOptionsFor } from './bus-options.ts'
 import { EndpointClient } from './endpoint-client.ts'
 import { EndpointConnection } from './endpoint-connection.ts'
 import { faultyFetch, type RequestHandler } from './faulty-fetch.ts'
@@ -20,13 +21,15 @@ import { countOf, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 /** Creates the route under test for a new bus. */
-export type EndpointFactory = (bus: EventBus) => RequestHandler | Promise<RequestHandler>
+export type EndpointFactory<Events extends EventMap<Events> = AnyEvents> = (
+  bus: EventBus<Events>,
+) => RequestHandler | Promise<RequestHandler>
 
-export interface EndpointParameters<State = unknown>
+export interface EndpointParameters<Events = AnyEvents, State = unknown>
   extends CheckParameters,
-    StreamExpectations<BusEvent, State> {
+    StreamExpectations<EventOf<Events>, State> {
   /** Arrays of inputs for `publish`, used in a cycle. Default: `message` events with `{ n, text }`. */
-  events?: Arbitrary<readonly PublishInput[]> | undefined
+  events?: Arbitrary<readonly PublishInput<Events>[]> | undefined
 }
 
 interface EndpointScenario {
@@ -49,9 +52,9 @@ const MAX_FRUITLESS = 2
  *
  * Rejects with the shrunk scenario and its seed, or with `TypeError` or `RangeError` naming a bad argument.
  */
-export async function checkEndpoint<State>(
-  createEndpoint: EndpointFactory,
-  parameters: EndpointParameters<State> = {},
+export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents, State = unknown>(
+  createEndpoint: EndpointFactory<Events>,
+  parameters: EndpointParameters<NoInfer<Events>, State> = {},
 ): Promise<void> {
   check('createEndpoint', createEndpoint, 'function')
   const expectations = checkExpectations(check('parameters', parameters, 'object'))
@@ -66,7 +69,8 @@ export async function checkEndpoint<State>(
       examples: parameters.events
         ? []
         : boundaryScenarios().map((plan) => ({ mustCatchUp: false, plan, events: undefined })),
-      run: (scenario, trial) => new EndpointRun(scenario, expectations, trial).run(createEndpoint),
+      run: (scenario, trial) =>
+        new EndpointRun(scenario, expectations, trial).run(createEndpoint as unknown as EndpointFactory),
     },
     parameters,
   )
@@ -106,8 +110,7 @@ class EndpointRun {
     this.#expectations = expectations
     this.#trial = trial
     trial.step(`create a bus with ringSize ${ringSize} and maxQueued ${maxQueued}`)
-    // With a byte limit, routes may set `maxQueuedBytes`, and `publish` refuses what JSON cannot carry.
-    this.#bus = new ObservedBus({ ringSize, maxQueued, epoch: 'test', maxRingBytes: Number.MAX_SAFE_INTEGER })
+    this.#bus = new ObservedBus({ ...busOptionsFor(trial), ringSize, maxQueued })
     this.#client = new EndpointClient(this.#bus, this.#bus.published, 0, expectations)
     trial.defer(() => {
       this.#disconnect()

@@ -23,7 +23,7 @@ export class EndpointClient {
   }
 
   get isBehind(): boolean {
-    return this.audit.position.due < Infinity
+    return this.audit.isBehind
   }
 
   /** Returns the frame in a block. A cursor block or a heartbeat has none. */

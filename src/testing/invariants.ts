@@ -90,6 +90,11 @@ export class ReplayAudit {
     this.position = new ConsumerPosition(after, (id) => this.#nextDue(id))
   }
 
+  /** An event or a snapshot still has to arrive. */
+  get isBehind(): boolean {
+    return this.position.due < Infinity || this.#isSnapshotDue
+  }
+
   add(frames: readonly ReceivedFrame[]): void {
     const first = this.#frames.length
     for (const frame of frames) this.#frames.push(frame)
@@ -168,7 +173,7 @@ export class ReplayAudit {
       structuredClone(state.initial),
     )
     if (isEqualOverJson(snapshot.data, expected)) return
-    const position = events.at(-1)?.id ?? 0
+    const position = Math.min(lastId, this.#sequence.events.at(-1)?.id ?? 0)
     throw new Violation(
       'altered',
       `the state after event ${position} is ${show(expected)}, but the snapshot has ${show(snapshot.data)}`,

@@ -2,8 +2,8 @@
 
 import {
   type Arbitrary,
+  assert,
   asyncProperty,
-  check as checkProperty,
   type Parameters,
   PreconditionFailure,
   readConfigureGlobal,
@@ -128,8 +128,10 @@ export async function assertProperty<Scenario>(
     2 ** 31 - 1,
   )
   option(parameters, 'numRuns', 'number')
-  option(parameters, 'seed', 'number', undefined, -Infinity)
-  let failure: { steps: string[]; error: unknown } | undefined
+  const defaultSeed = readConfigureGlobal().seed ?? Math.floor(Math.random() * 2 ** 31)
+  const seed = option(parameters, 'seed', 'number', defaultSeed, -Infinity)
+  let numRuns = 0
+  let failure: { steps: string[]; error: unknown; scenario?: Scenario } | undefined
   let slowestMs = 0
   // Each hang while shrinking costs a timeout. Together they may take one more, so that the test runner's limit is not reached.
   let hangBudgetMs = timeoutMs
@@ -138,6 +140,7 @@ export async function assertProperty<Scenario>(
     if (hangBudgetMs <= 0) return
     // Runs that need only microtasks would starve the timers of concurrent checks, which would then fail as hung.
     await nextTurn()
+    if (!failure) numRuns++
     const startedAt = RealDate.now()
     const limitMs =
       failure && isHang(failure.error)
@@ -149,25 +152,21 @@ export async function assertProperty<Scenario>(
     } catch (error) {
       if (PreconditionFailure.isFailure(error)) throw error
       if (failure && isHang(error)) hangBudgetMs -= RealDate.now() - startedAt
-      failure = { steps: trial.steps, error }
+      failure = { steps: trial.steps, error, scenario }
       throw error
     } finally {
       slowestMs = Math.max(slowestMs, trial.slowestMs)
     }
   })
-  const settings = { ...parameters, timeout: undefined, examples: examples.map((example) => [example]) }
-  const { failed, seed, numRuns, counterexample } = await checkProperty(
-    property,
-    settings as unknown as Parameters<[Scenario]>,
-  )
-  if (!failed) return
-  const { steps, error } = failure ?? {
-    steps: [],
-    error: new Violation(
-      'hung',
-      'fast-check was interrupted, or skipped too many scenarios for `fc.pre` or empty `events`',
-    ),
-  }
+  const settings = { ...parameters, seed, timeout: undefined, examples: examples.map((example) => [example]) }
+  // Not `check`, which fast-check 5 lacks.
+  await assert(property, settings as unknown as Parameters<[Scenario]>).catch((error) => {
+    if (failure) return
+    const hint = 'If it skipped too many scenarios, check for `fc.pre` or empty `events`'
+    throw new Error(`${name}: fast-check stopped. ${hint}.\n${error?.message}`, { cause: error })
+  })
+  if (!failure) return
+  const { steps, error, scenario } = failure
   const code = error instanceof Violation ? error.code : 'subject_threw'
   const report = [
     `${name} failed on run ${numRuns}. Repeat it with { seed: ${seed} }`,
@@ -179,7 +178,7 @@ export async function assertProperty<Scenario>(
     code,
     seed,
     steps,
-    scenario: counterexample?.[0],
+    scenario,
   })
 }
 

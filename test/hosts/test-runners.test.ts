@@ -1,14 +1,14 @@
 /** `./testing` from the packed package, under each test runner. */
 
-import { writeFile } from 'node:fs/promises'
+import { rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { beforeAll, expect, test } from 'vitest'
-import { link, ROOT, usePackedProject } from '../package/support/project.ts'
+import { expect, test } from 'vitest'
+import { ROOT, usePackedProject } from '../package/support/project.ts'
 import { describeOnNode24, execute } from './support.ts'
 
 const IMPORTS = Object.entries({
   assert: 'node:assert',
-  fc: 'fast-check',
+  '{ array, constant, nat, record }': 'fast-check',
   '{ EventBus }': 'resumable-bus',
   '{ connectBus }': 'resumable-bus/client',
   '{ sseResponse }': 'resumable-bus/web',
@@ -22,7 +22,7 @@ const parameters = { seed: 1, numRuns: 20, timeout: 10_000 }
 test('bus', () => checkBus((options) => new EventBus(options), parameters))
 test('endpoint', () => checkEndpoint((bus) => (request) => sseResponse(bus, request), parameters))
 test('consumer', () => checkConsumer({
-  events: fc.array(fc.record({ type: fc.constant('row'), data: fc.record({ n: fc.nat() }) })),
+  events: array(record({ type: constant('row'), data: record({ n: nat() }) })),
   async consume(fetch) {
     const rows = []
     for await (const frame of connectBus('http://localhost/', { fetch })) if (frame.id) rows.push(frame.data)
@@ -37,7 +37,6 @@ test('hang', () => assert.rejects(checkEndpoint(() => () => new Promise(() => {}
 
 describeOnNode24('the testing kit', () => {
   const project = usePackedProject()
-  beforeAll(() => link(project(), 'fast-check'))
 
   const vitest = [
     join(ROOT, 'node_modules/vitest/vitest.mjs'),
@@ -47,14 +46,24 @@ describeOnNode24('the testing kit', () => {
     '--reporter=json',
   ]
   const jest = [join(import.meta.dirname, 'node_modules/jest/bin/jest.js'), '--testTimeout=60000', '--json']
+  const nodeTest = ['--test', '--test-reporter=tap']
+  // Version 5 needs Node 22 and has no CommonJS build.
+  const installedIn = { 4: ROOT, 5: import.meta.dirname }
   test.each([
-    ['vitest.test.mjs', ESM, vitest],
-    ['jest.test.cjs', CJS, jest],
-    ['node.test.mjs', `import { test } from 'node:test'\n${ESM}`, ['--test', '--test-reporter=tap']],
-  ])('runs as %s, and lets the process exit', async (file, imports, command) => {
-    await writeFile(join(project().directory, file), imports + SUITE)
-    expect(await execute(project().directory, 'node', ...command, file)).toMatch(
-      /"numPassedTests":5,|# pass 5\n/,
-    )
-  })
+    ['vitest.test.mjs', 5, ESM, vitest],
+    ['jest.test.cjs', 4, CJS, jest],
+    ['node.test.mjs', 4, `import { test } from 'node:test'\n${ESM}`, nodeTest],
+    ['node.test.cjs', 5, `const { test } = require('node:test')\n${CJS}`, nodeTest],
+  ] as const)(
+    'runs as %s with fast-check %i, and lets the process exit',
+    async (file, version, imports, command) => {
+      const peer = join(project().directory, 'node_modules/fast-check')
+      await rm(peer, { force: true })
+      await symlink(join(installedIn[version], 'node_modules/fast-check'), peer)
+      await writeFile(join(project().directory, file), imports + SUITE)
+      expect(await execute(project().directory, 'node', ...command, file)).toMatch(
+        /"numPassedTests":5,|# pass 5\n/,
+      )
+    },
+  )
 })

@@ -32,7 +32,35 @@ async function readWithConnectBus(fetch: typeof globalThis.fetch, options = {}) 
   return received
 }
 
+const storeWith = (reduce: typeof counter.reduce) => ({
+  events: texts.events,
+  streamOptions: (bus: EventBus) => ({ snapshot: createProjection(bus, counter) }),
+  consume: (fetch: typeof globalThis.fetch) =>
+    new Promise((resolve) => {
+      const store = createStore('http://localhost/', { initial: 0, reduce, fetch })
+      store.subscribe(() => store.status === 'closed' && resolve(store.getSnapshot()))
+    }),
+  expected: (events: unknown[]) => events.length,
+})
+
 describe('the default number of runs catches', () => {
+  test('a store whose reducer does nothing', () =>
+    expectCaught(
+      checkConsumer(
+        storeWith((count) => count),
+        seeded,
+      ),
+      'mismatch',
+    ))
+
+  test('a snapshot function that throws', () => {
+    const snapshot = () => Promise.reject(new Error('no database'))
+    return expectCaught(
+      checkEndpoint((bus) => (request) => sseResponse(bus, request, { snapshot }), seeded),
+      'subject_threw',
+    )
+  })
+
   test.each([
     ['resumes one too early', 'duplicate'],
     ['resumes one too late', 'silent_gap'],
@@ -107,20 +135,19 @@ describe('a correct subject passes:', () => {
       events: texts.events,
     }))
 
-  test('createStore', () =>
-    checkConsumer(
-      {
-        events: texts.events,
-        streamOptions: (bus) => ({ snapshot: createProjection(bus, counter) }),
-        consume: (fetch) =>
-          new Promise((resolve) => {
-            const store = createStore('http://localhost/', { ...counter, fetch })
-            store.subscribe(() => store.status === 'closed' && resolve(store.getSnapshot()))
-          }),
-        expected: (events) => events.length,
-      },
-      parameters,
-    ))
+  test('createStore', () => checkConsumer(storeWith(counter.reduce), parameters))
+
+  test('a slow snapshot with no event after it', () => {
+    const filter = () => false
+    const endpoint = (bus: EventBus) => (request: Request) => {
+      async function snapshot() {
+        for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate)
+        return { data: 0, lastEventId: bus.lastEventId }
+      }
+      return sseResponse(bus, request, { filter, snapshot })
+    }
+    return checkEndpoint(endpoint, { ...parameters, filter, state: counter })
+  })
 
   test('connectBus with short timeouts, through stalls', () => {
     const consume = (fetch: typeof globalThis.fetch) =>
