@@ -110,13 +110,14 @@ export function thresholdScenarios(): BusScenario[] {
   }))
 }
 
-/** Boundaries that a hundred random scenarios could miss: the edge of the ring, the warning and its reset, and races. */
+/** Boundaries that a hundred random scenarios could miss: the edge of the ring, the warning and its reset, races, and an interrupted replay. */
 export function boundaryScenarios(): BusScenario[] {
   const plans = [
     ...[8, 9].map((count) => [publish(count), connect('cursor')]),
     ...[5, 6].map((count) => [connect('live'), publish(12), read(count), publish(12)]),
     [connect('live', true)],
     [connect('cursor', true)],
+    ...[1, 2].map((count) => [publish(3), connect('cursor'), read(count), connect('cursor')]),
   ]
   return plans.map((steps) => ({ steps, ringSize: 8, maxQueued: 16, ending: 'end' }))
 }
