@@ -20,14 +20,16 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)))
 const TESTS = {
   'src/core/snapshot.ts': ['test/web/snapshot.clock', 'test/state/projection'],
   'src/core/': ['test/core/', 'test/conformance/event-bus', 'test/conformance/delayed-log'],
-  'src/internal/byte-pump.ts': ['test/internal/byte-pump', 'test/web/', 'test/node/'],
-  'src/internal/after-turn.ts': ['test/fetch/bounds', 'test/web/body'],
-  'src/internal/bus-hooks.ts': ['test/core/registry', 'test/web/options', 'test/web/snapshot.clock'],
-  'src/internal/': ['test/internal/', 'test/core/', 'test/conformance/event-bus', 'test/sse/'],
+  'src/stream/byte-pump.ts': ['test/stream/byte-pump', 'test/web/', 'test/node/'],
+  'src/util/after-turn.ts': ['test/fetch/bounds', 'test/web/body'],
+  'src/core/bus-hooks.ts': ['test/core/registry', 'test/web/options', 'test/web/snapshot.clock'],
+  'src/stream/': ['test/stream/', 'test/web/', 'test/node/'],
+  'src/protocol/': ['test/core/', 'test/sse/', 'test/last-event-id/'],
+  'src/util/': ['test/util/', 'test/core/', 'test/conformance/event-bus', 'test/sse/'],
   'src/sse/': ['test/sse/', 'test/web/frames', 'test/web/encoding'],
   'src/last-event-id/': ['test/last-event-id/', 'test/web/cursors'],
 }
-const FOLDERS = ['core', 'internal', 'sse', 'last-event-id']
+const FOLDERS = ['core', 'protocol', 'stream', 'util', 'sse', 'last-event-id']
 
 /** Tests that look at memory: too slow for this, and no change shows there alone. */
 const LEFT_OUT = /garbage/

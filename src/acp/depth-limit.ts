@@ -1,6 +1,6 @@
 /** The nesting limit for messages, applied wherever one enters the bridge or the client. */
 
-import { MAX_JSON_DEPTH, toJson } from '../internal/json-depth.ts'
+import { MAX_JSON_DEPTH, toJson } from '../util/json-depth.ts'
 import {
   errorResponse,
   fieldsOf,

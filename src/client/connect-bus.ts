@@ -1,5 +1,5 @@
 import type { AnyEvents, EventMap, Frame } from '../core/event.ts'
-import { warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { FrameReader } from './frame-reader.ts'
 import { SSE_OPTIONS, type SseOptions } from './options.ts'
 import { ResumingStream, type SseStream } from './stream.ts'

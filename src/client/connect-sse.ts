@@ -1,4 +1,4 @@
-import { warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { type EndDetails, isLastFrame } from './connection.ts'
 import { blockTooLarge } from './errors.ts'
 import type { FrameBuffer } from './frame-buffer.ts'

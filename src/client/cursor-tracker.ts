@@ -5,7 +5,7 @@
  * An id that is no cursor of a bus is not compared with others. The cursor moves to it as it is.
  */
 
-import { readCursor } from '../internal/cursor.ts'
+import { readCursor } from '../protocol/cursor.ts'
 
 /** The data of a resync frame that the client makes itself, since no server announced what is missing. */
 export interface MissingEvents {

@@ -4,7 +4,7 @@
  * When an exchange is cut, every call that waits rejects at once. Not every `fetch` and not every body does that by itself.
  */
 
-import { after } from '../internal/timer.ts'
+import { after } from '../util/timer.ts'
 import { abortReason } from './abort.ts'
 
 const MAX_TEXT_LENGTH = 65_536

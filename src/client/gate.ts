@@ -9,10 +9,10 @@
  */
 
 import type { AnyEvents, EventMap, Frame, SnapshotFrame, StateResyncRequired } from '../index.ts'
-import { check, option, wrongType } from '../internal/check.ts'
-import { readCursor } from '../internal/cursor.ts'
-import { asyncDispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { readCursor } from '../protocol/cursor.ts'
+import { check, option, wrongType } from '../util/check.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 
 const GATE_OPTIONS: OptionNames<ResyncGateOptions> = {
   onResync: true,

@@ -5,7 +5,7 @@
  * a server that sends no heartbeats there is no limit, however quiet it is.
  */
 
-import { now } from '../internal/timer.ts'
+import { now } from '../util/timer.ts'
 
 /** Intervals without a byte. By then two heartbeats are missing, and the second is late by almost half an interval. */
 const INTERVALS_TO_GIVE_UP = 2.4

@@ -1,7 +1,7 @@
 /** The options of an event stream, and what its callbacks are given. */
 
-import { checkSignal, option } from '../internal/check.ts'
-import type { OptionNames } from '../internal/misspelled-options.ts'
+import { checkSignal, option } from '../util/check.ts'
+import type { OptionNames } from '../util/misspelled-options.ts'
 import type { SseHttpError } from './errors.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS } from './retry-policy.ts'
 

@@ -1,6 +1,6 @@
 /** The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
 
-import { check, option, wrongType } from '../internal/check.ts'
+import { check, option, wrongType } from '../util/check.ts'
 import { throwIfAborted } from './abort.ts'
 import type { SseOptions } from './options.ts'
 

@@ -5,8 +5,8 @@
  * to repeat at all is for the client to decide.
  */
 
-import { onAbort } from '../internal/on-abort.ts'
-import { after, now } from '../internal/timer.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { after, now } from '../util/timer.ts'
 import { onBrowserWake } from './browser-wake.ts'
 import { callSafely } from './call-safely.ts'
 import type { SseRetry } from './options.ts'

@@ -9,7 +9,7 @@
  * nothing wrong. So for two minutes a request that gets no answer is followed by the next one within a second.
  */
 
-import { now } from '../internal/timer.ts'
+import { now } from '../util/timer.ts'
 import { backoff } from './backoff.ts'
 import { isGatewayStatus } from './refusal.ts'
 

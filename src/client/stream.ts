@@ -12,8 +12,8 @@
  * `FrameBuffer`, from which `next()` takes them.
  */
 
-import { asyncDispose } from '../internal/dispose.ts'
-import { onAbort } from '../internal/on-abort.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { onAbort } from '../util/on-abort.ts'
 import { type BlockHandler, BlockParser } from './block-parser.ts'
 import { onBrowserWake, type WakeReason } from './browser-wake.ts'
 import { callSafely } from './call-safely.ts'

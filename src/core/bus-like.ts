@@ -1,7 +1,7 @@
 /** The types between a bus and its adapters. Whatever has this shape serves every adapter, on any backend. */
 
-import type { Kept } from '../internal/kept.ts'
 import type { Diagnostic } from './diagnostics.ts'
+import type { Kept } from './encoding-cache.ts'
 import type { BusEvent, Frame, PublishInput, StateResyncRequired } from './event.ts'
 
 export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
@@ -86,26 +86,17 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
    * must not throw.
    */
   receive(resolve: (result: IteratorResult<F, undefined>) => void, reject: (error: unknown) => void): void
-  /** For adapters: returns a frame's encoding cache, even if the bus and the adapter come from different bundles. */
+  /** @deprecated Internal. Returns a frame's encoding cache. */
   keptOf(frame: F): Kept
-  /**
-   * For adapters: calls back when the bus closes, even if this subscription has ended. `hadEnded` means that the bus
-   * ended first, so reading to the end yields all its events. Returns a function that removes the callback.
-   */
+  /** @deprecated Internal. Calls back when the bus closes, and returns a function that removes the callback. */
   onBusClose(callback: (hadEnded: boolean) => void): () => void
-  /**
-   * For `BusRegistry`: reports whether the bus has subscribers. Called immediately, when the first one joins, when the
-   * last one leaves, and for each event published without subscribers.
-   */
+  /** @deprecated Internal. Use the bus's `subscriberCount`. */
   onBusUse(callback: (isSubscribed: boolean) => void): void
-  /**
-   * For `createProjection`: calls back with each event before subscribers receive it, and with a resync frame if the
-   * bus loses events. Does not count as a subscriber. The callback must not throw. Returns a function that removes it.
-   */
+  /** @deprecated Internal. Use `createProjection` to follow a bus without subscribing. */
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
-  /** For adapters: passes a diagnostic to the bus's `onDiagnostic`. */
+  /** @deprecated Internal. Passes a diagnostic to the bus's `onDiagnostic`. */
   report(diagnostic: Diagnostic): void
-  /** For adapters that count their own readers. Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
+  /** @deprecated Internal. Throws as `subscribe` does if `count` has reached `maxSubscribers`. */
   checkSubscriberLimit?(count: number): void
 }
 

@@ -7,11 +7,13 @@
  * queue is full is evicted, or goes on out of the ring (`onEvicted`); nobody else waits for it.
  */
 
-import { dispose } from '../internal/dispose.ts'
-import { sizeOf } from '../internal/kept.ts'
+import { dispose } from '../util/dispose.ts'
+import { BusCore } from './bus-core.ts'
+import { attachHooks } from './bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from './bus-like.ts'
 import type { BusStats } from './diagnostics.ts'
 import { draftOf, rejection } from './draft.ts'
+import { sizeOf } from './encoding-cache.ts'
 import type {
   AnyEvents,
   BusEvent,
@@ -21,7 +23,6 @@ import type {
   PublishInput,
   StateResyncRequired,
 } from './event.ts'
-import { Hub } from './hub.ts'
 import {
   type CheckedBusOptions,
   type CheckedSubscribeOptions,
@@ -37,7 +38,7 @@ import { BusSubscription, type RetainedEvents } from './subscription.ts'
 export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   readonly #options: CheckedBusOptions
   readonly #ring: EventRing
-  readonly #hub: Hub
+  readonly #core: BusCore
   /** For subscribers that fall behind their queue. */
   readonly #retained: RetainedEvents = {
     covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
@@ -49,14 +50,15 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   #ended = false
   #closed = false
 
-  /**
-   * Throws a `TypeError` or `RangeError` for an invalid option. `ring` and `hub` are for subclasses that override
-   * `publish` to store events before delivery, such as the SQLite bus.
-   */
-  constructor(options: EventBusOptions = {}, ring?: EventRing, hub?: Hub) {
+  /** @deprecated The second and third arguments were for internal use, and are ignored. */
+  constructor(options: EventBusOptions | undefined, ring: unknown, hub?: unknown)
+  /** Throws a `TypeError` or `RangeError` for an invalid option. */
+  constructor(options?: EventBusOptions)
+  constructor(options: EventBusOptions = {}) {
     this.#options = checkBusOptions(options)
-    this.#ring = ring ?? new EventRing(this.#options)
-    this.#hub = hub ?? new Hub(this.#options.onDiagnostic)
+    this.#ring = new EventRing(this.#options)
+    this.#core = new BusCore(this.#options, this.#ring)
+    attachHooks(this, this.#core)
   }
 
   /** Identifies this ID sequence. A cursor from another epoch cannot be resumed. */
@@ -75,7 +77,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   }
 
   get subscriberCount(): number {
-    return this.#hub.subscribers.size
+    return this.#core.subscribers.size
   }
 
   /** Whether the bus has ended. Retained events stay readable until `close()`. */
@@ -103,13 +105,13 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     const draft = draftOf(input, measured)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#ended) return undefined
-    if (draft.id === undefined) return this.#hub.reject(draft)
+    if (draft.id === undefined) return this.#core.reject(draft)
     draft.id = this.lastEventId + 1
-    if (draft.id > Number.MAX_SAFE_INTEGER) return this.#hub.reject(rejection('ids_exhausted', draft.type))
+    if (draft.id > Number.MAX_SAFE_INTEGER) return this.#core.reject(rejection('ids_exhausted', draft.type))
     const event = Object.freeze(draft) as BusEvent
     const bytes = measured ? sizeOf(event) : 0
     this.#ring.append(event, bytes)
-    this.#hub.deliver(event, bytes)
+    this.#core.deliver(event, bytes)
     return event as EventOf<Events>
   }
 
@@ -125,15 +127,15 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     const checked = checkSubscribeOptions(options as SubscribeOptions, this.#options)
     const { signal, epoch, label } = checked
     const isOver = this.#closed || signal?.aborted
-    if (!isOver && !this.#ended) this.#hub.checkLimit(this.#options.maxSubscribers)
+    if (!isOver && !this.#ended) this.#core.checkLimit()
 
-    const subscription = new BusSubscription(this.#hub, checked, this.lastEventId, this.#retained)
+    const subscription = new BusSubscription(this.#core, checked, this.lastEventId, this.#retained)
     const cursor = startCursor(checked, this)
     if (cursor !== undefined) {
       const resync = resyncFor(cursor, epoch, this)
       subscription.resume(cursor, this.#replay(subscription, cursor, checked, resync))
       // Announced only now: whoever hears of it may publish, and that is live for this subscriber.
-      if (resync && !isOver) this.#hub.announce('resyncs', resync, label)
+      if (resync && !isOver) this.#core.announce('resyncs', resync, label)
     }
     if (isOver || this.#ended) subscription.close({ drain: !isOver })
     return subscription as Subscription<Frame<Events>>
@@ -146,7 +148,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   end(): void {
     // A second call finds no subscriber.
     this.#ended = true
-    this.#hub.closeAll(true)
+    this.#core.closeAll(true)
   }
 
   /** Closes the bus and all subscriptions, even after `end()`. Queued frames stay readable unless `drain` is false. */
@@ -156,22 +158,22 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     if (drain && this.#closed) return
     const hadEnded = drain && this.#ended
     this.#ended = this.#closed = true
-    this.#hub.closeAll(drain)
+    this.#core.closeAll(drain)
     // After `closeAll`, which may have to wait for a fan-out: whoever is behind its queue still needs the ring.
-    this.#hub.inTurn(() => this.#ring.clear())
-    for (const listener of this.#hub.closeListeners) listener(hadEnded)
+    this.#core.inTurn(() => this.#ring.clear())
+    this.#core.notifyClosed(hadEnded)
   }
 
   stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {
-      ...this.#hub.counts,
+      ...this.#core.counts,
       published: lastEventId - this.#options.startAfterId,
       lastEventId,
       earliestAvailableId,
       ringEvents: this.#ring.size,
       ringBytes: this.#ring.bytes,
-      subscribers: Array.from(this.#hub.subscribers, (subscriber) => subscriber.stats),
+      subscribers: Array.from(this.#core.subscribers, (subscriber) => subscriber.stats),
     }
   }
 

@@ -3,8 +3,8 @@
  * close the bus. So they run here, before the event has its place in the order.
  */
 
-import { envelopeJson, keysAfterData, stamp } from '../internal/kept.ts'
 import type { Diagnostic, RejectionReason } from './diagnostics.ts'
+import { envelopeJson, keysAfterData, stamp } from './encoding-cache.ts'
 import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from './event.ts'
 
 /** An event whose id is still 0, and which is not frozen. */

@@ -1,7 +1,7 @@
 /** The options of a bus and of its subscribers, checked, with every default filled in. */
 
-import { check, checkSignal, drains, option, wrongType } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, checkSignal, drains, option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { Filter } from './filter-index.ts'
@@ -57,10 +57,9 @@ const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
 
 const CLOSE_OPTIONS: OptionNames<CloseOptions> = { drain: true }
 
-/** The settings of a bus for its subscribers. The options of a subscriber may replace all but `maxSubscribers` and `measured`. */
+/** The settings of a bus for its subscribers. The options of a subscriber may replace all but `measured`. */
 export interface SubscriberDefaults {
   readonly epoch: string
-  readonly maxSubscribers: number
   readonly maxQueued: number
   readonly maxQueuedBytes: number
   /** The bus measures every event. Only then can a subscriber cap bytes. */
@@ -118,7 +117,6 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     /** An epoch without a cursor means nothing. */
     epoch: lastEventId === undefined ? bus.epoch : option(options, 'epoch', 'string', bus.epoch),
     signal,
-    maxSubscribers: bus.maxSubscribers,
     maxSize: option(options, 'maxQueued', 'number', bus.maxQueued),
     maxBytes,
     filter: option(options, 'filter', 'function') as Filter | undefined,

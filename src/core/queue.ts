@@ -7,9 +7,9 @@
  * are pulled one by one when the reader gets there.
  */
 
-import { check, option, wrongType } from '../internal/check.ts'
-import { asyncDispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, option, wrongType } from '../util/check.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkCloseOptions } from './options.ts'
 
 export interface BoundedAsyncQueueOptions {

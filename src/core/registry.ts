@@ -12,12 +12,12 @@
  * - *Gone*: released and held by nobody, or closed.
  */
 
-import { hooksOf } from '../internal/bus-hooks.ts'
-import { check, checkBus, option } from '../internal/check.ts'
-import { asyncDispose, dispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { after, now } from '../internal/timer.ts'
+import { check, checkBus, option } from '../util/check.ts'
+import { asyncDispose, dispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { after, now } from '../util/timer.ts'
 import { EventBus } from './bus.ts'
+import { hooksOf } from './bus-hooks.ts'
 import type { BusLike, CloseOptions } from './bus-like.ts'
 import { checkCloseOptions } from './options.ts'
 
@@ -171,8 +171,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   #watch(named: NamedBus<Made>, bus: BusLike): void {
     named.bus = bus
     const hooks = hooksOf(bus)
-    hooks.onBusClose(() => this.#forget(named))
-    hooks.onBusUse((isSubscribed) => this.#use(named, isSubscribed))
+    hooks.onClose(() => this.#forget(named))
+    hooks.onUse((isSubscribed) => this.#use(named, isSubscribed))
     if (bus.closed) this.#forget(named)
   }
 

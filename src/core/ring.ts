@@ -7,7 +7,7 @@
  * would let it keep alive everything published since.)
  */
 
-import { sizeOf } from '../internal/kept.ts'
+import { sizeOf } from './encoding-cache.ts'
 import type { BusEvent } from './event.ts'
 
 /** Events in neighbouring slots. A slot whose event was evicted is undefined. */

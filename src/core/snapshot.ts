@@ -1,7 +1,7 @@
 /** A state together with the last event in it: what a client needs to go on from there. */
 
-import { cursorText, readCursor } from '../internal/cursor.ts'
-import { after } from '../internal/timer.ts'
+import { cursorText, readCursor } from '../protocol/cursor.ts'
+import { after } from '../util/timer.ts'
 import type { BusEvent } from './event.ts'
 
 export interface Snapshot<State = unknown> {

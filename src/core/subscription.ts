@@ -19,11 +19,12 @@
  * - `#judgedId`: the last live event that was queued or filtered. Only later ones are taken.
  */
 
-import { asyncDispose } from '../internal/dispose.ts'
-import { type Kept, keptOf } from '../internal/kept.ts'
-import { onAbort } from '../internal/on-abort.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { onAbort } from '../util/on-abort.ts'
+import type { BusCore } from './bus-core.ts'
 import type { CloseOptions, FrameBatches, Subscription } from './bus-like.ts'
 import type { Diagnostic, SubscriberStats } from './diagnostics.ts'
+import { type Kept, keptOf } from './encoding-cache.ts'
 import {
   type BacklogFigures,
   type BusEvent,
@@ -33,7 +34,6 @@ import {
   type StateResyncRequired,
 } from './event.ts'
 import type { Filter } from './filter-index.ts'
-import type { Hub } from './hub.ts'
 import type { CheckedSubscribeOptions } from './options.ts'
 import { BoundedAsyncQueue } from './queue.ts'
 
@@ -67,7 +67,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   lastDeliveredId: number
   epoch: string
   evicted = false
-  readonly #hub: Hub
+  readonly #core: BusCore
   readonly #options: CheckedSubscribeOptions
   readonly #retained: RetainedEvents
   readonly #forgetSignal: (() => void) | undefined
@@ -89,9 +89,9 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   readonly #uneventfulSize: number
 
   /** Live from the event after `head`. */
-  constructor(hub: Hub, options: CheckedSubscribeOptions, head: number, retained: RetainedEvents) {
+  constructor(core: BusCore, options: CheckedSubscribeOptions, head: number, retained: RetainedEvents) {
     super(options)
-    this.#hub = hub
+    this.#core = core
     this.#options = options
     this.#retained = retained
     this.#uneventfulSize = options.maxSize * WARNING_LEVEL - 1
@@ -100,7 +100,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     const { signal, filter } = options
     // `subscribe` closes a subscription whose signal has aborted already.
     if (signal && !signal.aborted) this.#forgetSignal = onAbort(signal, () => this.close({ drain: false }))
-    hub.add(this, filter)
+    core.add(this, filter)
   }
 
   /** Puts a replay from `cursor` in front of the live events. */
@@ -178,31 +178,28 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   }
 
   onBusClose(callback: (hadEnded: boolean) => void): () => void {
-    this.#hub.closeListeners.add(callback)
-    return () => this.#hub.closeListeners.delete(callback)
+    return this.#core.onClose(callback)
   }
 
   onBusUse(callback: (isSubscribed: boolean) => void): void {
-    this.#hub.useListeners.add(callback)
-    callback(this.#hub.subscribers.size > 0)
+    this.#core.onUse(callback)
   }
 
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void {
-    this.#hub.eventListeners.add(callback)
-    return () => this.#hub.eventListeners.delete(callback)
+    return this.#core.onEvent(callback)
   }
 
   checkSubscriberLimit(count: number): void {
-    this.#hub.checkLimit(this.#options.maxSubscribers, count)
+    this.#core.checkLimit(count)
   }
 
   report(diagnostic: Diagnostic): void {
-    this.#hub.report(diagnostic)
+    this.#core.report(diagnostic)
   }
 
-  /** Called by the hub with each live event that may concern this subscriber. */
+  /** Called by the bus with each live event that may concern this subscriber. */
   offer(event: BusEvent, bytes: number): void {
-    // It may have ended, or fallen behind, since the hub began to fan this event out.
+    // It may have ended, or fallen behind, since the bus began to fan this event out.
     if (event.id <= this.#judgedId || this.closed || this.isBehind) return
     const { filter } = this.#options
     if (filter && filter.onFound !== true) {
@@ -235,7 +232,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       // Begun now, since a bus that closes clears its ring.
       if (this.isBehind && !this.evicted) this.#lastReplay = this.#replayMissed()
     }
-    this.#hub.remove(this, this.#options.filter)
+    this.#core.remove(this, this.#options.filter)
     this.#forgetSignal?.()
     super.close(options)
   }
@@ -247,7 +244,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       // Callers have looked whether there is a filter, which is cheaper than this call.
       return (filter as NonNullable<typeof filter>)(event)
     } catch (error) {
-      this.report({ type: 'callback_error', error })
+      this.#core.report({ type: 'callback_error', error })
       return false
     }
   }
@@ -263,7 +260,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
         if (isHigh && this.#isArmed && warnings) {
           const warning = controlFrame('slow_client_warning', { lastEventId: event.id, ...this.#figures })
           this.forcePush(warning)
-          this.#hub.announce('warned', warning, this.#options.label)
+          this.#core.announce('warned', warning, this.#options.label)
         }
         // An event that fills the queue by itself does not arm it again: its reader is not slow.
         this.#isArmed = !isHigh
@@ -299,7 +296,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     if (!replay) return
     this.#replay = replay
     // Reported after the change of state: `onDiagnostic` may publish, or end this subscription.
-    if (replay.resync) this.#hub.announce('resyncs', replay.resync, this.#options.label)
+    if (replay.resync) this.#core.announce('resyncs', replay.resync, this.#options.label)
     for (const frame of replay) {
       if (frame.type !== 'replay_complete') yield frame
     }
@@ -322,7 +319,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     this.evicted = true
     this.forcePush(eviction)
     this.close({})
-    this.#hub.announce('evicted', eviction, this.#options.label)
+    this.#core.announce('evicted', eviction, this.#options.label)
   }
 
   protected override handedOut(frame: Frame): void {
@@ -332,12 +329,12 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
 
   /** A closed subscription hears of no abort any more, and of no `close({ drain: false })`, so it looks before it reads on. */
   protected override abandoned(): boolean {
-    return this.#options.signal?.aborted || this.#hub.isDiscarded
+    return this.#options.signal?.aborted || this.#core.isDiscarded
   }
 
   /** The last event that was judged here, or that an index kept away, which is as good as filtered. */
   get #reachedId(): number {
-    return this.closed || this.isBehind ? this.#judgedId : Math.max(this.#judgedId, this.#hub.fannedOutId)
+    return this.closed || this.isBehind ? this.#judgedId : Math.max(this.#judgedId, this.#core.fannedOutId)
   }
 
   /** The backlog as a share of its cap, by count or by bytes, whichever is higher. */

@@ -5,8 +5,8 @@
  * up from the retained bytes when it is back.
  */
 
-import { joinBytes } from '../internal/join-bytes.ts'
-import { after, settlesWithin } from '../internal/timer.ts'
+import { joinBytes } from '../stream/join-bytes.ts'
+import { after, settlesWithin } from '../util/timer.ts'
 import { toBase64 } from './base64.ts'
 import { Changes } from './changes.ts'
 import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd } from './run.ts'

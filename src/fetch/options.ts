@@ -1,6 +1,6 @@
 import type { BusLike } from '../core/bus-like.ts'
-import { option } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { option } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 
 export type OpenLog = (id: string) => BusLike | Promise<BusLike>
 

@@ -7,8 +7,8 @@
  */
 
 import type { BusLike } from '../core/bus-like.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { after } from '../internal/timer.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
+import { after } from '../util/timer.ts'
 import type { Run } from './run.ts'
 
 const SIGN_EVERY_MS = 1500

@@ -1,7 +1,7 @@
 /** The responses of `resumable`: a run's body from an offset on, or an error with its code. */
 
 import { isGatewayStatus } from '../client/refusal.ts'
-import { streamOf } from '../internal/chunk-source.ts'
+import { streamOf } from '../stream/chunk-source.ts'
 import type { Command } from './command.ts'
 import type { Run } from './run.ts'
 import { RunBody } from './run-body.ts'

@@ -1,7 +1,7 @@
 /** The server side: routes each request to the run that it starts, reads or stops. */
 
-import { check } from '../internal/check.ts'
-import { forwardable } from '../internal/forwarding.ts'
+import { forwardable } from '../stream/forwarding.ts'
+import { check } from '../util/check.ts'
 import { Caller, commonListOf, logIdIn, mayAccess } from './access.ts'
 import { type Command, parseCommand } from './command.ts'
 import { Names } from './names.ts'

@@ -1,5 +1,5 @@
-import type { ChunkSource } from '../internal/chunk-source.ts'
-import { after, now } from '../internal/timer.ts'
+import type { ChunkSource } from '../stream/chunk-source.ts'
+import { after, now } from '../util/timer.ts'
 import type { Run, RunReader } from './run.ts'
 import type { Runs } from './runs.ts'
 import { endMark } from './wire.ts'

@@ -16,8 +16,8 @@
 
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusEvent, Frame } from '../core/event.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { after, settlesWithin } from '../internal/timer.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
+import { after, settlesWithin } from '../util/timer.ts'
 import { type Identity, mayAccess } from './access.ts'
 import { fromBase64 } from './base64.ts'
 import { Changes } from './changes.ts'

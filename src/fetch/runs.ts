@@ -8,7 +8,7 @@
 
 import { EventBus } from '../core/bus.ts'
 import { freshEpoch } from '../core/options.ts'
-import { after, now } from '../internal/timer.ts'
+import { after, now } from '../util/timer.ts'
 import { type Caller, logIdIn } from './access.ts'
 import { Changes } from './changes.ts'
 import type { Limits, OpenLog } from './options.ts'

@@ -1,8 +1,8 @@
 /** Starts runs: buffers the request, claims its key, and calls the handler once. */
 
-import { check } from '../internal/check.ts'
-import { forwardable } from '../internal/forwarding.ts'
-import { onAbort } from '../internal/on-abort.ts'
+import { forwardable } from '../stream/forwarding.ts'
+import { check } from '../util/check.ts'
+import { onAbort } from '../util/on-abort.ts'
 import { type Caller, commonListOf, isSameCall, mayAccess, newToken } from './access.ts'
 import { Changes } from './changes.ts'
 import { copyRequest } from './copy-request.ts'

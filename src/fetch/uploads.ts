@@ -5,7 +5,7 @@
  * unfinished upload is refused: a few stalled ones cannot lock out everybody else.
  */
 
-import { joinBytes } from '../internal/join-bytes.ts'
+import { joinBytes } from '../stream/join-bytes.ts'
 import { BodyDigest } from './digest.ts'
 
 export interface RequestBody {

@@ -1,7 +1,7 @@
 /** Writes the response of a handler into its run, as fast as the slowest reader allows. */
 
-import { afterTurn } from '../internal/after-turn.ts'
-import { withoutHopByHop } from '../internal/forwarding.ts'
+import { withoutHopByHop } from '../stream/forwarding.ts'
+import { afterTurn } from '../util/after-turn.ts'
 import { LogWriter } from './log-writer.ts'
 import type { Head, Run, RunEnd } from './run.ts'
 import type { Runs } from './runs.ts'

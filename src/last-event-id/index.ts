@@ -8,7 +8,7 @@
  * Anybody can send that header. The parsers take any value, never throw, and distinguish *absent* from *invalid*: both give
  * `undefined`, but only the second calls `onInvalid`. `Number` would not do: `Number('')` is 0, which replays everything.
  */
-import { CURSOR_PATTERN, type Cursor, type CursorInput, cursorText } from '../internal/cursor.ts'
+import { CURSOR_PATTERN, type Cursor, type CursorInput, cursorText } from '../protocol/cursor.ts'
 
 export type { Cursor, CursorInput }
 

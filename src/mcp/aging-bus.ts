@@ -1,6 +1,6 @@
 import { EventBus } from '../core/bus.ts'
 import type { BusEvent, EventBusOptions, Frame, PublishInput } from '../index.ts'
-import { after, now } from '../internal/timer.ts'
+import { after, now } from '../util/timer.ts'
 import type { MessageBus } from './message-reader.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { BusLike, Frame, StateResyncRequired, Subscription } from '../index.ts'
-import type { Cursor } from '../internal/cursor.ts'
-import { after } from '../internal/timer.ts'
+import type { Cursor } from '../protocol/cursor.ts'
+import { after } from '../util/timer.ts'
 import { replayFailure } from './errors.ts'
 
 /** The part of a bus that a store uses. */

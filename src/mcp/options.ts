@@ -2,8 +2,8 @@
 
 import { EventBus } from '../core/bus.ts'
 import type { BusLike } from '../index.ts'
-import { check, option, wrongType } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { AgingBus } from './aging-bus.ts'
 import { BusEventStore, type EventStore } from './store.ts'
 

@@ -6,9 +6,9 @@
  */
 
 import type { BusEvent, Frame, StateResyncRequired } from '../index.ts'
-import { check } from '../internal/check.ts'
-import type { Cursor } from '../internal/cursor.ts'
-import { toJson } from '../internal/json-depth.ts'
+import type { Cursor } from '../protocol/cursor.ts'
+import { check } from '../util/check.ts'
+import { toJson } from '../util/json-depth.ts'
 import { EventRejectedError, replayFailure } from './errors.ts'
 import { formatEventId, type MessageAddress, parseEventId } from './event-id.ts'
 import { type MessageBus, MessageReader } from './message-reader.ts'

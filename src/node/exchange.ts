@@ -3,7 +3,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import type { Socket } from 'node:net'
-import { LoopShare } from '../internal/loop-share.ts'
+import { LoopShare } from '../stream/loop-share.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
 const HTTP2_INTERNAL_ERROR = 2

@@ -7,7 +7,7 @@
 
 import type { ServerResponse } from 'node:http'
 import type { AnyEvents, BusLike } from '../index.ts'
-import { check, wrongType } from '../internal/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import type { SseStreamOptions, SseTransportOptions, TransportStream } from '../web/index.ts'
 import { answerSse, answerTransport, type Bytes, openTransport, type SseAnswer } from '../web/internal.ts'
 import {

@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
-import type { BytePump, EndReason, Sink } from '../internal/byte-pump.ts'
+import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { addedFlush, type NodeRequest, type NodeResponse, nodeLoop, onDisconnect, tear } from './exchange.ts'
 
 /**

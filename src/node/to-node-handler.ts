@@ -5,11 +5,11 @@ import type { Server, ServerResponse } from 'node:http'
 import type { Http2ServerResponse } from 'node:http2'
 import type { Socket } from 'node:net'
 import process from 'node:process'
-import { check } from '../internal/check.ts'
-import { type ChunkSource, sourceOf } from '../internal/chunk-source.ts'
-import { forwardable, withoutHopByHop } from '../internal/forwarding.ts'
-import { onAbort } from '../internal/on-abort.ts'
-import { after } from '../internal/timer.ts'
+import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
+import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
+import { check } from '../util/check.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { after } from '../util/timer.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,

@@ -2,8 +2,8 @@
 
 import { type IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
-import { check } from '../internal/check.ts'
-import { forwardable } from '../internal/forwarding.ts'
+import { forwardable } from '../stream/forwarding.ts'
+import { check } from '../util/check.ts'
 import { writeHead } from './exchange.ts'
 import { requestOf } from './request.ts'
 

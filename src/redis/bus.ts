@@ -5,9 +5,12 @@
  * means the same on every node.
  */
 
+import { BusCore } from '../core/bus-core.ts'
+import { attachHooks } from '../core/bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from '../core/bus-like.ts'
 import type { BusStats } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
+import { envelopeJson } from '../core/encoding-cache.ts'
 import {
   type AnyEvents,
   controlFrame,
@@ -17,16 +20,14 @@ import {
   type PublishInput,
   type StateResyncRequired,
 } from '../core/event.ts'
-import { Hub } from '../core/hub.ts'
 import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../core/options.ts'
 import { resyncFor, startCursor } from '../core/replay.ts'
 import type { PlacedSnapshot, RemoteStateKeeper } from '../core/snapshot.ts'
 import type { RetainedEvents } from '../core/subscription.ts'
-import { afterTurn } from '../internal/after-turn.ts'
-import { asyncDispose } from '../internal/dispose.ts'
-import { envelopeJson } from '../internal/kept.ts'
-import { runSoon } from '../internal/run-soon.ts'
-import { after } from '../internal/timer.ts'
+import { afterTurn } from '../util/after-turn.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { after } from '../util/timer.ts'
 import { BackendUnavailableError, errorCodeOf } from './errors.ts'
 import type { NodeLog } from './node-log.ts'
 import type { CheckedRedisOptions } from './options.ts'
@@ -39,7 +40,7 @@ const NO_ID = '{"id":0,'
 
 export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements RemoteStateKeeper {
   readonly #options: CheckedRedisOptions
-  readonly #hub: Hub
+  readonly #core: BusCore
   readonly #log: NodeLog
   readonly #queue: PublishQueue
   /** For subscribers that fall behind their queue. */
@@ -53,7 +54,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
       const replay = this.#replay(subscription, cursor, options)
       replay.begin(cursor, resync)
       // A moment later, since `onDiagnostic` may end this subscription.
-      if (resync) runSoon(() => this.#hub.announce('resyncs', resync, options.label))
+      if (resync) runSoon(() => this.#core.announce('resyncs', resync, options.label))
       return replay
     },
   }
@@ -69,21 +70,23 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
 
   /** For `createRedisBus`, which has opened the log. */
   constructor(options: CheckedRedisOptions, log: NodeLog) {
-    const hub = new Hub(options.onDiagnostic)
+    const core = new BusCore(options, log.window.ring)
+    core.isDurable = true
+    attachHooks(this, core)
     const queue = new PublishQueue(log, options.timeoutMs)
     this.#options = options
-    this.#hub = hub
+    this.#core = core
     this.#log = log
     this.#queue = queue
     log.listen({
       onEvent(event, bytes, mark) {
-        hub.deliver(event, bytes)
+        core.deliver(event, bytes)
         queue.onEvent(event, mark)
       },
       onRestart(restart) {
-        hub.fannedOutId = restart.earliestAvailableId - 1
-        hub.tellListeners(controlFrame('state_resync_required', restart))
-        for (const subscription of hub.subscribers) (subscription as RedisSubscription).restart(restart)
+        core.fannedOutId = restart.earliestAvailableId - 1
+        core.tellListeners(controlFrame('state_resync_required', restart))
+        for (const subscription of core.subscribers) (subscription as RedisSubscription).restart(restart)
         queue.onRestart(restart)
       },
       onEnd: () => {
@@ -91,7 +94,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
         queue.onEnd()
       },
       onFollowing: () => queue.flushSoon(),
-      onRejection: (rejection) => hub.report(rejection),
+      onRejection: (rejection) => core.report(rejection),
       onConnected: () => this.#reportAvailable(),
       onDisconnected: (error) => this.#reportUnavailable(error),
     })
@@ -119,7 +122,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
 
   /** Subscribers on this node. */
   get subscriberCount(): number {
-    return this.#hub.subscribers.size
+    return this.#core.subscribers.size
   }
 
   /** Whether this node has read the end of the stream, as recorded by any node. */
@@ -169,9 +172,9 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     })
     const { signal } = checked
     const isOver = this.#closed || signal?.aborted === true
-    if (!isOver && !this.#ended) this.#hub.checkLimit(this.#options.maxSubscribers)
+    if (!isOver && !this.#ended) this.#core.checkLimit()
 
-    const subscription = new RedisSubscription(this.#hub, checked, this.#log, this.#retained)
+    const subscription = new RedisSubscription(this.#core, checked, this.#log, this.#retained)
     const cursor = startCursor(checked, this)
     if (cursor !== undefined) {
       const replay = this.#replay(subscription, cursor, checked)
@@ -220,8 +223,8 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     if (drain && this.#closing) return this.#closing
     const hadEnded = drain && this.#ended
     this.#ended = this.#closed = true
-    this.#hub.closeAll(drain)
-    for (const listener of this.#hub.closeListeners) listener(hadEnded)
+    this.#core.closeAll(drain)
+    this.#core.notifyClosed(hadEnded)
     this.#closing ??= this.#leave()
     return this.#closing
   }
@@ -260,13 +263,13 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {
-      ...this.#hub.counts,
+      ...this.#core.counts,
       published: this.#published,
       lastEventId,
       earliestAvailableId,
       ringEvents: lastEventId + 1 - earliestAvailableId,
       ringBytes: this.#log.ringBytes,
-      subscribers: Array.from(this.#hub.subscribers, (subscriber) => subscriber.stats),
+      subscribers: Array.from(this.#core.subscribers, (subscriber) => subscriber.stats),
     }
   }
 
@@ -276,7 +279,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   }
 
   #replay(subscription: RedisSubscription, cursor: number, options: CheckedSubscribeOptions): RedisReplay {
-    const announce = (resync: StateResyncRequired) => this.#hub.announce('resyncs', resync, options.label)
+    const announce = (resync: StateResyncRequired) => this.#core.announce('resyncs', resync, options.label)
     return new RedisReplay(this.#log, subscription, options, cursor, announce)
   }
 
@@ -285,9 +288,9 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
     const draft = draftOf(input, true)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isEnding) return undefined
-    if (draft.id === undefined) return this.#hub.reject(draft)
+    if (draft.id === undefined) return this.#core.reject(draft)
     if (this.#log.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
-      return this.#hub.reject(rejection('ids_exhausted', draft.type))
+      return this.#core.reject(rejection('ids_exhausted', draft.type))
     }
     const event = await this.#queue.publish(`{${envelopeJson(draft).slice(NO_ID.length)}`)
     if (event !== undefined) {
@@ -301,14 +304,14 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   #reportAvailable(): void {
     if (this.#isAvailable) return
     this.#isAvailable = true
-    this.#hub.report({ type: 'backend_available' })
+    this.#core.report({ type: 'backend_available' })
   }
 
   /** Redis cannot be reached, or something that was published is lost. Reported once for an outage. */
   #reportUnavailable(error: unknown): void {
     if (!this.#isAvailable) return
     this.#isAvailable = false
-    this.#hub.report({ type: 'backend_unavailable', error })
+    this.#core.report({ type: 'backend_unavailable', error })
   }
 
   /** `publish` takes no more events. */
@@ -324,7 +327,7 @@ export class RedisBus<Events extends EventMap<Events> = AnyEvents> implements Re
   #finish(): void {
     if (this.#ended) return
     this.#ended = true
-    this.#hub.closeAll(true)
+    this.#core.closeAll(true)
   }
 
   async #leave(): Promise<void> {

@@ -1,6 +1,6 @@
 /** The client libraries that a user may have, `redis` and `ioredis`, behind one interface. */
 
-import { wrongType } from '../internal/check.ts'
+import { wrongType } from '../util/check.ts'
 
 /** The methods that we use of a client of `redis` 5 or later, made by `createClient`. */
 interface NodeRedisClient {

@@ -7,7 +7,7 @@
  * - *Up*: takes commands.
  */
 
-import { after, now } from '../internal/timer.ts'
+import { after, now } from '../util/timer.ts'
 import { connectLike, type RedisClient, type ServerConnection } from './client.ts'
 
 const FIRST_PAUSE_MS = 50

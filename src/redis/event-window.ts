@@ -28,7 +28,7 @@ export class EventWindow {
   firstRetainedId: number
   readonly #startsAfter: number
   readonly #ringSize: number
-  readonly #ring: EventRing
+  readonly ring: EventRing
 
   /** Is empty at first, and takes the events after `head`. */
   constructor(
@@ -42,20 +42,20 @@ export class EventWindow {
     this.#startsAfter = head
     this.#ringSize = ringSize
     const size = Math.min(ringSize, MAX_WINDOW_EVENTS)
-    this.#ring = new EventRing({ ringSize: size, maxRingBytes, startAfterId: head })
+    this.ring = new EventRing({ ringSize: size, maxRingBytes, startAfterId: head })
   }
 
   get head(): number {
-    return this.#ring.lastId
+    return this.ring.lastId
   }
 
   get bytes(): number {
-    return this.#ring.bytes
+    return this.ring.bytes
   }
 
   /** The oldest id that the stream retains, as far as this node knows. */
   get earliestAvailableId(): number {
-    const { earliestId, size } = this.#ring
+    const { earliestId, size } = this.ring
     // A window that is not full and yet has lost events lost them to the byte cap, and so did the stream.
     const isFull = size === Math.min(this.#ringSize, MAX_WINDOW_EVENTS)
     const isCapped = !isFull && earliestId > this.#startsAfter + 1
@@ -63,16 +63,16 @@ export class EventWindow {
   }
 
   append(event: BusEvent, bytes: number, mark: string): void {
-    this.#ring.append(event, bytes)
+    this.ring.append(event, bytes)
     this.mark = mark
   }
 
   view(): WindowView {
     const { epoch, inheritedId, head } = this
-    return { epoch, inheritedId, head, earliestId: this.#ring.earliestId, event: this.#ring.view() }
+    return { epoch, inheritedId, head, earliestId: this.ring.earliestId, event: this.ring.view() }
   }
 
   clear(): void {
-    this.#ring.clear()
+    this.ring.clear()
   }
 }

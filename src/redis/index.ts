@@ -4,7 +4,7 @@
  */
 
 import type { AnyEvents, EventMap } from '../core/event.ts'
-import { after } from '../internal/timer.ts'
+import { after } from '../util/timer.ts'
 import { RedisBus } from './bus.ts'
 import { BackendUnavailableError, errorCodeOf } from './errors.ts'
 import { NodeLog } from './node-log.ts'

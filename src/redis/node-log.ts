@@ -12,9 +12,9 @@
  */
 
 import type { Rejection } from '../core/draft.ts'
+import { sizeOf } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
-import { sizeOf } from '../internal/kept.ts'
-import { sleep } from '../internal/timer.ts'
+import { sleep } from '../util/timer.ts'
 import { errorCodeOf } from './errors.ts'
 import { type EpochBounds, EventWindow } from './event-window.ts'
 import type { CheckedRedisOptions } from './options.ts'

@@ -2,8 +2,8 @@
 
 import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
-import { check, checkName, option } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, checkName, option } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 
 /** Something that happened on a bus, or to its connection to Redis. */

@@ -14,8 +14,8 @@
 
 import type { BusEvent } from '../core/event.ts'
 import { freshEpoch } from '../core/options.ts'
-import { runSoon } from '../internal/run-soon.ts'
-import { after, now, sleep } from '../internal/timer.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { after, now, sleep } from '../util/timer.ts'
 import { BackendUnavailableError, errorCodeOf } from './errors.ts'
 import type { NodeLog, Restart } from './node-log.ts'
 import { parseEvent } from './redis-stream.ts'

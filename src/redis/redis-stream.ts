@@ -1,12 +1,12 @@
 /** The stream of one bus: the commands to Redis, and its answers. Whatever must happen in one step is in the Lua scripts. */
 
 import { draftOf, type Rejection, rejection } from '../core/draft.ts'
+import { stamp } from '../core/encoding-cache.ts'
 import type { BusEvent } from '../core/event.ts'
 import { freshEpoch } from '../core/options.ts'
 import type { PlacedSnapshot } from '../core/snapshot.ts'
-import { readCursor } from '../internal/cursor.ts'
-import { MAX_STATE_DEPTH, toJson } from '../internal/json-depth.ts'
-import { stamp } from '../internal/kept.ts'
+import { readCursor } from '../protocol/cursor.ts'
+import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import type { EpochBounds } from './event-window.ts'
 import type { CheckedRedisOptions } from './options.ts'
 import { PageSize } from './page-size.ts'

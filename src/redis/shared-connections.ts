@@ -4,7 +4,7 @@
  */
 
 import { createHash } from 'node:crypto'
-import { after } from '../internal/timer.ts'
+import { after } from '../util/timer.ts'
 import appendScript from './append.lua'
 import { type RedisClient, serverKeyOf } from './client.ts'
 import { RedisConnection } from './connection.ts'

@@ -5,7 +5,7 @@
  * off and has it begin again.
  */
 
-import { sleep } from '../internal/timer.ts'
+import { sleep } from '../util/timer.ts'
 import type { RedisConnection } from './connection.ts'
 import { errorCodeOf } from './errors.ts'
 import { PageSize } from './page-size.ts'

@@ -6,8 +6,8 @@
  * node, or belongs to a stream that is gone, is *held*: it gets no live events until `place` says from where on.
  */
 
+import type { BusCore } from '../core/bus-core.ts'
 import { controlFrame } from '../core/event.ts'
-import type { Hub } from '../core/hub.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { BusSubscription, type RetainedEvents } from '../core/subscription.ts'
 import type { Restart } from './node-log.ts'
@@ -17,21 +17,21 @@ export class RedisSubscription extends BusSubscription {
   /** The epoch of the last live event, and of the next one. */
   liveEpoch: string
   #isPlaced: boolean
-  readonly #hub: Hub
+  readonly #core: BusCore
   readonly #label: string | undefined
 
   /** Live from the event after `head`, which is of `epoch`. */
   constructor(
-    hub: Hub,
+    core: BusCore,
     options: CheckedSubscribeOptions,
     { epoch, head }: { readonly epoch: string; readonly head: number },
     retained: RetainedEvents,
   ) {
-    super(hub, options, head, retained)
+    super(core, options, head, retained)
     const { lastEventId, last, label } = options
     this.liveEpoch = epoch
     this.#isPlaced = lastEventId === undefined && last === undefined
-    this.#hub = hub
+    this.#core = core
     this.#label = label
     if (lastEventId !== undefined && lastEventId > head) this.#hold()
   }
@@ -58,7 +58,7 @@ export class RedisSubscription extends BusSubscription {
     this.start(restart.earliestAvailableId - 1, restart.earliestAvailableId - 1)
     this.lastDeliveredId = lastDeliveredId
     this.forcePush(resync)
-    this.#hub.announce('resyncs', resync, this.#label)
+    this.#core.announce('resyncs', resync, this.#label)
   }
 
   /** Its replay has something ready, or is over. */

@@ -4,12 +4,12 @@
  * Waits for the same system and type share one subscription of the bus, which ends with the last of them.
  */
 
+import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, Subscription } from '../index.ts'
-import { check, checkBus, option } from '../internal/check.ts'
-import { dispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { runSoon } from '../internal/run-soon.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
+import { check, checkBus, option } from '../util/check.ts'
+import { dispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { stoppedError } from './errors.ts'
 import { listen, onEnd } from './listen.ts'
 import { parseEventPattern, patternFilter } from './match-events.ts'

@@ -1,9 +1,10 @@
 /** A bus at the other end of a `MessagePort`: worker threads, workers, iframes. */
 
+import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusEvent, BusLike, Subscription } from '../index.ts'
-import { check, checkBus, option, wrongType } from '../internal/check.ts'
-import { dispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, checkBus, option, wrongType } from '../util/check.ts'
+import { dispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { listen, onEnd } from './listen.ts'
 import { type EventPattern, parseEventPattern } from './match-events.ts'
 import type { PatternSegment } from './pattern.ts'
@@ -77,6 +78,7 @@ export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions 
 
 class Bridge implements PortBridge {
   readonly #port: PortLike
+  readonly #hooks: BusHooks
   /** Calls back with the events of the bus; see `listen`. */
   readonly #subscription: Subscription
   /** The patterns of each subscription of the other side, by its name. */
@@ -97,6 +99,7 @@ class Bridge implements PortBridge {
 
   constructor(bus: BusLike, port: PortLike, label: string | undefined) {
     this.#port = port
+    this.#hooks = hooksOf(bus)
     this.#subscription = listen(bus, parseEventPattern({}), (event) => this.#post(event), label)
     this.#listen('addEventListener', 'on')
     port.start?.()
@@ -125,7 +128,7 @@ class Bridge implements PortBridge {
         this.#port.postMessage(message)
       }
     } catch {
-      this.#subscription.report({ type: 'event_not_serialisable', id, eventType: type })
+      this.#hooks.report({ type: 'event_not_serialisable', id, eventType: type })
     }
   }
 
@@ -139,7 +142,7 @@ class Bridge implements PortBridge {
       check('id', id, 'string or number', -Infinity)
       this.#subscribe(id, op === 'subscribe' ? parseEventPattern(patterns) : undefined)
     } catch (error) {
-      this.#subscription.report({ type: 'callback_error', error })
+      this.#hooks.report({ type: 'callback_error', error })
     }
   }
 

@@ -6,15 +6,16 @@
  * bus.
  */
 
+import { hooksOf } from '../core/bus-hooks.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, StateResyncRequired } from '../index.ts'
-import { afterTurn } from '../internal/after-turn.ts'
-import { check, checkBus, option } from '../internal/check.ts'
-import { asyncDispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { onAbort } from '../internal/on-abort.ts'
-import { runSoon } from '../internal/run-soon.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { now } from '../internal/timer.ts'
+import { afterTurn } from '../util/after-turn.ts'
+import { check, checkBus, option } from '../util/check.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { now } from '../util/timer.ts'
 import { FIRST_TICKET, HandlerCall, type HandlerContext, HandlerGroup } from './handler-group.ts'
 import { type EventPattern, parseEventPattern, patternFilter } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
@@ -147,6 +148,7 @@ const MS_BETWEEN_TURNS = 10
 export class Subscriber {
   /** Calls that have not finished, oldest first. */
   readonly #calls = new Set<HandlerCall>()
+  readonly #bus: BusLike
   readonly #group: HandlerGroup
   readonly #pattern: string | EventPattern
   readonly #handler: Handler<never>
@@ -174,6 +176,7 @@ export class Subscriber {
     handler: Handler<never>,
     group: HandlerGroup,
   ) {
+    this.#bus = bus
     this.#pattern = pattern
     this.#handler = check('handler', handler, 'function')
     this.#concurrency = option(options, 'concurrency', 'number', 1)
@@ -319,7 +322,7 @@ export class Subscriber {
     try {
       await callback()
     } catch (error) {
-      this.#reader.subscription.report({ type: 'callback_error', error })
+      hooksOf(this.#bus).report({ type: 'callback_error', error })
     }
   }
 }

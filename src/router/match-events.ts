@@ -1,8 +1,8 @@
 /** Patterns for events as a filter of `bus.subscribe`, with an index by which the bus finds the subscribers of such filters. */
 
 import type { BusEvent, Filter, FilterIndex } from '../index.ts'
-import { check } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { matchSegments, type PatternSegment, parsePattern, SEPARATOR, splitInput } from './pattern.ts'
 import { PatternTree } from './pattern-tree.ts'
 

@@ -3,7 +3,7 @@
  * that is not empty, `**` matches zero or more, `(a|b)` one of several literals, and any other segment itself.
  */
 
-import { check } from '../internal/check.ts'
+import { check } from '../util/check.ts'
 import { invalidPattern } from './errors.ts'
 
 // These have a dot in them, so that no segment of an input is equal to one.

@@ -1,9 +1,9 @@
 /** Several handlers that are added, removed and stopped together. */
 
 import type { BusLike } from '../index.ts'
-import { check, checkBus, checkSignal, option, wrongType } from '../internal/check.ts'
-import { asyncDispose } from '../internal/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, checkBus, checkSignal, option, wrongType } from '../util/check.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { stoppedError } from './errors.ts'
 import { type ErrorSource, Subscriber } from './handle-events.ts'
 import { type HandlerContext, HandlerGroup } from './handler-group.ts'

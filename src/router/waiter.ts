@@ -4,10 +4,10 @@
  */
 
 import type { BusEvent, BusLike } from '../index.ts'
-import { checkSignal, option } from '../internal/check.ts'
-import { dispose } from '../internal/dispose.ts'
-import { onAbort } from '../internal/on-abort.ts'
-import { after } from '../internal/timer.ts'
+import { checkSignal, option } from '../util/check.ts'
+import { dispose } from '../util/dispose.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { after } from '../util/timer.ts'
 import { AwaitTimeoutError, abortError, stoppedError } from './errors.ts'
 
 export interface Reply<Event extends BusEvent = BusEvent> {

@@ -6,8 +6,8 @@
  * counts as not arrived.
  */
 
-import type { Cursor } from '../internal/cursor.ts'
-import { now } from '../internal/timer.ts'
+import type { Cursor } from '../protocol/cursor.ts'
+import { now } from '../util/timer.ts'
 
 /** A moment at which a transport took a message, and what it had taken before that. */
 export interface Mark {

@@ -15,10 +15,11 @@
  * `stop` ends it in any state, and only the session calls that.
  */
 
+import { hooksOf } from '../core/bus-hooks.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, Frame, StateResyncRequired } from '../index.ts'
-import type { Cursor, CursorInput } from '../internal/cursor.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { type TransportStream, transportClosedError } from '../internal/transport.ts'
+import type { Cursor, CursorInput } from '../protocol/cursor.ts'
+import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 import { Arrivals, type Mark } from './arrivals.ts'
 import { type Fences, isFence } from './fences.ts'
 import type { ReplyQueue, SessionReply } from './replies.ts'
@@ -229,10 +230,9 @@ export class SessionDelivery {
 
   /** Announces an event that JSON cannot carry as missing, and so moves the client's cursor past it. */
   #announceLost({ id, type }: BusEvent, onTaken: () => void): void | Promise<void> {
-    const { subscription } = this.#reader
-    const { epoch } = subscription
+    const { epoch } = this.#reader.subscription
     const data = { reason: 'not_serialisable', lastDeliveredId: id - 1, earliestAvailableId: id + 1, epoch }
-    subscription.report({ type: 'event_not_serialisable', id, eventType: type })
+    hooksOf(this.#host.bus).report({ type: 'event_not_serialisable', id, eventType: type })
     return this.#send({ v: 1, type: 'state_resync_required', data } as Frame, onTaken)
   }
 

@@ -6,7 +6,7 @@
  */
 
 import type { BusEvent, BusLike } from '../index.ts'
-import type { Cursor } from '../internal/cursor.ts'
+import type { Cursor } from '../protocol/cursor.ts'
 import type { ReplyQueue } from './replies.ts'
 
 const FENCE = 'resumable_bus.reply_fence'

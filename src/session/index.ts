@@ -1,4 +1,4 @@
-export type { TransportStream } from '../internal/transport.ts'
+export type { TransportStream } from '../stream/transport.ts'
 export type { AttachOptions, SessionLimits, SessionOptions } from './options.ts'
 export { SessionRegistry, type SessionRegistryOptions } from './registry.ts'
 export { ResumableSession } from './session.ts'

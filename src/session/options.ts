@@ -2,9 +2,9 @@
 
 import type { EventIn } from '../core/bus-like.ts'
 import type { BusLike, ControlFrame, Frame } from '../index.ts'
-import { check, checkBus, option, wrongType } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import type { TransportStream } from '../internal/transport.ts'
+import type { TransportStream } from '../stream/transport.ts'
+import { check, checkBus, option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 
 export interface SessionOptions<Bus extends BusLike = BusLike> {
   /** Not empty. */

@@ -12,9 +12,9 @@
  * the oldest first. A reply that no transport took is never dropped.
  */
 
-import type { Cursor } from '../internal/cursor.ts'
-import { toJson } from '../internal/json-depth.ts'
-import { utf8 } from '../internal/kept.ts'
+import { utf8 } from '../core/encoding-cache.ts'
+import type { Cursor } from '../protocol/cursor.ts'
+import { toJson } from '../util/json-depth.ts'
 
 export interface SessionReply {
   readonly message: unknown

@@ -31,12 +31,12 @@
  * then the hook is called, and the transport is closed last: its client may be back before `close` has returned.
  */
 
+import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
-import { type BusHooks, hooksOf } from '../internal/bus-hooks.ts'
-import type { Cursor } from '../internal/cursor.ts'
-import { dispose } from '../internal/dispose.ts'
-import { after } from '../internal/timer.ts'
-import type { TransportStream } from '../internal/transport.ts'
+import type { Cursor } from '../protocol/cursor.ts'
+import type { TransportStream } from '../stream/transport.ts'
+import { dispose } from '../util/dispose.ts'
+import { after } from '../util/timer.ts'
 import { type DeliveryHost, SessionDelivery } from './delivery.ts'
 import { Fences } from './fences.ts'
 import {
@@ -123,7 +123,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
       failed: (delivery) => this.#leave(delivery),
     }
     this.#busHooks = hooksOf(bus)
-    this.#forgetBus = this.#busHooks.onBusClose(() => this.#end('bus_closed'))
+    this.#forgetBus = this.#busHooks.onClose(() => this.#end('bus_closed'))
     if (bus.closed) this.#end('bus_closed')
   }
 

@@ -1,4 +1,4 @@
-import { after, now } from '../internal/timer.ts'
+import { after, now } from '../util/timer.ts'
 
 /**
  * Notices a send that stays pending for too long.

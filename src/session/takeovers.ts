@@ -10,7 +10,7 @@
  * Two clients that are both alive both come back. So after two such closes in a row, the next one gets `session_taken_over`.
  */
 
-import { now } from '../internal/timer.ts'
+import { now } from '../util/timer.ts'
 
 /** A client that is alive has come back by then. */
 const RETURN_MS = 10_000

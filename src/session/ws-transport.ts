@@ -1,6 +1,6 @@
-import { check, wrongType } from '../internal/check.ts'
-import { after } from '../internal/timer.ts'
-import { type TransportStream, transportClosedError } from '../internal/transport.ts'
+import { type TransportStream, transportClosedError } from '../stream/transport.ts'
+import { check, wrongType } from '../util/check.ts'
+import { after } from '../util/timer.ts'
 
 /** The platform's `WebSocket`, or the socket of the `ws` package. */
 export interface WebSocketLike {

@@ -4,15 +4,16 @@
  */
 
 import { EventBus } from '../core/bus.ts'
-import type { CloseOptions } from '../core/bus-like.ts'
+import type { BusCore } from '../core/bus-core.ts'
+import { hooksOf } from '../core/bus-hooks.ts'
+import type { BusLike, CloseOptions } from '../core/bus-like.ts'
 import type { Diagnostic } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
+import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
-import { Hub } from '../core/hub.ts'
 import { checkCloseOptions } from '../core/options.ts'
-import { EventRing } from '../core/ring.ts'
+import type { EventRing } from '../core/ring.ts'
 import type { StateKeeper, StateText } from '../core/snapshot.ts'
-import { envelopeJson, sizeOf } from '../internal/kept.ts'
 import { EventFile } from './event-file.ts'
 import type { CheckedSqliteOptions } from './options.ts'
 import type { LogReader, OpenLog } from './write-queue.ts'
@@ -28,7 +29,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
   readonly #log: OpenLog
   /** This bus's events in memory. */
   readonly #ring: EventRing
-  readonly #hub: Hub
+  readonly #core: BusCore
   /** The diagnostic of which `onDiagnostic` hears in this moment. */
   readonly #reporting: { readonly diagnostic?: Diagnostic | undefined }
   readonly #isMeasured: boolean
@@ -40,22 +41,25 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     const file = EventFile.open(source, durability)
     const { log, events } = file.openLog(key, ttlMs)
     const { epoch, lastId } = log
-    const ring = new EventRing({ ...bus, startAfterId: lastId - events.length })
     const reporting: { diagnostic?: Diagnostic | undefined } = {}
-    const hub = new Hub((diagnostic) => {
+    const onDiagnostic = (diagnostic: Diagnostic) => {
       reporting.diagnostic = diagnostic
       try {
         bus.onDiagnostic?.(diagnostic)
       } finally {
         reporting.diagnostic = undefined
       }
-    })
-    super({ ...bus, epoch, startAfterId: lastId }, ring, hub)
+    }
+    super({ ...bus, epoch, startAfterId: lastId, onDiagnostic })
+    const core = hooksOf(this as BusLike) as BusCore
+    const { ring } = core
+    core.isDurable = true
+    core.flush = () => file.queue.settle()
     this.inheritedId = lastId
     this.#file = file
     this.#log = log
     this.#ring = ring
-    this.#hub = hub
+    this.#core = core
     this.#reporting = reporting
     this.#isMeasured = bus.measured
     this.#ttlMs = ttlMs
@@ -64,9 +68,9 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
       get earliestId() {
         return ring.earliestId
       },
-      take: (event) => hub.deliver(event, this.#retain(event)),
+      take: (event) => core.deliver(event, this.#retain(event)),
       end: () => super.end(),
-      report: (diagnostic) => hub.report(diagnostic),
+      report: (diagnostic) => core.report(diagnostic),
     }
     log.readers.add(this.#reader)
     if (log.hasEnded) super.end()
@@ -99,9 +103,9 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     const draft = draftOf(input, true)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isOver) return undefined
-    if (draft.id === undefined) return this.#hub.reject(draft)
+    if (draft.id === undefined) return this.#core.reject(draft)
     draft.id = this.#log.lastId + 1
-    if (draft.id > Number.MAX_SAFE_INTEGER) return this.#hub.reject(rejection('ids_exhausted', draft.type))
+    if (draft.id > Number.MAX_SAFE_INTEGER) return this.#core.reject(rejection('ids_exhausted', draft.type))
     const event = Object.freeze(draft) as BusEvent
     try {
       this.#file.queue.append({ log: this.#log, event, json: envelopeJson(event) })
@@ -116,8 +120,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     const { diagnostic } = this.#reporting
     const isAboutThat = diagnostic?.type === 'event_rejected' && diagnostic.reason === 'not_stored'
     // An `onDiagnostic` that publishes what went wrong is refused as well, and would hear of that for ever.
-    if (isAboutThat) this.#hub.counts.rejected++
-    else this.#hub.reject({ ...rejection('not_stored', type), error })
+    if (isAboutThat) this.#core.counts.rejected++
+    else this.#core.reject({ ...rejection('not_stored', type), error })
   }
 
   /** Like `EventBus.end`, but applies to every bus with this key and persists across restarts. */

@@ -3,7 +3,7 @@
 import { statSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
-import { wrongType } from '../internal/check.ts'
+import { wrongType } from '../util/check.ts'
 import { SqliteBusError } from './errors.ts'
 
 export interface SqliteStatement {

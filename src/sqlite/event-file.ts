@@ -5,7 +5,7 @@
 
 import type { BusEvent } from '../core/event.ts'
 import type { StoredState } from '../core/snapshot.ts'
-import { after } from '../internal/timer.ts'
+import { after } from '../util/timer.ts'
 import { Connection } from './connection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'

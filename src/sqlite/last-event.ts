@@ -6,7 +6,7 @@
  */
 
 import { closeSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
-import { after } from '../internal/timer.ts'
+import { after } from '../util/timer.ts'
 
 /**
  * A write for each event would take a fifth of the time that storing it takes. So where a file lacks nothing but the events of the

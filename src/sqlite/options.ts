@@ -2,8 +2,8 @@
 
 import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
-import { check, checkName, option, wrongType } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, checkName, option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkDatabase, type SqliteDatabase } from './database.ts'
 import type { Durability } from './event-file.ts'
 

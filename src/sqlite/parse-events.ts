@@ -1,8 +1,8 @@
 /** Turns the rows of a log back into events. */
 
+import { stamp } from '../core/encoding-cache.ts'
 import type { BusEvent } from '../core/event.ts'
 import { lostEvent } from '../core/lost-event.ts'
-import { stamp } from '../internal/kept.ts'
 
 /** Earlier versions stored this for an event without a type. It cannot occur in valid JSON, not even inside a string. */
 const MISSING_TYPE = ',"v":1,"type":undefined,'

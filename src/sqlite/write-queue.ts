@@ -12,7 +12,7 @@
 
 import type { BackendDiagnostic } from '../core/diagnostics.ts'
 import type { BusEvent } from '../core/event.ts'
-import { after } from '../internal/timer.ts'
+import { after } from '../util/timer.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
 import type { Tables } from './tables.ts'

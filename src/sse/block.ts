@@ -1,9 +1,9 @@
 /** The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
 
+import { envelopeJson, type Kept, payloadJson } from '../core/encoding-cache.ts'
 import type { Frame } from '../core/event.ts'
-import { CONTROL_TYPES } from '../internal/control-types.ts'
-import { cursorText } from '../internal/cursor.ts'
-import { envelopeJson, type Kept, payloadJson } from '../internal/kept.ts'
+import { CONTROL_TYPES } from '../protocol/control-types.ts'
+import { cursorText } from '../protocol/cursor.ts'
 
 export interface BlockOptions {
   readonly epoch?: string | undefined

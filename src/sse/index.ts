@@ -9,11 +9,11 @@
  * is the converted string that is checked and written.
  */
 
+import { keptOf } from '../core/encoding-cache.ts'
 import type { Frame } from '../core/event.ts'
-import { check } from '../internal/check.ts'
-import type { Cursor, CursorInput } from '../internal/cursor.ts'
-import { keptOf } from '../internal/kept.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import type { Cursor, CursorInput } from '../protocol/cursor.ts'
+import { check } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { cursorBlock, frameBlock } from './block.ts'
 
 export type { Cursor, CursorInput }

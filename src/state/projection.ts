@@ -12,7 +12,9 @@
  */
 
 import { backoff } from '../client/internal.ts'
+import { type BusHooks, hooksOf, reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
+import { envelopeJson } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
 import { lossOf } from '../core/lost-event.ts'
 import {
@@ -25,14 +27,12 @@ import {
   snapshotTooOld,
   whenSettled,
 } from '../core/snapshot.ts'
-import { type BusHooks, hooksOf, reportOnce } from '../internal/bus-hooks.ts'
-import { check, checkBus, checkName, option } from '../internal/check.ts'
-import { MAX_STATE_DEPTH, toJson } from '../internal/json-depth.ts'
-import { envelopeJson } from '../internal/kept.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { runSoon } from '../internal/run-soon.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { after } from '../internal/timer.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
+import { check, checkBus, checkName, option } from '../util/check.ts'
+import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { after } from '../util/timer.ts'
 import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState } from './next-state.ts'
@@ -117,7 +117,7 @@ export function createProjection<State, Event = BusEvent>(
   if (options.initial === undefined) throw new TypeError('initial must be a JSON value, such as null')
   // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
   const isStored = options.load !== undefined || options.storeAs !== undefined
-  if (bus.inheritedId !== undefined && !isStored) reportOnce(bus, notStored())
+  if (hooksOf(bus).isDurable && !isStored) reportOnce(bus, notStored())
   return new BusProjection(bus, storedOn(bus, options as ProjectionOptions<State>))
 }
 
@@ -157,8 +157,8 @@ class BusProjection<State> implements Projection<State> {
     if (save) this.#saver = new StateSaver(bus, { read: () => this.#present(), save })
     this.#withdrawals = [
       takeName(bus, storeAs),
-      this.#hooks.onBusClose(() => this.#end(closedError('the bus was closed'))),
-      this.#hooks.onBusEvent((frame) => this.#onFrame(frame)),
+      this.#hooks.onClose(() => this.#end(closedError('the bus was closed'))),
+      this.#hooks.onEvent((frame) => this.#onFrame(frame)),
     ]
     this.#renewReady()
     if (bus.closed) this.#end(closedError('the bus was closed'))
@@ -167,23 +167,18 @@ class BusProjection<State> implements Projection<State> {
   }
 
   get value(): State {
-    this.#catchUp()
+    this.#hooks.flush()
     return this.#value
   }
 
   get lastEventId(): number {
-    this.#catchUp()
+    this.#hooks.flush()
     return this.#lastEventId
   }
 
   close(): void {
-    this.#catchUp()
+    this.#hooks.flush()
     this.#end(closedError('the projection was closed'))
-  }
-
-  /** A bus in a file hands out at the end of a turn what was published in it, or earlier if somebody asks for the last id. */
-  #catchUp(): void {
-    void this.#bus.lastEventId
   }
 
   /** Goes on with the state in the file, and has it stored there. The file may have more events than the ring. */
@@ -246,7 +241,7 @@ class BusProjection<State> implements Projection<State> {
       (loaded) => {
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()
-        const isOfLastProcess = this.#bus.inheritedId === undefined && snapshot.epoch !== epoch
+        const isOfLastProcess = !this.#hooks.isDurable && snapshot.epoch !== epoch
         this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot)
       },
       (error) => this.#retryAfter(error),

@@ -3,10 +3,10 @@
  * call of `save` follows the other, and one that fails is repeated.
  */
 
+import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import { type PlacedSnapshot, whenSettled } from '../core/snapshot.ts'
-import { reportOnce } from '../internal/bus-hooks.ts'
-import { after, now } from '../internal/timer.ts'
+import { after, now } from '../util/timer.ts'
 
 const SAVE_EVERY_MS = 1000
 /**

@@ -1,10 +1,10 @@
 /** Stores the states of projections on buses whose events outlive the process. */
 
 import type { EventBus } from '../core/bus.ts'
+import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { PlacedSnapshot, RemoteStateKeeper, StateKeeper } from '../core/snapshot.ts'
-import { reportOnce } from '../internal/bus-hooks.ts'
-import { findJsonLoss } from '../internal/json-loss.ts'
+import { findJsonLoss } from '../util/json-loss.ts'
 import type { ProjectionOptions } from './projection.ts'
 
 /** `load` and `save` for a bus on Redis, where a failover may take back events that are in the state already. */

@@ -16,9 +16,9 @@ import {
   StreamRequests,
 } from '../client/internal.ts'
 import type { BusEvent } from '../core/event.ts'
-import { check, option } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { runSoon } from '../internal/run-soon.ts'
+import { check, option } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { endedEarly } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState, type Reducer } from './next-state.ts'

@@ -1,6 +1,6 @@
 import type { BusLike, SubscribeOptions } from '../core/bus-like.ts'
 import type { BusEvent } from '../core/event.ts'
-import { check, wrongType } from '../internal/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import { BusModel } from './bus-model.ts'
 import { describeFrame, type ReceivedFrame, ReplayAudit } from './invariants.ts'
 import { assertProperty, type CheckParameters, type Trial } from './property.ts'

@@ -1,9 +1,9 @@
 /** An in-process `fetch` whose connections fail on a plan. */
 
-import { check, option, wrongType } from '../internal/check.ts'
-import { utf8 } from '../internal/kept.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { onAbort } from '../internal/on-abort.ts'
+import { utf8 } from '../core/encoding-cache.ts'
+import { check, option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { onAbort } from '../util/on-abort.ts'
 
 /** After `afterBytes` of the body, it fails (`reset`), ends as if complete (`close`), or stays silent (`stall`). */
 interface BodyFault {

@@ -1,8 +1,8 @@
 /** Checks what one consumer received against what was published. */
 
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
-import { check, option, wrongType } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { check, option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { ConsumerPosition } from './position.ts'
 import { isEqualOverJson, show } from './values.ts'
 import { Violation } from './violation.ts'

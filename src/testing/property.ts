@@ -8,8 +8,8 @@ import {
   PreconditionFailure,
   readConfigureGlobal,
 } from 'fast-check'
-import { afterTurn } from '../internal/after-turn.ts'
-import { option } from '../internal/check.ts'
+import { afterTurn } from '../util/after-turn.ts'
+import { option } from '../util/check.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
 

@@ -11,8 +11,8 @@ import {
   oneof,
   record,
 } from 'fast-check'
-import { option, wrongType } from '../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
+import { option, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
 
 export interface FaultPlanOptions {

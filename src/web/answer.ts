@@ -3,12 +3,12 @@
  * nor a server.
  */
 
+import { checkAgainst, hooksOf } from '../core/bus-hooks.ts'
 import { resyncFor } from '../core/replay.ts'
 import type { BusLike, ReplayComplete } from '../index.ts'
-import { checkAgainst } from '../internal/bus-hooks.ts'
-import type { BytePump, EndReason } from '../internal/byte-pump.ts'
-import { warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
 import { type Cursor, parseCursor } from '../last-event-id/index.ts'
+import type { BytePump, EndReason } from '../stream/byte-pump.ts'
+import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
 import { type ClientCursor, EventStream } from './event-stream.ts'
@@ -68,7 +68,7 @@ export function answerSse(
   /** `why` is written after `retry:` if it is `{ code, error }`. */
   const withoutStream = (status: number, reason: EndReason, retry = '', why?: unknown): SseAnswer => {
     const frame = errorFrame(why)
-    const text = frame ? new FrameEncoder(bus, settings, bytes.encode).control(frame) : ''
+    const text = frame ? new FrameEncoder(hooksOf(bus), settings, bytes.encode).control(frame) : ''
     const body = bytes.encode(retry + text)
     const closed = { reason, frames: text ? 1 : 0, bytes: body.length, lastId: undefined }
     callUser(bus, options.onClose, closed)

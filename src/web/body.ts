@@ -1,14 +1,14 @@
 /**
  * A stream as the body of a `Response`: its reader pulls it, and nothing is made ahead of that. How pump, source and sink work
- * together is in `internal/byte-pump.ts`.
+ * together is in `stream/byte-pump.ts`.
  */
 
-import type { BytePump, Sink } from '../internal/byte-pump.ts'
-import { joinBytes } from '../internal/join-bytes.ts'
-import { utf8 } from '../internal/kept.ts'
-import { LoopShare } from '../internal/loop-share.ts'
-import { onAbort } from '../internal/on-abort.ts'
-import { after } from '../internal/timer.ts'
+import { utf8 } from '../core/encoding-cache.ts'
+import type { BytePump, Sink } from '../stream/byte-pump.ts'
+import { joinBytes } from '../stream/join-bytes.ts'
+import { LoopShare } from '../stream/loop-share.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { after } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
 
 export const webBytes: Bytes = { encode: utf8, join: joinBytes }

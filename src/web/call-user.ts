@@ -1,5 +1,5 @@
+import { hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
-import { hooksOf } from '../internal/bus-hooks.ts'
 
 /** Calls a user's callback. What it throws is reported: once the head was sent, nobody would catch it. */
 export function callUser<T>(bus: BusLike, callback: ((value: T) => void) | undefined, value: T): void {

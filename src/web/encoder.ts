@@ -3,6 +3,8 @@
  * however many streams carry it.
  */
 
+import type { BusHooks } from '../core/bus-hooks.ts'
+import type { Kept } from '../core/encoding-cache.ts'
 import {
   type BusEvent,
   controlFrame,
@@ -10,10 +12,7 @@ import {
   type StateResyncRequired,
   type StreamError,
 } from '../core/event.ts'
-import type { BusLike, Subscription } from '../index.ts'
-import { hooksOf } from '../internal/bus-hooks.ts'
-import { cursorText } from '../internal/cursor.ts'
-import type { Kept } from '../internal/kept.ts'
+import { cursorText } from '../protocol/cursor.ts'
 import { cursorBlock, frameBlock } from '../sse/block.ts'
 import type { StreamSettings } from './options.ts'
 import type { SerialisedSnapshot } from './snapshot-source.ts'
@@ -47,7 +46,7 @@ interface KeptEncodings {
 
 export class FrameEncoder {
   /** For reports: what `format` throws, and which events JSON cannot carry. */
-  readonly #bus: BusLike
+  readonly #hooks: BusHooks
   readonly #settings: StreamSettings
   readonly #encode: Bytes['encode']
   /** The key under which an event's encoding for this stream is kept, and the epoch that the key is for. */
@@ -56,16 +55,15 @@ export class FrameEncoder {
   /** The last result of `viewEpoch`. */
   #hashed: { readonly epoch: string; readonly hash: string } | undefined
 
-  constructor(bus: BusLike, settings: StreamSettings, encode: Bytes['encode']) {
-    this.#bus = bus
+  constructor(hooks: BusHooks, settings: StreamSettings, encode: Bytes['encode']) {
+    this.#hooks = hooks
     this.#settings = settings
     this.#encode = encode
   }
 
-  /** An event of the subscription, or null if the format leaves it out. */
-  event(frame: BusEvent, subscription: Subscription): EncodedFrame | null {
-    const { epoch } = subscription
-    const kept = subscription.keptOf(frame)
+  /** An event, or null if the format leaves it out. */
+  event(frame: BusEvent, epoch: string): EncodedFrame | null {
+    const kept = this.#hooks.cacheOf(frame)
     const encodings = this.#encodingsOf(kept)
     const key = this.#keyFor(epoch)
     const known = encodings[key]
@@ -93,7 +91,7 @@ export class FrameEncoder {
     try {
       return this.#textOf(frame, {}) ?? ''
     } catch (error) {
-      hooksOf(this.#bus).report({ type: 'callback_error', error })
+      this.#hooks.report({ type: 'callback_error', error })
       return ''
     }
   }
@@ -130,10 +128,10 @@ export class FrameEncoder {
   }
 
   #reportFailure({ id, type }: BusEvent, kept: Kept, error: unknown): void {
-    if (this.#settings.format) hooksOf(this.#bus).report({ type: 'callback_error', error })
+    if (this.#settings.format) this.#hooks.report({ type: 'callback_error', error })
     else if (!kept.failed) {
       kept.failed = true
-      hooksOf(this.#bus).report({ type: 'event_not_serialisable', id, eventType: type })
+      this.#hooks.report({ type: 'event_not_serialisable', id, eventType: type })
     }
   }
 

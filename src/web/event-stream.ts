@@ -11,16 +11,16 @@
  * snapshot that it needs: if the connection broke between the two, the client would never get the snapshot.
  */
 
+import { hooksOf, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import { replayComplete } from '../core/replay.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
-import { hooksOf } from '../internal/bus-hooks.ts'
-import { BytePump, type EndReason, type Source } from '../internal/byte-pump.ts'
-import { onAbort } from '../internal/on-abort.ts'
-import { runSoon } from '../internal/run-soon.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
-import { after } from '../internal/timer.ts'
 import type { Cursor } from '../last-event-id/index.ts'
+import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { after } from '../util/timer.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, type EncodedFrame, errorFrame, FrameEncoder } from './encoder.ts'
 import { joined } from './join.ts'
@@ -84,11 +84,12 @@ export class EventStream implements Source {
     if (settings.snapshot) this.#snapshotReader = new SnapshotReader(bus, options, settings.snapshot, onReady)
     this.#reader = this.#snapshotReader ?? new SubscriptionReader(bus.subscribe(options), onReady)
     this.#bus = bus
-    this.#streams = OpenStreams.of(bus, this.#reader.subscription)
+    const hooks = hooksOf(bus, this.#reader.subscription)
+    this.#streams = OpenStreams.of(bus, hooks)
     this.#settings = settings
     this.#client = client
     this.#bytes = bytes
-    this.#encoder = new FrameEncoder(bus, settings, bytes.encode)
+    this.#encoder = new FrameEncoder(hooks, settings, bytes.encode)
     this.#startId = this.#reader.subscription.lastDeliveredId
     const { heartbeatMs, stallTimeoutMs } = settings
     this.pump = new BytePump(this, this.#hasHeartbeats ? heartbeatMs : CURSOR_MS, stallTimeoutMs)
@@ -164,7 +165,7 @@ export class EventStream implements Source {
     if (this.#bus.ended) return
     const { label } = this.#settings
     try {
-      this.#slotHolder = this.#bus.subscribe({ filter: () => false, label })
+      this.#slotHolder = reserveSlot(this.#bus, { label })
     } catch {
       // Another subscriber has taken the slot.
       this.pump.abort('evicted')
@@ -241,7 +242,7 @@ export class EventStream implements Source {
   }
 
   #encodeEvent(event: BusEvent): EncodedFrame | null {
-    const encoded = this.#encoder.event(event, this.#reader.subscription)
+    const encoded = this.#encoder.event(event, this.#reader.subscription.epoch)
     if (encoded?.isLost && this.#snapshotReader)
       return this.#encodeControl(this.#snapshotReader.replace(event))
     if (encoded) this.#replay?.add(event.id, encoded.lastId !== undefined)

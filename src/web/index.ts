@@ -6,15 +6,15 @@
  */
 
 import type { AnyEvents, BusLike } from '../index.ts'
-import { check, wrongType } from '../internal/check.ts'
-import type { TransportStream } from '../internal/transport.ts'
+import type { TransportStream } from '../stream/transport.ts'
+import { check, wrongType } from '../util/check.ts'
 import { answerSse, answerTransport } from './answer.ts'
 import { responseBody, webBytes } from './body.ts'
 import type { SseStreamOptions } from './options.ts'
 import { openTransport, type SseTransportOptions } from './transport.ts'
 
-export type { EndReason } from '../internal/byte-pump.ts'
-export type { TransportStream } from '../internal/transport.ts'
+export type { EndReason } from '../stream/byte-pump.ts'
+export type { TransportStream } from '../stream/transport.ts'
 export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } from './options.ts'
 export type { SseTransportOptions } from './transport.ts'
 

@@ -1,5 +1,5 @@
+import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
-import { type BusHooks, hooksOf } from '../internal/bus-hooks.ts'
 
 /** A stream, as far as it concerns the others of its bus. */
 interface OpenStream {
@@ -32,7 +32,7 @@ export class OpenStreams {
   #lastHeldHead = 0
   #headHeldBefore = 0
 
-  /** To be followed by `add`. `hooks` are those of any subscription of the bus. */
+  /** To be followed by `add`. */
   static of(bus: BusLike, hooks: BusHooks): OpenStreams {
     const streams = streamsByBus.get(bus) ?? new OpenStreams(bus, hooks)
     streamsByBus.set(bus, streams)
@@ -42,12 +42,12 @@ export class OpenStreams {
   /** An ended bus has no subscribers, but its streams still hold sockets and buffers. Throws at `maxSubscribers` of them. */
   static checkLimit(bus: BusLike): void {
     const open = streamsByBus.get(bus)
-    if (open && bus.ended && !bus.closed) hooksOf(bus).checkSubscriberLimit?.(open.#streams.size)
+    if (open && bus.ended && !bus.closed) hooksOf(bus).checkLimit(open.#streams.size)
   }
 
   private constructor(bus: BusLike, hooks: BusHooks) {
     this.#bus = bus
-    this.#forgetBus = hooks.onBusClose((hadEnded) => {
+    this.#forgetBus = hooks.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)
     })
   }

@@ -1,10 +1,10 @@
 /** The options of an SSE stream: checked before anything is sent, every default filled in. */
 
 import type { AnyEvents, EventOf, Frame, SubscribeOptions } from '../index.ts'
-import type { EndReason } from '../internal/byte-pump.ts'
-import { check, checkSignal, type Kind, wrongType } from '../internal/check.ts'
-import type { OptionNames } from '../internal/misspelled-options.ts'
 import type { Cursor } from '../last-event-id/index.ts'
+import type { EndReason } from '../stream/byte-pump.ts'
+import { check, checkSignal, type Kind, wrongType } from '../util/check.ts'
+import type { OptionNames } from '../util/misspelled-options.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
 
 /** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */

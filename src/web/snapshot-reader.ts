@@ -10,11 +10,11 @@
  * - *Failed*: `stream_error` is the last frame.
  */
 
+import { hooksOf, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import { snapshotTooOld, whenSettled } from '../core/snapshot.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
-import { reportOnce } from '../internal/bus-hooks.ts'
-import { SubscriptionReader } from '../internal/subscription-reader.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { lostEventData } from './encoder.ts'
 import {
@@ -62,10 +62,10 @@ export class SnapshotReader {
     this.#source = source
     this.#onReady = onReady
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
-    if (isProjection(source) && bus.inheritedId === undefined && source.epoch !== bus.epoch) {
+    if (isProjection(source) && source.epoch !== bus.epoch && !hooksOf(bus).isDurable) {
       throw new TypeError('snapshot must be a projection of this bus')
     }
-    if (options.lastEventId === undefined) this.subscription = this.#holdPlace()
+    if (options.lastEventId === undefined) this.subscription = reserveSlot(this.#bus, this.#options)
     else {
       this.subscription = bus.subscribe(options)
       this.#events = new SubscriptionReader(this.subscription, onReady)
@@ -143,12 +143,7 @@ export class SnapshotReader {
     this.#events?.close()
     this.#events = this.#snapshot = this.#first = undefined
     this.#isJoining = false
-    this.subscription = this.#holdPlace()
-  }
-
-  #holdPlace(): Subscription {
-    const { label, maxQueued, maxQueuedBytes } = this.#options
-    return this.#bus.subscribe({ label, maxQueued, maxQueuedBytes, filter: () => false })
+    this.subscription = reserveSlot(this.#bus, this.#options)
   }
 
   #request(): void {

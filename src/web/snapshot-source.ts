@@ -1,12 +1,12 @@
 /** The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
 
+import { reportOnce } from '../core/bus-hooks.ts'
+import type { Kept } from '../core/encoding-cache.ts'
 import { controlFrame, type SnapshotFrame } from '../core/event.ts'
 import { checkSnapshot, type PlacedSnapshot, type ProjectedState, type Snapshot } from '../core/snapshot.ts'
 import type { BusLike } from '../index.ts'
-import { reportOnce } from '../internal/bus-hooks.ts'
-import { MAX_STATE_DEPTH, toJson } from '../internal/json-depth.ts'
-import { findJsonLoss } from '../internal/json-loss.ts'
-import type { Kept } from '../internal/kept.ts'
+import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
+import { findJsonLoss } from '../util/json-loss.ts'
 
 /** A projection, which every stream may share, or a function that makes a snapshot for one request. */
 export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snapshot>)

@@ -1,11 +1,11 @@
 /** One SSE stream as the transport of a session: messages in, each with the id that the session gives it. */
 
-import { BytePump, type EndReason, type Source } from '../internal/byte-pump.ts'
-import { check } from '../internal/check.ts'
-import { cursorText } from '../internal/cursor.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../internal/misspelled-options.ts'
-import { type TransportStream, transportClosedError } from '../internal/transport.ts'
+import { cursorText } from '../protocol/cursor.ts'
 import { cursorBlock } from '../sse/block.ts'
+import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
+import { type TransportStream, transportClosedError } from '../stream/transport.ts'
+import { check } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { Bytes } from './encoder.ts'
 import { type CommonStreamOptions, checkServerOptions, HEARTBEAT } from './options.ts'
 

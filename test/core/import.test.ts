@@ -108,6 +108,6 @@ describe('the core entry', () => {
 
   it('imports nothing of Node and nothing from outside', () => {
     expect(code).not.toMatch(/\bnode:|\brequire\(|\bBuffer\b|\bprocess\b/)
-    for (const input of inputs) expect(input).toMatch(/^src\/(index|core\/|internal\/)/)
+    for (const input of inputs) expect(input).toMatch(/^src\/(index|core\/|util\/|protocol\/)/)
   })
 })

@@ -1,33 +1,32 @@
 import { describe, expect, test } from 'vitest'
 import { cyclesOf, readSources, unitOf } from './support/source.ts'
 
-interface Allowance {
-  readonly values: readonly string[]
-  /** Imports that leave nothing at run time. */
-  readonly types: readonly string[]
-}
+/** Shared by all entries. */
+const FOUNDATION = ['util', 'protocol', 'stream', 'core']
 
 /**
- * What each part of `src` may import beside itself and `internal`. An entry stands on what is below it only: a new row
+ * What each part of `src` may import beside itself, types included. An entry stands on what is below it only: a new row
  * here is a decision about the shape of the package, not a repair of this test.
  */
-const MAY_IMPORT: Record<string, Allowance> = {
-  internal: { values: [], types: ['core'] },
-  core: { values: [], types: [] },
-  sse: { values: [], types: ['core'] },
-  'last-event-id': { values: [], types: [] },
-  web: { values: ['core', 'sse', 'last-event-id'], types: [] },
-  node: { values: ['core', 'sse', 'last-event-id', 'web'], types: [] },
-  client: { values: [], types: ['core'] },
-  session: { values: [], types: ['core'] },
-  mcp: { values: ['core'], types: [] },
-  acp: { values: ['core', 'last-event-id', 'session', 'web', 'client'], types: [] },
-  redis: { values: ['core'], types: [] },
-  sqlite: { values: ['core'], types: [] },
-  router: { values: ['core'], types: [] },
-  fetch: { values: ['core', 'client'], types: [] },
-  testing: { values: ['core', 'client', 'web'], types: [] },
-  state: { values: ['core', 'client'], types: [] },
+const MAY_IMPORT: Record<string, string[]> = {
+  util: [],
+  protocol: [],
+  stream: ['util'],
+  core: ['util', 'protocol'],
+  sse: ['util', 'protocol', 'core'],
+  'last-event-id': ['util', 'protocol'],
+  web: [...FOUNDATION, 'sse', 'last-event-id'],
+  node: [...FOUNDATION, 'sse', 'last-event-id', 'web'],
+  client: FOUNDATION,
+  session: FOUNDATION,
+  mcp: FOUNDATION,
+  acp: [...FOUNDATION, 'last-event-id', 'session', 'web', 'client'],
+  redis: FOUNDATION,
+  sqlite: FOUNDATION,
+  router: FOUNDATION,
+  fetch: [...FOUNDATION, 'client'],
+  testing: [...FOUNDATION, 'client', 'web'],
+  state: [...FOUNDATION, 'client'],
 }
 
 /** Packages that the build puts into the package itself, with their notice. */
@@ -47,14 +46,17 @@ describe('the source', () => {
 
   test('imports downwards only', () => {
     const upward = files.flatMap((file) => {
-      const allowed = MAY_IMPORT[file.unit] as Allowance
-      const values = [file.unit, 'internal', ...allowed.values]
-      const types = [...values, ...allowed.types]
+      const allowed = [file.unit, ...(MAY_IMPORT[file.unit] as string[])]
       return file.imports
-        .filter((one) => one.local && !(one.typeOnly ? types : values).includes(unitOf(one.target)))
+        .filter((one) => one.local && !allowed.includes(unitOf(one.target)))
         .map((one) => `${file.path} imports ${one.typeOnly ? 'types of ' : ''}${one.target}`)
     })
     expect(upward).toEqual([])
+  })
+
+  test('takes only types from the core in the client', () => {
+    const imports = files.filter((file) => file.unit === 'client').flatMap((file) => file.imports)
+    expect(imports.filter((one) => one.local && !one.typeOnly && unitOf(one.target) === 'core')).toEqual([])
   })
 
   test('has no cycle', () => {
@@ -93,7 +95,7 @@ describe('the source', () => {
 
   test('uses the console only to warn of misspelled options', () => {
     expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
-      'internal/misspelled-options.ts',
+      'util/misspelled-options.ts',
     ])
   })
 

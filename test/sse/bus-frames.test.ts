@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { keptOf } from '../../src/core/encoding-cache.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
-import { keptOf } from '../../src/internal/kept.ts'
 import { parseCursor } from '../../src/last-event-id/index.ts'
 import { cursorBlock, frameBlock } from '../../src/sse/block.ts'
 import { formatSseCursor, formatSseFrame } from '../../src/sse/index.ts'

@@ -10,7 +10,7 @@
  * - If it exits by itself, or is closed because it is frozen (freeze-watch.ts), every connection ends after what it has said last.
  */
 
-import { after } from '../../internal/timer.ts'
+import { after } from '../../util/timer.ts'
 import type { AcpDiagnostic } from '../bridge/diagnostics.ts'
 import type { AgentContext, BridgeSettings } from '../bridge/options.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'

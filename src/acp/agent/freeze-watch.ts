@@ -1,4 +1,4 @@
-import { after } from '../../internal/timer.ts'
+import { after } from '../../util/timer.ts'
 
 export interface FreezeWatchHost {
   readonly timeoutMs: number

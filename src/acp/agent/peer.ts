@@ -9,8 +9,8 @@
  * - *Closed*, by `close`, or because it has not started: its signal is aborted, and its streams are closed.
  */
 
-import { onAbort } from '../../internal/on-abort.ts'
-import { after } from '../../internal/timer.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after } from '../../util/timer.ts'
 import { limitDepth } from '../depth-limit.ts'
 import { isMessage, isResponse, keyOf, type Message, type MessageStream } from '../messages.ts'
 

@@ -9,7 +9,7 @@
  * however long the replay is.
  */
 
-import { after } from '../../internal/timer.ts'
+import { after } from '../../util/timer.ts'
 import { cancelledAnswer, keyOf, type Message, notification } from '../messages.ts'
 import type { ClientConnection } from './client-connection.ts'
 

@@ -11,8 +11,8 @@
  * All but `initialize` name their connection (http-connection.ts) in `Acp-Connection-Id`.
  */
 
-import { onAbort } from '../../internal/on-abort.ts'
 import { SessionRegistry } from '../../session/index.ts'
+import { onAbort } from '../../util/on-abort.ts'
 import type { Agent } from '../agent/agent.ts'
 import { Agents } from '../agent/agents.ts'
 import { batchRefusal, errorResponse, isMessage, keyOf, type Message } from '../messages.ts'

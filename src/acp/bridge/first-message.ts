@@ -1,7 +1,7 @@
 /** The beginning of a WebSocket: its first message says which connection it belongs to. */
 
-import { onAbort } from '../../internal/on-abort.ts'
-import { after } from '../../internal/timer.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after } from '../../util/timer.ts'
 import { limitDepth } from '../depth-limit.ts'
 import { termsIn } from '../initialize-terms.ts'
 import { isRequest, type Message } from '../messages.ts'

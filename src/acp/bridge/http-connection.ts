@@ -15,9 +15,9 @@
  * that, the connection closes as soon as it has no session, so that it never takes a session with it that is in its own grace.
  */
 
-import { after } from '../../internal/timer.ts'
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import type { SessionRegistry } from '../../session/index.ts'
+import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import { AGENT_GONE } from '../agent/responses.ts'

@@ -1,6 +1,6 @@
 /** Bodies of requests and responses of the bridge. */
 
-import { isTooDeep } from '../../internal/json-depth.ts'
+import { isTooDeep } from '../../util/json-depth.ts'
 import { tooDeepResponse } from '../depth-limit.ts'
 import { JSON_TYPE } from '../wire.ts'
 

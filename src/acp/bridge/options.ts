@@ -1,7 +1,7 @@
 /** The options of a bridge: checked when it is created, with every default filled in. */
 
-import { check, option, wrongType } from '../../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
+import { check, option, wrongType } from '../../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import type { MessageStream } from '../messages.ts'
 import type { AcpDiagnostic } from './diagnostics.ts'
 

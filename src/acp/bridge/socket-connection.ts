@@ -10,9 +10,9 @@
  * - *Closed*: `close` is the only way there, from any state.
  */
 
-import { cursorText } from '../../internal/cursor.ts'
-import { after } from '../../internal/timer.ts'
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
+import { cursorText } from '../../protocol/cursor.ts'
+import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import { AGENT_GONE } from '../agent/responses.ts'

@@ -5,12 +5,12 @@
  * after a cut. The client drops an answer that it has.
  */
 
+import { payloadJson } from '../../core/encoding-cache.ts'
 import type { BusEvent } from '../../index.ts'
-import { cursorText } from '../../internal/cursor.ts'
-import { payloadJson } from '../../internal/kept.ts'
-import { after } from '../../internal/timer.ts'
-import { type TransportStream, transportClosedError } from '../../internal/transport.ts'
+import { cursorText } from '../../protocol/cursor.ts'
 import { WebSocketTransport } from '../../session/ws-transport.ts'
+import { type TransportStream, transportClosedError } from '../../stream/transport.ts'
+import { after } from '../../util/timer.ts'
 import { notification } from '../messages.ts'
 import { HEARTBEAT_METHOD } from '../socket-wire.ts'
 import { CLOSE, type ServerWebSocket } from './socket.ts'

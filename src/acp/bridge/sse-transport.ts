@@ -3,10 +3,10 @@
  * there is nothing else in it: no envelope, no event names, and the end of a replay is a comment.
  */
 
+import { payloadJson } from '../../core/encoding-cache.ts'
 import type { BusEvent } from '../../index.ts'
-import { cursorText } from '../../internal/cursor.ts'
-import { payloadJson } from '../../internal/kept.ts'
-import type { TransportStream } from '../../internal/transport.ts'
+import { cursorText } from '../../protocol/cursor.ts'
+import type { TransportStream } from '../../stream/transport.ts'
 import { cursorBlock, openTransport, responseBody, webBytes } from '../../web/internal.ts'
 import { type Message, ownNotification } from '../messages.ts'
 

@@ -17,12 +17,12 @@
  */
 
 import { EventBus } from '../../core/bus.ts'
+import { sizeOf } from '../../core/encoding-cache.ts'
 import type { Frame } from '../../index.ts'
-import { sizeOf } from '../../internal/kept.ts'
-import { after } from '../../internal/timer.ts'
-import type { TransportStream } from '../../internal/transport.ts'
 import type { Cursor } from '../../last-event-id/index.ts'
 import type { ResumableSession, SessionRegistry } from '../../session/index.ts'
+import type { TransportStream } from '../../stream/transport.ts'
+import { after } from '../../util/timer.ts'
 import { isRequest, type Message, ownNotification, undeliverable } from '../messages.ts'
 import type { BridgeSettings } from './options.ts'
 import { openAcpTransport, REPLAY_COMPLETE } from './sse-transport.ts'

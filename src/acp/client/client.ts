@@ -12,8 +12,8 @@
  */
 
 import { callSafely, RetryPolicy } from '../../client/internal.ts'
-import { onAbort } from '../../internal/on-abort.ts'
-import { now } from '../../internal/timer.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { now } from '../../util/timer.ts'
 import { limitDepth, tooDeepError } from '../depth-limit.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import {

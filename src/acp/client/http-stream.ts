@@ -1,7 +1,7 @@
 /** The client of ACP over HTTP. */
 
 import { checkUrl } from '../../client/internal.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { httpWire } from './http-connection.ts'
 import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'

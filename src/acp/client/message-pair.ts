@@ -1,7 +1,7 @@
 /** The two streams of messages that a client of ACP is to its user. */
 
-import { wrongType } from '../../internal/check.ts'
-import { onAbort } from '../../internal/on-abort.ts'
+import { wrongType } from '../../util/check.ts'
+import { onAbort } from '../../util/on-abort.ts'
 import { isMessage, type Message, type MessageStream } from '../messages.ts'
 
 export interface PairListener {

@@ -1,7 +1,7 @@
 /** The options of the client's stream, checked and with their defaults. */
 
 import { checkRequestHeaders, checkStreamOptions, type SseOptions } from '../../client/internal.ts'
-import { option } from '../../internal/check.ts'
+import { option } from '../../util/check.ts'
 import { CookieJar } from './cookies.ts'
 import type { PageStorage } from './saved-state.ts'
 

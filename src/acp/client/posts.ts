@@ -10,7 +10,7 @@ import {
   SseHttpError,
   throwIfAborted,
 } from '../../client/internal.ts'
-import { onAbort } from '../../internal/on-abort.ts'
+import { onAbort } from '../../util/on-abort.ts'
 import { JSON_TYPE } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
 

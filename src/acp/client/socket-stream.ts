@@ -1,8 +1,8 @@
 /** ACP over WebSocket: the same client as over HTTP, on another wire. */
 
 import type { SseOptions } from '../../client/internal.ts'
-import { check, option } from '../../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
+import { check, option } from '../../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
 import type { WebSocketConstructor } from './socket.ts'

@@ -7,8 +7,8 @@
  */
 
 import { HeartbeatMonitor, OVERDUE_INTERVALS, retryAfterMsOf, SseHttpError } from '../../client/internal.ts'
-import { onAbort } from '../../internal/on-abort.ts'
-import { after } from '../../internal/timer.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after } from '../../util/timer.ts'
 import { isMessage, isResponse, keyOf, type Message } from '../messages.ts'
 import type { BridgeFrame } from '../socket-wire.ts'
 

@@ -1,4 +1,4 @@
-import { joinBytes } from '../../internal/join-bytes.ts'
+import { joinBytes } from '../../stream/join-bytes.ts'
 import { endMark } from '../wire.ts'
 
 const TAIL_LENGTH = 16

@@ -3,7 +3,7 @@
 import { throwIfAborted } from '../../client/abort.ts'
 import { isGatewayStatus } from '../../client/refusal.ts'
 import { RetryPolicy } from '../../client/retry-policy.ts'
-import { after } from '../../internal/timer.ts'
+import { after } from '../../util/timer.ts'
 import { RUN_HEADER } from '../wire.ts'
 import { sendWatched } from './header-watchdog.ts'
 import type { Settings } from './options.ts'

@@ -6,8 +6,8 @@
  */
 
 import { RetryPolicy } from '../../client/retry-policy.ts'
-import { onAbort } from '../../internal/on-abort.ts'
-import { after, now } from '../../internal/timer.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after, now } from '../../util/timer.ts'
 import type { Settings } from './options.ts'
 import type { Reply } from './reply.ts'
 import type { RunRequests } from './requests.ts'

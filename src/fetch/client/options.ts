@@ -1,6 +1,6 @@
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type RetryPolicyOptions } from '../../client/retry-policy.ts'
-import { option, wrongType } from '../../internal/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../internal/misspelled-options.ts'
+import { option, wrongType } from '../../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 
 export interface ResumingFetchOptions {
   /** Sends the requests. Default: the global `fetch`, looked up for each request. */

@@ -1,6 +1,6 @@
 /** Builds the `Response` that the caller gets. */
 
-import { joinBytes } from '../../internal/join-bytes.ts'
+import { joinBytes } from '../../stream/join-bytes.ts'
 import { RUN_HEADER } from '../wire.ts'
 import { CONTENT_TYPE_TAG } from './reply.ts'
 

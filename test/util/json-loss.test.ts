@@ -1,7 +1,7 @@
 import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { findJsonLoss } from '../../src/internal/json-loss.ts'
+import { findJsonLoss } from '../../src/util/json-loss.ts'
 import { nested } from '../support/nested.ts'
 
 it('accepts whatever survives JSON', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { LoopShare } from '../../src/internal/loop-share.ts'
+import { LoopShare } from '../../src/stream/loop-share.ts'
 import { fakeClock } from '../support/http-surfaces.ts'
 
 /** An event loop whose turns a test takes, and streams that each write for a while and then want to go on. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { runSoon } from '../../src/internal/run-soon.ts'
+import { runSoon } from '../../src/util/run-soon.ts'
 
 it('runs tasks after the code under way, in their order, and those that they add after them', async () => {
   const ran: string[] = []

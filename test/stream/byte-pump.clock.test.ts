@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { BytePump, type EndReason, type Sink, type Source } from '../../src/internal/byte-pump.ts'
+import { BytePump, type EndReason, type Sink, type Source } from '../../src/stream/byte-pump.ts'
 import { fakeClock } from '../support/http-surfaces.ts'
 
 /** A pump between a source that has what it is given and a sink that holds what its client does not take. */

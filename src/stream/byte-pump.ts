@@ -9,7 +9,7 @@
  * holds: a small heartbeat to a dead peer is always written without an error.
  */
 
-import { after, now } from './timer.ts'
+import { after, now } from '../util/timer.ts'
 
 /** Why a stream ended. */
 export type EndReason =

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import * as timer from '../../src/internal/timer.ts'
+import * as timer from '../../src/util/timer.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

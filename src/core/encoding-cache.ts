@@ -6,7 +6,7 @@
  * it may differ from the event, so its JSON is made anew.
  */
 
-import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from './json-depth.ts'
+import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 
 /** A frame, which may be one that a user wrote by hand. */
 interface Envelope {

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { isTooDeep, toJson } from '../../src/internal/json-depth.ts'
+import { isTooDeep, toJson } from '../../src/util/json-depth.ts'
 import { nested, nestedJson } from '../support/nested.ts'
 
 function depthOf(value: unknown): number {

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
-import { envelopeJson, keptOf, payloadJson, stamp } from '../../src/internal/kept.ts'
+import { envelopeJson, keptOf, payloadJson, stamp } from '../../src/core/encoding-cache.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 const stamped = <E extends object>(event: E): E => {

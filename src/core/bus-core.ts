@@ -1,25 +1,31 @@
 /**
- * The subscribers of one bus, and the order in which events and diagnostics reach them.
+ * What every bus is built on: its subscribers, the events in memory, and the order in which events and diagnostics are delivered.
  *
  * Filters and diagnostics are user code: while an event is being fanned out, they may publish, unsubscribe or close the bus.
  * The events and diagnostics that they cause wait until the fan-out is over. So every subscriber sees increasing ids, and a
  * chain of 10,000 nested publishes does not overflow the stack.
  */
 
+import type { BusHooks } from './bus-hooks.ts'
 import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
+import { type Kept, keptOf } from './encoding-cache.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
-import type { BusEvent, ControlFrame, StateResyncRequired } from './event.ts'
+import type { BusEvent, ControlFrame, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
+import type { EventRing } from './ring.ts'
 import type { BusSubscription } from './subscription.ts'
 
-export class Hub {
+export interface CoreOptions {
+  readonly maxSubscribers: number
+  readonly onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined
+}
+
+export class BusCore implements BusHooks {
+  isDurable = false
+  flush: () => void = nothingToFlush
+  /** The events in memory. A bus on a shared log replaces it after a gap. */
+  ring: EventRing
   readonly subscribers = new Set<BusSubscription>()
-  /** Called when the bus closes; see `Subscription.onBusClose`. */
-  readonly closeListeners = new Set<(hadEnded: boolean) => void>()
-  /** Called with whether there are subscribers; see `Subscription.onBusUse`. */
-  readonly useListeners = new Set<(isSubscribed: boolean) => void>()
-  /** Called with each event before any subscriber has it; see `Subscription.onBusEvent`. */
-  readonly eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */
   fannedOutId = 0
@@ -31,17 +37,40 @@ export class Hub {
   #unindexedList: readonly BusSubscription[] | undefined
   /** The indexes of the other subscribers, by the factory that their filters share. */
   readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
-  readonly #onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined
+  readonly #closeListeners = new Set<(hadEnded: boolean) => void>()
+  readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
+  readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
+  readonly #options: CoreOptions
   /** Tasks that run when the present one is over. */
   #tasks: (() => void)[] = []
   #isBusy = false
 
-  constructor(onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined) {
-    this.#onDiagnostic = onDiagnostic
+  constructor(options: CoreOptions, ring: EventRing) {
+    this.#options = options
+    this.ring = ring
   }
 
-  /** Throws `SubscriberLimitExceededError` when `limit` subscribers are there already. */
-  checkLimit(limit: number, count: number = this.subscribers.size): void {
+  onClose(callback: (hadEnded: boolean) => void): () => void {
+    this.#closeListeners.add(callback)
+    return () => this.#closeListeners.delete(callback)
+  }
+
+  onUse(callback: (isSubscribed: boolean) => void): void {
+    this.#useListeners.add(callback)
+    callback(this.subscribers.size > 0)
+  }
+
+  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void {
+    this.#eventListeners.add(callback)
+    return () => this.#eventListeners.delete(callback)
+  }
+
+  cacheOf(frame: Frame): Kept {
+    return keptOf(frame)
+  }
+
+  checkLimit(count: number = this.subscribers.size): void {
+    const limit = this.#options.maxSubscribers
     if (count < limit) return
     this.report({ type: 'subscriber_rejected', limit })
     throw new SubscriberLimitExceededError(limit)
@@ -82,7 +111,7 @@ export class Hub {
   deliver(event: BusEvent, bytes: number): void {
     if (this.#isBusy) this.#tasks.push(() => this.#fanOut(event, bytes))
     // Nobody listens, as while every client is away. Worth a tenth of a publish.
-    else if (this.subscribers.size === 0 && this.eventListeners.size === 0) {
+    else if (this.subscribers.size === 0 && this.#eventListeners.size === 0) {
       this.fannedOutId = event.id
       this.#noteUse()
     } else {
@@ -94,7 +123,7 @@ export class Hub {
 
   /** Tells those who follow the bus without a subscription. */
   tellListeners(frame: BusEvent | StateResyncRequired): void {
-    for (const listener of this.eventListeners) listener(frame)
+    for (const listener of this.#eventListeners) listener(frame)
   }
 
   /** Closes every subscription: with `drain` after what was published before, else at once. */
@@ -109,12 +138,18 @@ export class Hub {
     }
   }
 
+  /** Calls the callbacks of `onClose`. */
+  notifyClosed(hadEnded: boolean): void {
+    for (const listener of this.#closeListeners) listener(hadEnded)
+  }
+
   /** Hands a diagnostic to the bus's owner, after the fan-out under way. */
   report(diagnostic: Diagnostic | BackendDiagnostic): void {
+    const { onDiagnostic } = this.#options
     this.inTurn(() => {
       try {
         // A bus that has a backend says in its options that its owner hears of that, too.
-        this.#onDiagnostic?.(diagnostic as Diagnostic)
+        onDiagnostic?.(diagnostic as Diagnostic)
       } catch {
         // There is no other place to report an error of `onDiagnostic`.
       }
@@ -122,7 +157,7 @@ export class Hub {
   }
 
   /** Counts and reports a control frame that a subscriber was given. */
-  announce(count: keyof Hub['counts'], { type, data }: ControlFrame, label: string | undefined): void {
+  announce(count: keyof BusCore['counts'], { type, data }: ControlFrame, label: string | undefined): void {
     this.counts[count]++
     this.report({ type, data, ...(label !== undefined && { label }) } as Diagnostic)
   }
@@ -134,12 +169,12 @@ export class Hub {
   }
 
   #noteUse(): void {
-    if (this.useListeners.size === 0) return
-    for (const listener of this.useListeners) listener(this.subscribers.size > 0)
+    if (this.#useListeners.size === 0) return
+    for (const listener of this.#useListeners) listener(this.subscribers.size > 0)
   }
 
   #fanOut(event: BusEvent, bytes: number): void {
-    if (this.eventListeners.size > 0) {
+    if (this.#eventListeners.size > 0) {
       this.tellListeners(event)
       if (this.subscribers.size === 0) this.#noteUse()
     }
@@ -164,3 +199,5 @@ export class Hub {
     this.#isBusy = false
   }
 }
+
+function nothingToFlush(): void {}

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
+import { SubscriptionReader } from '../../src/core/subscription-reader.ts'
 import { EventBus, type Frame, type Subscription } from '../../src/index.ts'
-import { SubscriptionReader } from '../../src/internal/subscription-reader.ts'
 import { publish } from '../support/bus.ts'
 import { range } from '../support/frames.ts'
 

@@ -1,4 +1,4 @@
-import { now } from './timer.ts'
+import { now } from '../util/timer.ts'
 
 /** How long the streams may write, all together, in one turn of the event loop. */
 const TURN_MS = 5

@@ -1,0 +1,89 @@
+/** What adapters need from a bus beyond its public API. */
+
+import type { BusLike, SubscribeOptions, Subscription } from './bus-like.ts'
+import type { Diagnostic } from './diagnostics.ts'
+import type { Kept } from './encoding-cache.ts'
+import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
+
+export interface BusHooks {
+  /** Whether events outlive the process. */
+  readonly isDurable: boolean
+  /**
+   * Calls back when the bus closes. `hadEnded` means that it ended first, so reading to the end yields all its events.
+   * Returns a function that removes the callback.
+   */
+  onClose(callback: (hadEnded: boolean) => void): () => void
+  /**
+   * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, and for each
+   * event published without subscribers.
+   */
+  onUse(callback: (isSubscribed: boolean) => void): void
+  /**
+   * Calls back with each event before subscribers receive it, and with a resync frame if the bus loses events. The callback
+   * must not throw. Returns a function that removes it.
+   */
+  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
+  /** Passes a diagnostic to the bus's `onDiagnostic`. */
+  report(diagnostic: Diagnostic): void
+  /** Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
+  checkLimit(count: number): void
+  /** Delivers events that a bus holds back until the end of the event loop turn. */
+  flush(): void
+  /** A frame's encoding cache. Only the bundle that created the frame can read its private field. */
+  cacheOf(frame: Frame): Kept
+}
+
+/** In the global registry, so that a bus and an adapter may come from different bundles. */
+const HOOKS = /* @__PURE__ */ Symbol.for('resumable-bus.hooks')
+
+/** Not a class member, which would put internal types into the public declarations. */
+export function attachHooks(bus: object, hooks: BusHooks): void {
+  Object.defineProperty(bus, HOOKS, { value: hooks, configurable: true })
+}
+
+/** `subscription` is any subscription of the bus that the caller already has. */
+export function hooksOf(bus: BusLike, subscription?: Subscription): BusHooks {
+  return (bus as { [HOOKS]?: BusHooks })[HOOKS] ?? subscriptionHooks(bus, subscription)
+}
+
+/** For a wrapper, or a bus of an earlier version: uses the deprecated members of a subscription. An aborted one takes no slot. */
+function subscriptionHooks(
+  bus: BusLike,
+  subscription: Subscription = bus.subscribe({ signal: AbortSignal.abort() }),
+): BusHooks {
+  return {
+    isDurable: bus.inheritedId !== undefined,
+    onClose: (callback) => subscription.onBusClose(callback),
+    onUse: (callback) => subscription.onBusUse(callback),
+    onEvent: (callback) => subscription.onBusEvent(callback),
+    report: (diagnostic) => subscription.report(diagnostic),
+    checkLimit: (count) => subscription.checkSubscriberLimit?.(count),
+    flush: () => void bus.lastEventId,
+    cacheOf: (frame) => subscription.keptOf(frame),
+  }
+}
+
+/** Counts a client as a subscriber while it reads no events. Throws like `subscribe`. */
+export function reserveSlot(
+  bus: BusLike,
+  { label, maxQueued, maxQueuedBytes }: Pick<SubscribeOptions, 'label' | 'maxQueued' | 'maxQueuedBytes'>,
+): Subscription {
+  return bus.subscribe({ label, maxQueued, maxQueuedBytes, filter: () => false })
+}
+
+/** The bus to which each error was reported last. */
+const reportedTo = /* @__PURE__ */ new WeakMap<object, BusLike>()
+
+/** Reports an error of a user's code, once however many clients it concerns: a projection has the same one for all of them. */
+export function reportOnce(bus: BusLike, error: unknown): void {
+  if (typeof error === 'object' && error !== null) {
+    if (reportedTo.get(error) === bus) return
+    reportedTo.set(error, bus)
+  }
+  hooksOf(bus).report({ type: 'callback_error', error })
+}
+
+/** Throws what `bus.subscribe` throws for bad options, and registers nobody. */
+export function checkAgainst(bus: BusLike, options: SubscribeOptions): void {
+  void bus.subscribe({ ...options, signal: AbortSignal.abort() })
+}
