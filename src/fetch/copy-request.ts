@@ -1,3 +1,4 @@
+import type { RequestBody } from './uploads.ts'
 import { RUN_HEADER } from './wire.ts'
 
 /**
@@ -9,12 +10,14 @@ import { RUN_HEADER } from './wire.ts'
  */
 export function copyRequest<Req extends Request>(
   request: Req,
-  body: Uint8Array<ArrayBuffer>,
+  { bytes, wasUsed }: RequestBody,
   signal?: AbortSignal,
 ): Req {
   const init: RequestInit = signal ? { signal } : {}
-  if (!/^(GET|HEAD)$/.test(request.method)) init.body = body
+  if (!/^(GET|HEAD)$/.test(request.method)) init.body = bytes
   const copy = construct(request, init)
+  // Reading the copy must fail as reading the request would, and not yield an empty body.
+  if (wasUsed) copy.body?.cancel().catch(() => {})
   for (const name of Object.keys(request)) {
     if (!(name in copy)) Reflect.set(copy, name, Reflect.get(request, name))
   }

@@ -71,7 +71,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
   async #start(start: Start<Req, Rest>): Promise<Response> {
     const { request, caller, body } = start
     try {
-      const name = textFrom('nameOf', await this.#options.nameOf?.(copyRequest(request, body.bytes)))
+      const name = textFrom('nameOf', await this.#options.nameOf?.(copyRequest(request, body)))
       if (!caller.isAnonymous) start.name = name
     } catch (error) {
       if (!/^(Syntax|Type)Error$/.test((error as Error)?.name)) throw error
@@ -169,7 +169,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     stopped: AbortController,
     logId?: string,
   ): Promise<Response> {
-    const copy = copyRequest(request, body.bytes, stopped.signal)
+    const copy = copyRequest(request, body, stopped.signal)
     if (logId && this.#options.open) copy.headers.set(VIA_HEADER, logId)
     this.#requests.set(stopped, copy)
     return fromHandler(forwardable(await this.#handler(copy, ...rest)))

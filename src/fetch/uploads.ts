@@ -11,6 +11,8 @@ import { BodyDigest } from './digest.ts'
 export interface RequestBody {
   readonly bytes: Uint8Array<ArrayBuffer>
   readonly digest: string
+  /** The application read the body first, so `bytes` is empty. */
+  readonly wasUsed: boolean
 }
 
 type UploadRefusal = 'request_too_large' | 'unavailable'
@@ -39,17 +41,18 @@ export class Uploads {
   /** Calls back with the whole body, which is counted until the callback settles. Rejects if the upload fails. */
   async with<T>(request: Request, callback: (body: RequestBody) => Promise<T>): Promise<T | UploadRefusal> {
     if (Number(request.headers.get('content-length')) > this.#maxRequestBytes) return 'request_too_large'
-    const upload: Upload = { reader: request.bodyUsed ? undefined : request.body?.getReader(), cost: 0 }
+    const wasUsed = request.bodyUsed
+    const upload: Upload = { reader: wasUsed ? undefined : request.body?.getReader(), cost: 0 }
     this.#unfinished.add(upload)
     try {
       const body = await this.#read(upload, new BodyDigest(request.headers.get('content-type')))
-      return typeof body === 'string' ? body : await callback(body)
+      return typeof body === 'string' ? body : await callback({ ...body, wasUsed })
     } finally {
       this.#forget(upload)
     }
   }
 
-  async #read(upload: Upload, digest: BodyDigest): Promise<RequestBody | UploadRefusal> {
+  async #read(upload: Upload, digest: BodyDigest): Promise<Omit<RequestBody, 'wasUsed'> | UploadRefusal> {
     const chunks: Uint8Array<ArrayBuffer>[] = []
     let length = 0
     while (upload.reader && !upload.refusal) {

@@ -32,6 +32,8 @@ export function requestOf(req: NodeRequest, signal: AbortSignal): Request | unde
       signal,
     } as RequestInit)
     if (parsed) describeBody(request.headers, parsed)
+    // The bytes are gone. Reading must fail, and not yield an empty body.
+    else if (hasBody && wasConsumed(req as IncomingMessage)) request.body?.cancel().catch(() => {})
     return request
   } catch {
     return undefined
@@ -43,12 +45,16 @@ interface ParsedBody {
   readonly type: string | undefined
 }
 
+function wasConsumed({ headers, readableDidRead, readableEnded }: IncomingMessage): boolean {
+  // In HTTP/2, a body needs neither header.
+  const wasEmpty = !readableDidRead && !headers['transfer-encoding'] && !Number(headers['content-length'])
+  return readableEnded && !wasEmpty
+}
+
 /** After a body parser such as `express.json()`, the stream has ended, and the body has to be serialized again. */
 function parsedBody(req: IncomingMessage & { body?: unknown; rawBody?: unknown }): ParsedBody | undefined {
-  const { body, rawBody, headers, readableEnded } = req
-  // In HTTP/2, a body needs neither header.
-  const wasEmpty = !req.readableDidRead && !headers['transfer-encoding'] && !Number(headers['content-length'])
-  if (!readableEnded || wasEmpty || body === undefined) return undefined
+  const { body, rawBody, headers } = req
+  if (!wasConsumed(req) || body === undefined) return undefined
   const bytes = [body, rawBody].find((value) => value instanceof Uint8Array)
   if (bytes) return { bytes, type: undefined }
   const type = headers['content-type']?.replace(/charset=[^;]*/i, 'charset=utf-8')

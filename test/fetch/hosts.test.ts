@@ -72,3 +72,12 @@ test('a plain route can forward a response of resumingFetch, and is called once'
   expect(await response.text()).toBe('text')
   expect(route).toHaveBeenCalledOnce()
 })
+
+test('a body that middleware has read is unusable in the handler, and not empty', async () => {
+  const route = resumable(
+    async (request, parsed: string) =>
+      new Response(`${parsed} ${await request.text().catch(({ name }) => name)}`),
+  )
+  const request = keyed({}, 'hi')
+  expect(await outcome(route(request, await request.text()))).toBe('200 hi TypeError')
+})

@@ -99,3 +99,13 @@ test('a parsed HTTP/2 body needs no Content-Length', async () => {
   })
   expect(await consumers.text(session.request({ ':method': 'POST' }).end('{"a":1}'))).toBe('{"a":1}')
 })
+
+test.each([
+  ['question', 'TypeError'],
+  ['', ''],
+])('a body that middleware has consumed is not passed on as empty: %j', async (body, expected) => {
+  const echo = toNodeHandler(async (request) => new Response(await request.text().catch(({ name }) => name)))
+  const app = express().use((req, _, next) => req.resume().on('end', next), echo)
+  const server = await serve(app as never, { readsBody: true })
+  expect(await (await fetch(urlOf(server), { method: 'POST', body })).text()).toBe(expected)
+})
