@@ -58,7 +58,7 @@ function parsedBody(req: IncomingMessage & { body?: unknown; rawBody?: unknown }
   const bytes = [body, rawBody].find((value) => value instanceof Uint8Array)
   if (bytes) return { bytes, type: undefined }
   const type = headers['content-type']?.replace(/charset=[^;]*/i, 'charset=utf-8')
-  if (typeof body === 'string') return { bytes: Buffer.from(body), type }
+  if (typeof body === 'string' && !isJsonString(body, headers)) return { bytes: Buffer.from(body), type }
   if (type?.toLowerCase().startsWith(FORM_TYPE)) {
     const fields = Object.entries(body as object).flatMap(([name, value]) => formFields(name, value))
     return { bytes: Buffer.from(`${new URLSearchParams(fields)}`), type }
@@ -67,6 +67,12 @@ function parsedBody(req: IncomingMessage & { body?: unknown; rawBody?: unknown }
     bytes: Buffer.from(JSON.stringify(body)),
     type: /json/i.test(type ?? '') ? type : 'application/json',
   }
+}
+
+/** A string comes from a text parser, or from a JSON parser that has removed its quotes. Only the length tells which. */
+function isJsonString(body: string, headers: IncomingMessage['headers']): boolean {
+  if (headers['content-encoding'] || !/json/i.test(headers['content-type'] ?? '')) return false
+  return Number(headers['content-length']) === Buffer.byteLength(JSON.stringify(body))
 }
 
 /** Reverses the parsing of repeated fields (`tag=a&tag=b`), lists (`tag[]=a`) and nested fields (`user[name]=Ann`). */

@@ -109,3 +109,15 @@ test.each([
   const server = await serve(app as never, { readsBody: true })
   expect(await (await fetch(urlOf(server), { method: 'POST', body })).text()).toBe(expected)
 })
+
+test.each([
+  ['JSON', express.json({ strict: false })],
+  ['text', express.text({ type: '*/*' })],
+])('a JSON string keeps its quotes behind a %s parser', async (_, parser) => {
+  const echo = toNodeHandler(({ body }) => new Response(body))
+  const server = await serve(express().use(parser, echo) as never, { readsBody: true })
+  for (const body of ['"123"', '""', '"ä\\n"', '{"a":1}']) {
+    const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body }
+    expect(await (await fetch(urlOf(server), init)).text()).toBe(body)
+  }
+})
