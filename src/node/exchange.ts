@@ -137,7 +137,10 @@ export function endWithConnection(res: NodeResponse): void {
   if ('useChunkedEncodingByDefault' in res) res.useChunkedEncodingByDefault = false
 }
 
-/** Writes status and headers. Headers that were set before stay, unless `headers` names them. */
+/** Lists to which CORS middleware and the handler both contribute. */
+const MERGED_HEADERS = ['access-control-expose-headers', 'vary']
+
+/** Writes status and headers. Headers that were set before stay, unless `headers` names them. Cookies and lists are merged. */
 export function writeHead(res: NodeResponse, status: number, headers: Headers): void {
   if (res.headersSent) return
   const response = res as ServerResponse
@@ -145,6 +148,10 @@ export function writeHead(res: NodeResponse, status: number, headers: Headers): 
   const cookies = headers.getSetCookie()
   if (cookies.length > 0)
     given['set-cookie'] = [response.getHeader('set-cookie') ?? [], cookies].flat() as string[]
+  for (const name of MERGED_HEADERS) {
+    const earlier = given[name] && response.getHeader(name)
+    if (earlier) given[name] = [...new Set(`${earlier},${given[name]}`.match(/[^\s,]+/g))].join(', ')
+  }
   // Not `setHeader`: the response would keep each header, 400 bytes for a stream.
   response.writeHead(status, given)
 }

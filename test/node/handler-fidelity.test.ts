@@ -5,7 +5,7 @@ import consumers from 'node:stream/consumers'
 import zlib from 'node:zlib'
 import express from 'express'
 import { expect, onTestFinished, test } from 'vitest'
-import { resumable } from '../../src/fetch/index.ts'
+import { resumable, resumingFetch } from '../../src/fetch/index.ts'
 import { toNodeHandler } from '../../src/node/index.ts'
 import { handle, textOf } from '../support/http-fetch-handler.ts'
 import { serve, type TestServer } from '../support/http-server.ts'
@@ -120,4 +120,17 @@ test.each([
     const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body }
     expect(await (await fetch(urlOf(server), init)).text()).toBe(body)
   }
+})
+
+test('a response keeps the headers that CORS middleware has exposed, and its Vary', async () => {
+  const route = resumable(() => new Response('ok', { headers: { vary: 'Accept, Origin' } }))
+  const app = express().use((_, res, next) => {
+    res.set({ 'access-control-expose-headers': 'x-chat-id', vary: 'Origin, Cookie' })
+    next()
+  })
+  const server = await serve(app.use(toNodeHandler(route)) as never, { readsBody: true })
+  const response = await resumingFetch()(urlOf(server), { method: 'POST' })
+  expect(await response.text()).toBe('ok')
+  expect(response.headers.get('access-control-expose-headers')).toBe('x-chat-id, resumable-run')
+  expect(response.headers.get('vary')).toBe('Origin, Cookie, Accept')
 })
