@@ -6,6 +6,7 @@
  */
 
 import { joinBytes } from '../stream/join-bytes.ts'
+import { asBytes } from './as-bytes.ts'
 import { BodyDigest } from './digest.ts'
 
 export interface RequestBody {
@@ -58,13 +59,14 @@ export class Uploads {
     while (upload.reader && !upload.refusal) {
       const { done, value } = await upload.reader.read()
       if (done || upload.refusal) break
-      length += value.length
+      const bytes = asBytes(value)
+      length += bytes.length
       if (length > this.#maxRequestBytes) {
         this.#refuse(upload, 'request_too_large')
         break
       }
       // A copy, since the source may reuse its buffer.
-      const chunk = new Uint8Array(value)
+      const chunk = new Uint8Array(bytes)
       chunks.push(chunk)
       digest.update(chunk)
       this.#charge(upload, chunk.length + CHUNK_COST)

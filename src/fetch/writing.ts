@@ -2,6 +2,7 @@
 
 import { withoutHopByHop } from '../stream/forwarding.ts'
 import { afterTurn } from '../util/after-turn.ts'
+import { asBytes } from './as-bytes.ts'
 import { LogWriter } from './log-writer.ts'
 import type { Head, Run, RunEnd } from './run.ts'
 import type { Runs } from './runs.ts'
@@ -75,12 +76,4 @@ function headOf({ status, statusText, headers: given }: Response): Head {
   headers.delete('content-length')
   headers.delete('set-cookie')
   return { status, statusText, headers: [...headers] }
-}
-
-/** A body must consist of bytes by the standard. But servers for Node send strings as well, so many handlers write them. */
-function asBytes(chunk: unknown): Uint8Array<ArrayBuffer> {
-  if (typeof chunk === 'string') return new TextEncoder().encode(chunk)
-  // Not `instanceof`, which is false for bytes of another realm, as in some test runners.
-  if ((chunk as Uint8Array | null)?.BYTES_PER_ELEMENT === 1) return chunk as Uint8Array<ArrayBuffer>
-  throw new TypeError('a response body must consist of bytes')
 }

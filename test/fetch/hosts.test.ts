@@ -81,3 +81,13 @@ test('a body that middleware has read is unusable in the handler, and not empty'
   const request = keyed({}, 'hi')
   expect(await outcome(route(request, await request.text()))).toBe('200 hi TypeError')
 })
+
+test('a request body whose chunks are strings arrives as UTF-8', async () => {
+  const body = new ReadableStream({
+    start(controller) {
+      for (const text of ['ä', '12']) controller.enqueue(text)
+      controller.close()
+    },
+  })
+  expect(await outcome(resumable((request) => new Response(request.body))(keyed({}, body)))).toBe('200 ä12')
+})
