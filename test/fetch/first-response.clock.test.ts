@@ -117,3 +117,26 @@ test('an unknown URL is retried only if it says that the handler did not run', a
   expect(await ask([plain(503), run()], options)).toEqual({ result: '503 plain', starts: 1 })
   expect(await ask([refusal(503, 'unavailable'), run()], options)).toEqual({ result: '200 text', starts: 2 })
 })
+
+test.each<[string, string, RequestInit]>([
+  ['a relative URL', '/chat', { method: 'POST' }],
+  ['a password in the URL', 'http://ann:secret@host/chat', { method: 'POST' }],
+  ['a GET with a body', 'http://host/chat', { body: 'question' }],
+  ['an invalid option', 'http://host/chat', { method: 'POST', redirect: 'never' as never }],
+])('a request that fetch refuses is not retried: %s', async (_, url, init) => {
+  const fetch = vi.fn<typeof globalThis.fetch>(async (input, init) =>
+    Response.json(new Request(input, init).url),
+  )
+  const failure = resumingFetch({ fetch, assumeResumable: true })(url, init).catch((error) => error)
+  await vi.runAllTimersAsync()
+  expect(await failure).toBeInstanceOf(TypeError)
+  expect(fetch).toHaveBeenCalledOnce()
+})
+
+test('a network error is retried for a URL that only a custom fetch accepts', async () => {
+  const fetch = vi.fn<typeof globalThis.fetch>(async () => new Response(null, { status: 204 }))
+  fetch.mockRejectedValueOnce(new TypeError('reset'))
+  const response = resumingFetch({ fetch, assumeResumable: true })('/chat', { method: 'POST' })
+  await vi.runAllTimersAsync()
+  expect((await response).status).toBe(204)
+})

@@ -48,6 +48,8 @@ export async function firstResponse(
       } else reply.exchange.cut()
       throwIfAborted(signal)
 
+      if (!response && requests.isInvalid(reply.error)) throw reply.error
+
       const hasNoRun = verb === 'resume' && refusal === 'run_unknown'
       if (hasNoRun && mayRestart) {
         mayRestart = false

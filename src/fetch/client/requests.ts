@@ -110,6 +110,21 @@ export class RunRequests {
     return reply
   }
 
+  /**
+   * Whether `fetch` failed because of its arguments, which it reports as a `TypeError` like a network error. `Request` must give the
+   * same reason, since a custom `fetch` may accept more than `Request` does.
+   */
+  isInvalid(error: unknown): boolean {
+    try {
+      // The real body may have been consumed.
+      new Request(this.#input, { ...this.#init, body: (this.#init.body ?? null) === null ? null : '' })
+      return false
+    } catch (refusal) {
+      // Browsers put the name of the function first.
+      return `${error}`.includes((refusal as Error).message.replace(/^.*?: /, ''))
+    }
+  }
+
   /** Tests whether the server is reachable, by resuming a run that does not exist. It refuses that at once. */
   async ping(signal: AbortSignal): Promise<Reply> {
     const reply = await this.send({ verb: 'resume', otherRun: randomHex(), signal })
