@@ -10,6 +10,7 @@ const entry = {
   client: 'src/client/index.ts',
   session: 'src/session/index.ts',
   acp: 'src/acp/index.ts',
+  log: 'src/log/index.ts',
   redis: 'src/redis/index.ts',
   sqlite: 'src/sqlite/index.ts',
   mcp: 'src/mcp/index.ts',

@@ -11,6 +11,8 @@ export type RejectionReason =
   | 'not_serialisable'
   /** The next id would be past `Number.MAX_SAFE_INTEGER`. */
   | 'ids_exhausted'
+  /** On a shared log: it exceeds `maxEventBytes`. */
+  | 'too_large'
   /** A bus in a file: the file does not take it. `error` says why. */
   | 'not_stored'
 

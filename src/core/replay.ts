@@ -23,7 +23,7 @@ interface FilteringSubscriber {
 }
 
 /** The epoch of a log, and the first and the last id that can be had from it. */
-export interface LogBounds {
+export interface RetainedRange {
   readonly epoch: string
   readonly earliestAvailableId: number
   readonly lastEventId: number
@@ -33,7 +33,7 @@ export interface LogBounds {
 export function resyncFor(
   cursor: number,
   cursorEpoch: string,
-  { epoch, earliestAvailableId, lastEventId }: LogBounds,
+  { epoch, earliestAvailableId, lastEventId }: RetainedRange,
 ): StateResyncRequired | undefined {
   const isOtherEpoch = cursorEpoch !== epoch
   const isReset = isOtherEpoch || cursor > lastEventId
@@ -51,7 +51,7 @@ export function resyncFor(
 /** The cursor that a subscriber starts from. Undefined: it gets live events alone. */
 export function startCursor(
   { lastEventId, last }: { readonly lastEventId?: number | undefined; readonly last?: number | undefined },
-  { lastEventId: head, earliestAvailableId }: Omit<LogBounds, 'epoch'>,
+  { lastEventId: head, earliestAvailableId }: Omit<RetainedRange, 'epoch'>,
 ): number | undefined {
   return lastEventId ?? (last === undefined ? last : Math.max(head - last, earliestAvailableId - 1))
 }

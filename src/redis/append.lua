@@ -1,18 +1,20 @@
--- Appends events in one step, all or none. See stream.lua for how they are stored.
--- ARGV: epoch, entries at the most, time to live, byte cap (0 for none), mark, the last id that is older than the step, then the
--- JSON of each event.
--- Returns the last id, or 'epoch' or 'ended' where nothing was appended.
+-- Appends a batch of events, all or none, and announces it. See stream.lua for both formats.
+-- ARGV: epoch, maximum entries, time to live, byte limit (0 for none), dedup key, the last ID that is older than the batch,
+-- database, then the JSON of each event.
+-- Returns the last ID, or 'epoch' or 'ended' if nothing was appended.
 --
--- Every event comes through here. One takes 8 µs, of which Redis needs 5 to run any script. That is why this script is on its
--- own and defines no functions.
+-- Every event comes through here, so this script is on its own and defines no functions.
 
-local key, epoch, max_entries, ttl, cap, mark, after = KEYS[1], unpack(ARGV, 1, 6)
-local first_event = 7
+local key, epoch, max_entries, ttl, cap, mark, after, database = KEYS[1], unpack(ARGV, 1, 7)
+local first_event = 8
+-- Subscribers read a longer batch from the stream. Redis disconnects a subscriber whose output buffer fills up.
+local max_announced_bytes = 262144
 
--- Fails where the stream has no such group, and is cheaper than a list of the groups.
-if redis.pcall('XPENDING', key, 'epoch:' .. epoch).err then return 'epoch' end
+-- Fails if the stream has no such group, and is cheaper than a list of the groups.
+local no_group = redis.pcall('XPENDING', key, 'epoch:' .. epoch).err
+if no_group then return string.find(no_group, 'NOGROUP', 1, true) and 'epoch' or { err = no_group .. ' (XPENDING)' } end
 
--- A step whose answer was lost is sent again. The first command may have stored it, or may only arrive now, after the second.
+-- A batch whose reply was lost is sent again. The first command may have stored it, or may only arrive now, after the second.
 for _, entry in ipairs(redis.call('XREVRANGE', key, '+', '(0-' .. after, 'COUNT', 10000)) do
   if string.sub(entry[2][4] or '', 1, #mark + 1) == mark .. '.' then return tonumber(string.sub(entry[1], 3)) end
 end
@@ -24,34 +26,49 @@ if cap ~= '0' then
   if newest then total = (tonumber(newest[2][6]) or 0) + #newest[2][2] + #newest[1] + 4 end
 end
 
+local can_check, may_publish = pcall(redis.acl_check_cmd, 'SPUBLISH', key, '')
+local announces = may_publish or not can_check
+
+local command = { 'XADD', key, 'MAXLEN', max_entries, '0-*', epoch, '', 'mark', '' }
+if cap ~= '0' then command[10], command[11] = 'before', '' end
+if announces then command[#command + 1], command[#command + 2] = 'announced', '' end
+
 local first_id, id
+local batch_bytes = 0
 for i = first_event, #ARGV do
-  local event_mark = mark .. '.' .. (i - first_event + 1)
-  if cap == '0' then
-    id = redis.pcall('XADD', key, 'MAXLEN', max_entries, '0-*', epoch, ARGV[i], 'mark', event_mark)
-  else
-    local before = string.format('%.0f', total)
-    id = redis.pcall('XADD', key, 'MAXLEN', max_entries, '0-*', epoch, ARGV[i], 'mark', event_mark, 'before', before)
-  end
+  command[7], command[9] = ARGV[i], mark .. '.' .. (i - first_event + 1)
+  if cap ~= '0' then command[11] = string.format('%.0f', total) end
+  id = redis.pcall(unpack(command))
   if type(id) == 'table' then
     -- An error. Redis takes nothing after the end.
     return redis.call('XRANGE', key, '1-0', '1-0')[1] and 'ended' or id
   end
   first_id = first_id or tonumber(string.sub(id, 3))
   total = total + #ARGV[i] + #id + 4
+  batch_bytes = batch_bytes + #ARGV[i]
+end
+local last_id = string.sub(id, 3)
+
+if announces then
+  local message = '[' .. database .. ',"' .. epoch .. '",' .. last_id .. ',"' .. mark .. '"]'
+  if batch_bytes <= max_announced_bytes then message = message .. '\n' .. table.concat(ARGV, '\n', first_event) end
+  redis.pcall('SPUBLISH', key, message)
 end
 
--- The oldest events go until the rest is within the byte cap. Those of this step stay, since no node has read them yet.
-while cap ~= '0' do
-  local oldest = redis.call('XRANGE', key, '-', '+', 'COUNT', 64)
+-- Trims the oldest events until the rest is within the byte limit. This batch stays, since other processes may have to read it.
+-- Reading an entry copies it, so the pages start small.
+local count = 2
+while cap ~= '0' and total > tonumber(cap) do
+  local oldest = redis.call('XRANGE', key, '-', '+', 'COUNT', count)
   local keep = 1
   while keep < #oldest
     and tonumber(string.sub(oldest[keep][1], 3)) < first_id
     and total - (tonumber(oldest[keep][2][6]) or 0) > tonumber(cap)
   do keep = keep + 1 end
-  redis.call('XTRIM', key, 'MINID', oldest[keep][1])
-  if keep < #oldest or #oldest < 64 then break end
+  if keep > 1 then redis.call('XTRIM', key, 'MINID', oldest[keep][1]) end
+  if keep < #oldest or #oldest < count then break end
+  count = math.min(count * 2, 64)
 end
 
 if ttl ~= '0' then redis.call('PEXPIRE', key, ttl) end
-return tonumber(string.sub(id, 3))
+return tonumber(last_id)

@@ -1,20 +1,57 @@
-/**
- * Redis did not confirm an operation in time. It may still succeed: if Redis stores an in-flight publish, every
- * subscriber receives it. `cause` is the client's last error, if any.
- */
-export class BackendUnavailableError extends Error {
-  readonly code = 'backend_unavailable'
+/** Sorts the errors of Redis into those that pass and those that only an operator can fix. */
 
-  constructor(what: string, timeoutMs: number, cause?: unknown) {
-    super(
-      `${what} was not confirmed by Redis within ${timeoutMs} ms`,
-      cause === undefined ? undefined : { cause },
-    )
-    this.name = 'BackendUnavailableError'
+import type { LogErrorKind } from '../log/shared-log.ts'
+
+type RefusalCode = 'permission_denied' | 'key_conflict' | 'backend_unsupported' | 'event_too_large'
+
+/** Redis refuses something, and will refuse it again. */
+export class RedisRefusal extends Error {
+  readonly code: RefusalCode
+
+  constructor(code: RefusalCode, message: string, cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause })
+    this.code = code
   }
 }
 
-/** The word that an error of Redis begins with, as in `NOSCRIPT`. Empty for other errors, such as a lost connection. */
-export function errorCodeOf(error: unknown): string {
-  return /^[A-Z]{2,}\b/.exec(String((error as Error | undefined)?.message))?.[0] ?? ''
+/** Scripts of Redis 7.0 report a denied command without `NOPERM`, and without its name. */
+const DENIED = /^NOPERM|^ERR (ACL failure|The user executing the script)/
+
+const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [
+  [
+    DENIED,
+    'permission_denied',
+    'the ACL user needs +@stream +@scripting +@hash +exists +del +pexpire for its keys',
+  ],
+  [/^WRONGTYPE/, 'key_conflict', 'choose another key or prefix'],
+  [
+    /^ERR Protocol error: invalid bulk length/,
+    'event_too_large',
+    "it exceeds the server's proto-max-bulk-len",
+  ],
+  [/^ERR (unknown command|.*Invalid stream ID)/, 'backend_unsupported', 'Redis 7 or later is required'],
+]
+
+/** Gives an error of Redis a code if it is permanent, and returns any other as it is. */
+export function explain(error: unknown, key: string): unknown {
+  if (error instanceof RedisRefusal) return error
+  const message = messageOf(error)
+  const [, code, advice] = REFUSALS.find(([pattern]) => pattern.test(message)) ?? []
+  return code
+    ? new RedisRefusal(code, `${message} (key ${JSON.stringify(key.slice(0, 200))}: ${advice})`, error)
+    : error
+}
+
+export function classify(error: unknown): LogErrorKind {
+  if (error instanceof RedisRefusal) return 'fatal'
+  return replyCodeOf(error) === '' ? 'unknown' : 'rejected'
+}
+
+/** The word that an error reply begins with, such as `NOSCRIPT`. Empty for other errors, such as a lost connection. */
+export function replyCodeOf(error: unknown): string {
+  return /^[A-Z]{2,}\b/.exec(messageOf(error))?.[0] ?? ''
+}
+
+export function messageOf(error: unknown): string {
+  return String((error as Error | undefined)?.message ?? error)
 }

@@ -1,47 +1,41 @@
 /** The options of a bus on Redis, checked, with every default filled in. */
 
-import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
-import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
+import type { LogBusOptions } from '../log/options.ts'
 import { check, checkName, option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
+import { isReservedKey } from './states.ts'
 
-/** Something that happened on a bus, or to its connection to Redis. */
-export type RedisDiagnostic = Diagnostic | BackendDiagnostic
-
-/** Has a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
-interface DiagnosticCallback {
-  call(diagnostic: RedisDiagnostic): void
-}
-
-export interface RedisBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
-  /** See `EventBus`. Also called when Redis becomes unavailable or recovers. */
-  onDiagnostic?: DiagnosticCallback['call'] | undefined
+export interface RedisBusOptions extends LogBusOptions {
   /**
-   * A `redis` 5+ or `ioredis` 5 or 6 client; cluster clients are not supported. It is duplicated for the two
-   * connections that a process shares per server. No commands are sent on it, so it may be closed or busy.
+   * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
+   * connections that a process shares. No commands are sent on it, so it may be closed or busy.
    */
   client: RedisClient
   /**
    * The stream key, appended to the client's `keyPrefix` and to `prefix`. Buses with the same key share events across
-   * all nodes.
+   * all processes. At most 65,536 characters of valid Unicode.
    */
   key: string
   /** A prefix for every key. Default: none. */
   prefix?: string | undefined
-  /** Milliseconds until the stream expires after its last bus closes; at least 3,000. Default: 0 (never). */
+  /**
+   * Milliseconds until the stream expires after its last bus closes; at least 3,000. Default: 0 (never). An open bus renews it
+   * three times per period, so a short one costs commands for every open bus.
+   */
   ttlMs?: number | undefined
-  /** Milliseconds after which a publish that Redis has not confirmed is rejected; default 10,000. 0 and `Infinity`: never. */
-  timeoutMs?: number | undefined
 }
 
-const REDIS_OPTIONS: OptionNames<Omit<RedisBusOptions, keyof EventBusOptions>> = {
+const REDIS_OPTIONS: OptionNames<Omit<RedisBusOptions, keyof LogBusOptions>> = {
   client: true,
   key: true,
   prefix: true,
   ttlMs: true,
-  timeoutMs: true,
 }
+
+const MAX_KEY_LENGTH = 65_536
+/** A renewal may come late. */
+const MIN_TTL_MS = 3000
 
 export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 
@@ -50,15 +44,27 @@ export function checkRedisOptions(options: RedisBusOptions) {
   warnOfMisspelledOptions(options, REDIS_OPTIONS)
   const client = check('client', check('options', options, 'object').client, 'object')
   checkClient(client)
-  checkName('key', options.key)
-  const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
+  const key = fullKey(keyPrefixOf(client) + option(options, 'prefix', 'string', ''), options.key)
   const ttlMs = option(options, 'ttlMs', 'number', 0, 0)
   return {
-    ...shared,
     client,
-    key: keyPrefixOf(client) + option(options, 'prefix', 'string', '') + options.key,
+    key,
     // Redis has no `Infinity`, nor times that are longer than its clock.
-    ttlMs: ttlMs > Number.MAX_SAFE_INTEGER ? 0 : ttlMs,
-    timeoutMs: option(options, 'timeoutMs', 'number', 10_000, 0) || Infinity,
+    ttlMs: ttlMs === 0 || ttlMs > Number.MAX_SAFE_INTEGER ? 0 : Math.max(ttlMs, MIN_TTL_MS),
+    maxRingBytes: option(options, 'maxRingBytes', 'number', Infinity),
+  }
+}
+
+/** Keys often come from users, so callers need a code to tell a bad one from their own mistakes. */
+function fullKey(prefix: string, name: string): string {
+  try {
+    const key = checkName('prefix', prefix + checkName('key', name))
+    if (key.length > MAX_KEY_LENGTH)
+      throw new RangeError(`key must have at most ${MAX_KEY_LENGTH} characters`)
+    if (isReservedKey(key))
+      throw new RangeError('key must not end in :states{…}, which is reserved for stored states')
+    return key
+  } catch (error) {
+    throw Object.assign(error as Error, { code: 'invalid_key' })
   }
 }

@@ -1,133 +1,161 @@
 /**
- * One blocking read over the streams of all buses of a process, each from where its bus stands.
+ * The fallback for streams whose events are not announced: a blocking `XREAD` over all of them, on a third connection.
  *
- * A stream that is to be read from now on, or from elsewhere, is not in the read under way. That is why `refresh` breaks it
- * off and has it begin again.
+ * It reads the streams that this process may not subscribe to. After an entry from a writer that does not announce, such as an
+ * earlier version during a rolling deploy, it reads all streams for a while.
  */
 
-import { sleep } from '../util/timer.ts'
-import type { RedisConnection } from './connection.ts'
-import { errorCodeOf } from './errors.ts'
-import { PageSize } from './page-size.ts'
+import { after, now } from '../util/timer.ts'
+import type { Connection } from './connection.ts'
+import { isEvent, type StreamEntry, toLogEntry, wasAnnounced } from './entries.ts'
+import { replyCodeOf } from './errors.ts'
+import type { WatchedStream } from './watched-stream.ts'
 
-/** How long a read waits for an event. */
 const BLOCK_MS = 2000
-/** The same where the Redis user may not break off a read: a new stream then has to wait for the end of it. */
-const SHORT_BLOCK_MS = 50
-const RETRY_READ_MS = 100
-const RETRY_UNBLOCK_MS = 5
+/** For streams that the blocked read does not cover yet. Interrupting that read would need admin permissions. */
+const POLL_MS = 50
+const RETRY_MS = 1000
+const READ_ALL_MS = 300_000
+const PAGE_ENTRIES = 64
+/** Each read lists every stream, so a pause in proportion to their number bounds the CPU that reads take. */
+const STREAMS_PER_MS = 50
 
-/** An entry as Redis gives it: its id, then names and values in turn. */
-export type StreamEntry = readonly [id: string, fields: readonly string[]]
-
-/** The log that a node has of one stream, as the reader sees it. */
-export interface ReadableLog {
-  readonly key: string
-  /** There may be more to read, and it continues what the node has. */
-  readonly isReadable: boolean
-  /** The last id that was read. */
-  readonly head: number
-  /** Another object once the node goes on elsewhere in the stream, or in another stream. */
-  readonly window: object
-  /** Compares the stream with what the node has. Only then is it readable. */
-  compare(): Promise<void>
-  /** Takes entries after the head of `window`. They are ignored where that is not the present window. */
-  receive(entries: readonly StreamEntry[], window: object): Promise<void>
+export interface ReaderHost {
+  readonly streams: ReadonlyMap<string, WatchedStream>
+  readonly commands: Connection
+  connect(): Connection
+  /** The server refuses to read several keys at once. */
+  onCrossSlot(): void
 }
 
 export class StreamReader {
-  readonly #logs: ReadonlySet<ReadableLog>
-  readonly #reading: RedisConnection
-  readonly #commands: RedisConnection
-  readonly #pageSize = new PageSize()
-  #blockMs = BLOCK_MS
-  /** Goes up with each start and stop, which ends the loop that ran before. */
-  #run = 0
-  /** The read under way is to be broken off. */
-  #isOutdated = false
-  /** Wakes the loop where it has nothing to read. */
-  #wake = () => {}
+  /** Streams without a subscription. */
+  readonly unsubscribed = new Set<WatchedStream>()
+  readonly #host: ReaderHost
+  #readAllUntil = 0
+  #isRunning = false
+  #isStopped = false
+  /** The streams of the blocked read, and the ID after which it reads each. */
+  #blockedOn: ReadonlyMap<WatchedStream, number> | undefined
+  readonly #latecomers = new Set<WatchedStream>()
+  #isPolling = false
 
-  constructor(logs: ReadonlySet<ReadableLog>, reading: RedisConnection, commands: RedisConnection) {
-    this.#logs = logs
-    this.#reading = reading
-    this.#commands = commands
+  constructor(host: ReaderHost) {
+    this.#host = host
   }
 
-  start(): void {
-    void this.#loop(++this.#run)
+  /** To be called with whatever is read from a stream. */
+  inspect(stream: WatchedStream, entries: readonly StreamEntry[]): void {
+    const silent = entries.filter((entry) => isEvent(entry) && !wasAnnounced(entry)).at(-1)
+    if (!silent || !stream.isNews(toLogEntry(silent).id)) return
+    const wasReadingAll = this.#isReadingAll
+    this.#readAllUntil = now() + READ_ALL_MS
+    if (!wasReadingAll) for (const other of this.#host.streams.values()) this.include(other)
+  }
+
+  /** To be called when a stream has become readable, or must be read from an earlier ID. */
+  include(stream: WatchedStream): void {
+    if (stream.hintedId === undefined || !(this.#isReadingAll || this.unsubscribed.has(stream))) return
+    if (!this.#isRunning) void this.#run()
+    else if (this.#blockedOn && (this.#blockedOn.get(stream) ?? Infinity) > stream.hintedId) {
+      this.#latecomers.add(stream)
+      if (!this.#isPolling) void this.#poll()
+    }
   }
 
   stop(): void {
-    this.#run++
-    this.#wake()
+    this.#isStopped = true
   }
 
-  /** Has the loop look again which streams there are to read, and from where. */
-  async refresh(): Promise<void> {
-    this.#wake()
-    // An earlier call is still breaking off the read.
-    if (this.#isOutdated) return
-    this.#isOutdated = true
-    const run = this.#run
+  get #isReadingAll(): boolean {
+    return this.#readAllUntil > 0 && now() < this.#readAllUntil
+  }
+
+  async #run(): Promise<void> {
+    if (this.#isStopped) return
+    this.#isRunning = true
+    const connection = this.#host.connect()
+    // A lost connection stops this reader.
+    await connection.ready.catch(() => this.stop())
+    while (!this.#isStopped) {
+      const positions = positionsOf(this.#isReadingAll ? this.#host.streams.values() : this.unsubscribed)
+      if (positions.size === 0) break
+      this.#blockedOn = positions
+      this.#latecomers.clear()
+      await this.#read(connection, positions, ['BLOCK', `${BLOCK_MS}`])
+    }
+    connection.close()
+    this.#blockedOn = undefined
+    this.#isRunning = false
+  }
+
+  async #poll(): Promise<void> {
+    this.#isPolling = true
+    for (;;) {
+      await pause(POLL_MS)
+      const positions = positionsOf(this.#latecomers)
+      if (positions.size === 0 || this.#isStopped || !this.#isRunning) break
+      await this.#read(this.#host.commands, positions, [])
+    }
+    this.#isPolling = false
+  }
+
+  async #read(connection: Connection, positions: Map<WatchedStream, number>, block: string[]): Promise<void> {
+    const keys = Array.from(positions.keys(), ({ key }) => key)
+    const ids = Array.from(positions.values(), (id) => `0-${id}`)
     try {
-      // More than once, since the read may be on its way and not block yet.
-      while (this.#isOutdated && run === this.#run) {
-        await this.#commands.send('CLIENT', 'UNBLOCK', this.#reading.clientId)
-        if (this.#isOutdated) await sleep(RETRY_UNBLOCK_MS)
+      const reply = await connection.send([
+        'XREAD',
+        'COUNT',
+        `${PAGE_ENTRIES}`,
+        ...block,
+        'STREAMS',
+        ...keys,
+        ...ids,
+      ])
+      let isBehind = false
+      for (const [key, entries] of streamsIn(reply)) {
+        const stream = this.#host.streams.get(key)
+        if (stream) this.#deliver(stream, entries)
+        isBehind ||= entries.length === PAGE_ENTRIES
       }
+      if (!isBehind && keys.length >= STREAMS_PER_MS) await pause(keys.length / STREAMS_PER_MS)
     } catch (error) {
-      // Not every Redis user may do this. (A lost connection has no code, and ends the read as well.)
-      if (errorCodeOf(error) !== '') this.#blockMs = SHORT_BLOCK_MS
+      const code = replyCodeOf(error)
+      if (code === 'CROSSSLOT') return this.#host.onCrossSlot()
+      // One key fails the whole read. Its own sync finds out which, and takes it off the list.
+      if (code === 'WRONGTYPE' || code === 'NOPERM') for (const stream of positions.keys()) stream.hint()
+      await pause(RETRY_MS)
     }
   }
 
-  async #loop(run: number): Promise<void> {
-    // Another server may have taken over, or a stream may be gone.
-    let mustCompare = true
-    while (run === this.#run) {
-      if (mustCompare) await Promise.allSettled(Array.from(this.#logs, (log) => log.compare()))
-      mustCompare = false
-      this.#isOutdated = false
-      try {
-        await this.#readOnce(run)
-      } catch {
-        // One of the keys cannot be read, or the connection is lost. Comparing tells which key it is.
-        mustCompare = true
-        if (run === this.#run) await sleep(RETRY_READ_MS)
-      }
-    }
-  }
-
-  async #readOnce(run: number): Promise<void> {
-    const logs = Array.from(this.#logs).filter((log) => log.isReadable)
-    if (logs.length === 0) {
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve
-      })
-      return
-    }
-    // Several buses of this process may have the same key.
-    const heads = new Map<string, number>()
-    for (const { key, head } of logs) heads.set(key, Math.min(head, heads.get(key) ?? head))
-    const windows = logs.map((log) => log.window)
-    const reply = await this.#reading.send(
-      ...['XREAD', 'COUNT', `${this.#pageSize.count}`, 'BLOCK', `${this.#blockMs}`],
-      ...['STREAMS', ...heads.keys(), ...Array.from(heads.values(), (head) => `0-${head}`)],
-    )
-    if (run !== this.#run) return
-    const entriesByKey = mapOf(reply)
-    for (const entries of entriesByKey.values()) this.#pageSize.saw(entries)
-    await Promise.all(
-      logs.flatMap((log, at) => {
-        const entries = entriesByKey.get(log.key)
-        return entries ? log.receive(entries, windows[at] as object) : []
-      }),
-    )
+  #deliver(stream: WatchedStream, entries: readonly StreamEntry[]): void {
+    const events = entries.filter(isEvent).map(toLogEntry)
+    const last = events.at(-1)
+    this.inspect(stream, entries)
+    if (last) stream.hint(events)
+    if (last && events.length === entries.length && stream.advance(last.epoch, last.id)) return
+    // The stream has ended or was replaced. It is read again after the next sync.
+    stream.hintedId = undefined
+    stream.hint()
   }
 }
 
-/** A list of pairs, or an object where the client speaks RESP3, or nothing. */
-function mapOf(reply: unknown): Map<string, StreamEntry[]> {
-  return new Map(Array.isArray(reply) ? reply : Object.entries(reply ?? {}))
+function pause(ms: number): Promise<void> {
+  return new Promise((resolve) => after(Math.ceil(ms), resolve))
+}
+
+function positionsOf(streams: Iterable<WatchedStream>): Map<WatchedStream, number> {
+  const positions = new Map<WatchedStream, number>()
+  for (const stream of streams) if (stream.hintedId !== undefined) positions.set(stream, stream.hintedId)
+  return positions
+}
+
+/** The reply is a list of pairs, or an object if the client speaks RESP3, or null. */
+function streamsIn(reply: unknown): [key: string, entries: StreamEntry[]][] {
+  if (Array.isArray(reply)) return reply
+  const streams: [string, StreamEntry[]][] = Object.entries(reply ?? {})
+  // The entries of the key `__proto__` end up as the prototype.
+  const prototype = reply && Object.getPrototypeOf(reply)
+  return Array.isArray(prototype) ? [...streams, ['__proto__', prototype]] : streams
 }

@@ -1,14 +1,17 @@
--- What must happen in one step with the stream of a bus, other than to append events. ARGV[1] names the operation.
+-- The atomic operations on the stream of a bus, other than appending. ARGV[1] names the operation.
 --
 -- The events of a bus are one key, so that they are created, replicated, restored and deleted as a whole:
---   * Event N is the entry 0-N. Its fields are <epoch> <JSON without the id>, then mark <publisher>.<step>.<place in the step>.
---     Where bytes are capped, before <bytes published before this event> follows.
+--   * Event N is the entry 0-N. Its fields are <epoch> <JSON without the ID>, then mark <dedup key>. With a byte limit,
+--     before <bytes published before this event> follows. The last field is announced, with no value, if the event was announced.
 --   * The epoch is the name of a consumer group, epoch:<epoch>, that nobody reads through. A stream that was taken over from an
 --     earlier epoch keeps its events, which carry the earlier name. The last delivered id of the group is the last of them.
 --   * The end is the entry 1-0 with the field end <last id>. Redis takes no event after it.
 --
--- A second key, a hash, is only given to `save`. It has the states of projections. The field cursor:<name> says
--- <epoch>:<id of the last event in the state>, and state:<name> is the state as JSON.
+-- An announcement is a message on the shard channel that has the name of the key. Its first line is the JSON array
+-- [database, epoch, last ID, dedup key of the batch]. A line with the JSON of each event may follow.
+--
+-- The operations on states get a second key, a hash. Its field cursor:<name> is <epoch>:<ID of the last event in the state>,
+-- and state:<name> is the state as JSON.
 --
 -- The size of an event is that of its JSON with the id: the text, `"id":,` and the digits. That is 4 more than the text and the
 -- id of the entry have together.
@@ -39,15 +42,22 @@ local function current_epoch()
   end
 end
 
--- Returns the first and the last id, and whether the stream has ended. The first is the one after the last where no event is
--- left. Returns nothing where an entry of somebody else is in the way of all events to come.
-local function bounds()
+-- Returns nothing if an entry of another program is in the way of all events to come. `first` is the ID after the last if no
+-- event is left.
+local function describe()
   local info = redis.call('XINFO', 'STREAM', key)
-  local the_end = redis.call('XRANGE', key, '1-0', '1-0')[1]
-  local last = the_end and tonumber(the_end[2][2]) or event_id(field(info, 'last-generated-id'))
+  local last = event_id(field(info, 'last-generated-id'))
+  local the_end = not last and redis.call('XRANGE', key, '1-0', '1-0')[1]
+  last = last or the_end and tonumber(the_end[2][2])
   if not last then return end
-  local first = field(info, 'length') > 0 and event_id(field(info, 'recorded-first-entry-id'))
-  return first or last + 1, last, the_end ~= nil
+  local oldest = field(info, 'first-entry')
+  local first = oldest and event_id(oldest[1]) or last + 1
+  return { first = first, last = last, has_ended = the_end and true, oldest = oldest, newest = field(info, 'last-entry') }
+end
+
+local function entry_at(stream, id)
+  if stream.newest and stream.newest[1] == entry_id(id) then return stream.newest end
+  return id >= stream.first and redis.call('XRANGE', key, entry_id(id), entry_id(id))[1]
 end
 
 -- Returns how many bytes were published before an entry.
@@ -55,11 +65,13 @@ local function bytes_before(entry)
   return tonumber(entry[2][6]) or 0
 end
 
--- Returns the first id that is within the byte cap.
-local function first_in_cap(cap, first, last)
-  local newest = redis.call('XREVRANGE', key, entry_id(last), '-', 'COUNT', 1)[1]
-  if not newest then return first end
+-- Returns the first ID that is within the byte limit.
+local function first_within(stream, cap)
+  local first, last = stream.first, stream.last
+  if first > last then return first end
+  local newest = entry_at(stream, last) or redis.call('XREVRANGE', key, entry_id(last), '-', 'COUNT', 1)[1]
   local total = bytes_before(newest) + #newest[2][2] + #newest[1] + 4
+  if total - bytes_before(stream.oldest) <= cap then return first end
   -- A binary search, since every entry says how much was published before it.
   while first <= last do
     local middle = math.floor((first + last) / 2)
@@ -73,62 +85,88 @@ local function first_in_cap(cap, first, last)
   return first
 end
 
--- Whether the stream lacks what a node has read of it. That is so when a server with an older copy has taken over.
-local function is_older_copy(last, head, mark)
-  if last < head then return true end
-  local entry = mark ~= '' and redis.call('XRANGE', key, entry_id(head), entry_id(head))[1]
+-- Whether the stream lacks what a bus has read of it. That is so when a server with an older copy has taken over.
+local function is_older_copy(stream, head, mark)
+  if stream.last < head then return true end
+  local entry = mark ~= '' and entry_at(stream, head)
   return entry and field(entry[2], 'mark') ~= mark
+end
+
+local function has_epoch(epoch)
+  return redis.call('EXISTS', key) == 1 and current_epoch() == epoch
+end
+
+-- Whether the key for the states holds something else, such as the stream of another bus.
+local function is_taken()
+  local reply = redis.pcall('HGET', states, '')
+  return type(reply) == 'table' and string.find(reply.err or '', 'WRONGTYPE', 1, true)
 end
 
 local operations = {}
 
--- Arguments: a fresh epoch, the epoch that the node knows, the last id it has read, the mark of that, time to live, byte cap.
--- Returns the epoch, the last id taken over, the first id, the first in the byte cap, the last id, and 1 if it has ended.
-function operations.look(fresh, known, head, mark, ttl, cap)
-  local epoch, inherited, _, last
+-- Arguments: a fresh epoch, the epoch that the bus knows, the last ID it has read, the mark of that, time to live, byte limit.
+-- Returns the epoch, the last inherited ID, the first ID, the first within the byte limit, the last ID, 1 if the stream has
+-- ended, and the mark of the last event.
+function operations.sync(fresh, known, head, mark, ttl, cap)
+  local epoch, inherited, stream
   if redis.call('EXISTS', key) == 1 then
     epoch, inherited = current_epoch()
-    _, last = bounds()
-    if not last then
-      -- Another program's stream is left alone. One of ours takes no more events, and has to begin anew.
+    stream = describe()
+    if not stream then
+      -- Another program's stream is left alone. One of ours takes no more events, and has to start again.
       if not epoch then return redis.error_reply('WRONGTYPE the stream is not one of a bus') end
       redis.call('DEL', key)
       epoch = nil
-    elseif epoch == known and is_older_copy(last, tonumber(head), mark) then
+    elseif epoch == known and is_older_copy(stream, tonumber(head), mark) then
       redis.call('XGROUP', 'DESTROY', key, 'epoch:' .. epoch)
       epoch = nil
     end
   end
+  stream = stream or { first = 1, last = 0 }
   if not epoch then
-    epoch, inherited = fresh, last or 0
+    epoch, inherited = fresh, stream.last
     redis.call('XGROUP', 'CREATE', key, 'epoch:' .. epoch, entry_id(inherited), 'MKSTREAM')
   end
   if ttl ~= '0' then redis.call('PEXPIRE', key, ttl) end
-  local first, has_ended
-  first, last, has_ended = bounds()
-  local in_cap = cap == '0' and first or first_in_cap(tonumber(cap), first, last)
-  return { epoch, inherited, first, in_cap, last, has_ended and 1 or 0 }
+  local within = cap == '0' and stream.first or first_within(stream, tonumber(cap))
+  local last_entry = entry_at(stream, stream.last)
+  local last_mark = last_entry and field(last_entry[2], 'mark') or ''
+  return { epoch, inherited, stream.first, within, stream.last, stream.has_ended and 1 or 0, last_mark }
 end
 
--- Argument: the epoch. Returns 'epoch' where the stream is of another one, else 'ended'.
-operations['end'] = function(epoch)
-  if redis.call('EXISTS', key) == 0 or current_epoch() ~= epoch then return 'epoch' end
-  local _, last, has_ended = bounds()
-  if not has_ended then redis.call('XADD', key, '1-0', 'end', string.format('%.0f', last)) end
+-- Arguments: the epoch, the database. Returns 'epoch' if the stream has another one, else 'ended'.
+operations['end'] = function(epoch, database)
+  local stream = has_epoch(epoch) and describe()
+  if not stream then return 'epoch' end
+  if not stream.has_ended then
+    local last = string.format('%.0f', stream.last)
+    redis.call('XADD', key, '1-0', 'end', last)
+    redis.pcall('SPUBLISH', key, '[' .. database .. ',"' .. epoch .. '",' .. last .. ',""]')
+  end
   return 'ended'
 end
 
--- Stores a state, unless a newer one is there, or the stream is no longer the one that it was made of.
--- Arguments: the epoch, the last id that the node has read, the mark of that, name, the last id in the state, JSON, time to live of
--- the states.
+-- Argument: the name. Returns the cursor and the state, or 'taken'.
+function operations.load(name)
+  if is_taken() then return 'taken' end
+  return redis.call('HMGET', states, 'cursor:' .. name, 'state:' .. name)
+end
+
+-- Stores a state, unless a newer one is there, or the stream is no longer the one that it was made of. May return 'taken'.
+-- Arguments: the epoch, the last ID that the bus has read, the mark of that, name, the last ID in the state, JSON, time to live.
 function operations.save(epoch, head, mark, name, id, json, ttl)
-  if redis.call('EXISTS', key) == 0 or current_epoch() ~= epoch then return end
-  local _, last = bounds()
-  if not last or is_older_copy(last, tonumber(head), mark) then return end
+  if is_taken() then return 'taken' end
+  local stream = has_epoch(epoch) and describe()
+  if not stream or is_older_copy(stream, tonumber(head), mark) then return end
   local stored_epoch, stored_id = string.match(redis.call('HGET', states, 'cursor:' .. name) or '', '^(.*):(%d+)$')
   if stored_epoch == epoch and tonumber(stored_id) > tonumber(id) then return end
   redis.call('HSET', states, 'cursor:' .. name, epoch .. ':' .. id, 'state:' .. name, json)
   if ttl ~= '0' then redis.call('PEXPIRE', states, ttl) end
+end
+
+-- Argument: the time to live of the states.
+function operations.renew(ttl)
+  if not is_taken() then redis.call('PEXPIRE', states, ttl) end
 end
 
 return operations[ARGV[1]](unpack(ARGV, 2))

@@ -37,5 +37,6 @@ export function meddled(url: string, meddle: Meddle): RedisClient {
 /** A step of events, or what else is asked of a script. */
 export function operationOf(args: readonly string[]): string {
   if (args[0] !== 'EVALSHA') return `${args[0]}`
-  return args[4] === 'look' || args[4] === 'end' ? args[4] : 'append'
+  if (args[2] === '2') return `${args[5]}`
+  return args[4] === 'sync' || args[4] === 'end' ? args[4] : 'append'
 }

@@ -1,23 +1,22 @@
 /**
- * The replay of a bus on Redis: what a subscriber reads before its live events. Events that the node has in memory are taken
- * from there. Older ones are read from Redis, page by page as the subscriber reads. What Redis has dropped by then is
- * announced in its place.
+ * What a subscriber of a shared log reads before its live events. Events come from memory where possible, and otherwise from
+ * the log, page by page as the subscriber reads. Those that the log has trimmed by then are announced as lost.
  *
- * A replay starts with `begin`, or with `place`, which first asks the stream where the subscriber's cursor stands. While that
- * or a page is on its way, reads wait.
+ * A replay starts with `begin`, or with `place`, which first checks the subscriber's cursor against the log. Reads wait while a
+ * request is in flight.
  */
 
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { WAITING } from '../core/queue.ts'
-import { type LogBounds, replayComplete, resyncFor } from '../core/replay.ts'
+import { type RetainedRange, replayComplete, resyncFor } from '../core/replay.ts'
 import type { ReplayRun } from '../core/subscription.ts'
 import { onAbort } from '../util/on-abort.ts'
+import { checkPage, readEntry } from './entries.ts'
 import type { WindowView } from './event-window.ts'
-import type { NodeLog } from './node-log.ts'
-import { eventIdOf, readEntry } from './redis-stream.ts'
-import type { StreamEntry } from './stream-reader.ts'
-import type { RedisSubscription } from './subscription.ts'
+import type { LogEntry } from './shared-log.ts'
+import type { LogSubscription } from './subscription.ts'
+import type { LogTail } from './tail.ts'
 
 type ReplayResult = IteratorResult<Frame, undefined>
 
@@ -25,11 +24,11 @@ const NOT_YET = { value: WAITING, done: false } as unknown as ReplayResult
 const DONE: ReplayResult = { value: undefined, done: true }
 const NO_EVENTS = {} as WindowView
 
-export class RedisReplay implements ReplayRun {
+export class LogReplay implements ReplayRun {
   done = false
   position: number
-  readonly #log: NodeLog
-  readonly #subscription: RedisSubscription
+  readonly #tail: LogTail
+  readonly #subscription: LogSubscription
   readonly #options: CheckedSubscribeOptions
   readonly #announce: (resync: StateResyncRequired) => void
   /** The events in memory. The replay ends with the last of them. */
@@ -37,26 +36,28 @@ export class RedisReplay implements ReplayRun {
   #hasBegun = false
   /** To be read before the next event. */
   #resync: StateResyncRequired | undefined
-  /** Events from Redis that are read next. None is missing between them. */
+  /** Events from the log that are read next. None is missing between them. */
   #page: BusEvent[] = []
   #isWaiting = false
   #forgetSignal = () => {}
+  /** A fatal error of the driver, which the next read rejects with. */
+  #error: unknown
   #replayedCount = 0
   #lastReplayedEventId = 0
 
   /** `announce` is called with each gap that the replay finds. */
   constructor(
-    log: NodeLog,
-    subscription: RedisSubscription,
+    tail: LogTail,
+    subscription: LogSubscription,
     options: CheckedSubscribeOptions,
     cursor: number,
     announce: (resync: StateResyncRequired) => void,
   ) {
-    this.#log = log
+    this.#tail = tail
     this.#subscription = subscription
     this.#options = options
     this.#announce = announce
-    this.#view = log.window.view()
+    this.#view = tail.window.view()
     this.position = cursor
   }
 
@@ -68,14 +69,19 @@ export class RedisReplay implements ReplayRun {
     this.#wake()
   }
 
-  /** Begins where the cursor of the subscriber stands in the stream, as soon as Redis can be asked. */
+  /** Begins at the subscriber's cursor, as soon as the log can be asked. */
   async place(): Promise<void> {
-    const bounds = await this.#askForBounds()
-    if (this.done) return
+    const tail = this.#tail
+    // An ended log no longer changes, so a cursor within it needs no request.
+    if (!tail.hasEnded || this.#subscription.isHeld || this.#options.epoch !== tail.epoch) {
+      await this.#request(() => tail.sync())
+      if (this.done || this.#error) return
+    }
+    const bounds = this.#retainedRange()
     const { head } = this.#view
     const { lastEventId, last = 0, epoch } = this.#options
     const cursor = lastEventId ?? Math.max(head - last, bounds.earliestAvailableId - 1)
-    if (this.#log.isClosed && epoch === bounds.epoch && cursor > head) {
+    if (this.#tail.backend.isClosed && epoch === bounds.epoch && cursor > head) {
       // It cannot be known whether anything came after this cursor, so there is no `replay_complete` either.
       this.#subscription.place(cursor, cursor)
       this.return()
@@ -88,6 +94,11 @@ export class RedisReplay implements ReplayRun {
   }
 
   next(): ReplayResult {
+    if (this.#error && !this.done) {
+      // Live events must not follow a replay that broke off.
+      this.#subscription.close({ drain: false })
+      throw this.#error
+    }
     while (!this.done && this.#hasBegun) {
       const resync = this.#resync
       if (resync) {
@@ -132,33 +143,30 @@ export class RedisReplay implements ReplayRun {
     return id < this.#view.earliestId ? this.#page.shift() : this.#view.event(id)
   }
 
-  /** Asks where the log begins and ends that is to be replayed. */
-  async #askForBounds(): Promise<LogBounds> {
-    const log = this.#log
-    // Rejects where the bus is closed before.
-    await log.persist(() => log.compare()).catch(() => {})
-    if (this.#subscription.isHeld && !log.isClosed) this.#view = log.window.view()
+  /** The part of the log that can be replayed, by the last sync. */
+  #retainedRange(): RetainedRange {
+    const { backend, bounds, window, earliestId: earliestInLog } = this.#tail
+    if (this.#subscription.isHeld && !backend.isClosed) this.#view = window.view()
     const { epoch, earliestId, head } = this.#view
-    const { bounds } = log
-    if (log.isClosed || bounds?.epoch !== epoch) {
+    if (backend.isClosed || bounds?.epoch !== epoch) {
       // The events in memory are all that is left, or all that can be had.
       return { epoch, earliestAvailableId: earliestId, lastEventId: head }
     }
-    // An event that this node has not read yet comes live, and so is not gone.
-    return { ...bounds, earliestAvailableId: Math.min(bounds.earliestAvailableId, head + 1) }
+    // An event that this bus has not read yet comes live, and so is not gone.
+    return { epoch, earliestAvailableId: Math.min(earliestInLog, head + 1), lastEventId: bounds.lastId }
   }
 
-  /** Reads the next events from Redis, and announces what is missing in front of them. */
+  /** Reads the next events from the log, and announces what is missing in front of them. */
   async #loadPage(): Promise<void> {
     const view = this.#view
     let events: BusEvent[] = []
     // A page may have nothing but entries of other programs.
     for (let id = this.position; events.length === 0; ) {
       const entries = await this.#readPage(id, view.earliestId - 1)
-      if (this.done) return
+      if (this.done || this.#error) return
       const lastEntry = entries.at(-1)
       if (lastEntry === undefined) break
-      id = eventIdOf(lastEntry[0])
+      id = lastEntry.id
       events = entries.flatMap((entry) => {
         const event = readEntry(entry, view)
         return event.id === undefined ? [] : event
@@ -179,10 +187,24 @@ export class RedisReplay implements ReplayRun {
     this.#wake()
   }
 
-  /** Entries after `id`, up to `last`. None where the bus is closed. */
-  #readPage(id: number, last: number): Promise<StreamEntry[]> {
-    const log = this.#log
-    return log.persist(() => log.stream.page(id, last)).catch(() => [])
+  /** Entries after `id`, up to `last`. None if the bus is closed. */
+  async #readPage(id: number, last: number): Promise<readonly LogEntry[]> {
+    const { log } = this.#tail.backend
+    return (await this.#request(async () => checkPage(await log.read(id, last), id, last))) ?? []
+  }
+
+  /** Retries for as long as the subscriber waits. Resolves with undefined if the bus is closed or the error is fatal. */
+  async #request<T>(send: () => Promise<T>): Promise<T | undefined> {
+    const { backend } = this.#tail
+    try {
+      return await backend.retry(send, () => !this.done)
+    } catch (error) {
+      if (backend.classify(error) === 'fatal' && !backend.isClosed) {
+        this.#error = error
+        this.#wake()
+      }
+      return undefined
+    }
   }
 
   #passes(event: BusEvent): boolean {
@@ -202,7 +224,7 @@ export class RedisReplay implements ReplayRun {
     // A filter may have aborted it just now.
     if (signal?.aborted) return this.return()
     this.#isWaiting = true
-    // A subscription that has ended hears no abort, and its reader would wait for a Redis that is away.
+    // A subscription that has ended hears no abort, and its reader would wait for an unavailable backend.
     this.#forgetSignal = onAbort(signal, () => this.#wake())
     return NOT_YET
   }

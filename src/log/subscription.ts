@@ -1,18 +1,18 @@
 /**
- * A subscriber of a bus on Redis. Two things are different from one in memory: where its cursor stands is known only when
- * the stream was asked, and the ids of the stream may begin anew.
+ * A subscriber of a bus on a shared log. It differs from one in memory in two ways: its cursor can be checked only by a
+ * sync, and the epoch can change.
  *
  * Until its replay is placed, live events are queued after it, as in memory. But a subscriber whose cursor is ahead of this
- * node, or belongs to a stream that is gone, is *held*: it gets no live events until `place` says from where on.
+ * bus, or belongs to an earlier epoch, is *held*: it gets no live events until `place` says from where on.
  */
 
 import type { BusCore } from '../core/bus-core.ts'
 import { controlFrame } from '../core/event.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { BusSubscription, type RetainedEvents } from '../core/subscription.ts'
-import type { Restart } from './node-log.ts'
+import type { Restart } from './tail.ts'
 
-export class RedisSubscription extends BusSubscription {
+export class LogSubscription extends BusSubscription {
   isHeld = false
   /** The epoch of the last live event, and of the next one. */
   liveEpoch: string
@@ -44,7 +44,7 @@ export class RedisSubscription extends BusSubscription {
     this.#isPlaced = true
   }
 
-  /** The node goes on elsewhere in the stream, or in another one. A resync frame after the queue announces it. */
+  /** The bus continues elsewhere in the log, or in another epoch. A resync frame after the queue announces it. */
   restart(restart: Restart): void {
     // Its replay will start from the cursor, and announce what is gone.
     if (this.isBehind) return

@@ -1,0 +1,395 @@
+/**
+ * The bus on a log that several processes share. Subscriptions, frames, limits, warnings and evictions are those of `EventBus`.
+ * A cursor is checked against the log itself, so it means the same in every process.
+ */
+
+import { BusCore } from '../core/bus-core.ts'
+import { attachHooks } from '../core/bus-hooks.ts'
+import type { CloseOptions, SubscribeOptions, Subscription } from '../core/bus-like.ts'
+import type { BusStats } from '../core/diagnostics.ts'
+import { draftOf, rejection } from '../core/draft.ts'
+import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
+import {
+  type AnyEvents,
+  controlFrame,
+  type EventMap,
+  type EventOf,
+  type Frame,
+  type PublishInput,
+  type StateResyncRequired,
+} from '../core/event.ts'
+import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../core/options.ts'
+import { resyncFor, startCursor } from '../core/replay.ts'
+import type { PlacedSnapshot, RemoteStateKeeper } from '../core/snapshot.ts'
+import type { RetainedEvents } from '../core/subscription.ts'
+import { afterTurn } from '../util/after-turn.ts'
+import { check } from '../util/check.ts'
+import { asyncDispose } from '../util/dispose.ts'
+import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { after } from '../util/timer.ts'
+import { Backend } from './backend.ts'
+import { eventTooLarge, invalidLog } from './errors.ts'
+import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
+import { PublishQueue } from './publish-queue.ts'
+import { LogReplay } from './replay.ts'
+import type { SharedLog } from './shared-log.ts'
+import { LogSubscription } from './subscription.ts'
+import { LogTail } from './tail.ts'
+
+/** The beginning of the JSON of an event that has no id yet. */
+const NO_ID = '{"id":0,'
+
+/**
+ * Opens a bus on a shared log, and owns the handle from then on: closing the bus closes it, as does a failure to open.
+ *
+ * Rejects with a `TypeError` or `RangeError` for an invalid argument, with `BackendUnavailableError`
+ * (`code: 'backend_unavailable'`) if the backend does not respond within `timeoutMs`, and with any fatal error of the driver.
+ */
+export async function createLogBus<Events extends EventMap<Events> = AnyEvents>(
+  log: SharedLog,
+  options: LogBusOptions = {},
+): Promise<LogBus<Events>> {
+  for (const method of ['sync', 'append', 'read', 'end'] as const) {
+    check(`log.${method}`, check('log', log, 'object')[method], 'function')
+  }
+  const checked = checkLogOptions(options)
+  const tail = new LogTail(new Backend(log, checked.timeoutMs), checked)
+  try {
+    if (log.watch) log.watch(tail)
+    else tail.onAvailable()
+    await tail.backend.confirm('opening the bus', () => tail.catchUp())
+  } catch (error) {
+    void tail.close()
+    throw error
+  }
+  return new LogBus<Events>(checked as never, tail as never)
+}
+
+export class LogBus<Events extends EventMap<Events> = AnyEvents> implements RemoteStateKeeper {
+  readonly #options: CheckedLogOptions
+  readonly #core: BusCore
+  readonly #tail: LogTail
+  readonly #queue: PublishQueue
+  /** For subscribers that fall behind their queue. */
+  readonly #retained: RetainedEvents = {
+    covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
+    replayTo: (subscriber, cursor, options) => {
+      const subscription = subscriber as LogSubscription
+      const resync = resyncFor(cursor, subscription.liveEpoch, this)
+      subscription.liveEpoch = this.epoch
+      subscription.skipTo(this.lastEventId)
+      const replay = this.#replay(subscription, cursor, options)
+      replay.begin(cursor, resync)
+      // A moment later, since `onDiagnostic` may end this subscription.
+      if (resync) runSoon(() => this.#core.announce('resyncs', resync, options.label))
+      return replay
+    },
+  }
+  #published = 0
+  /** By the last diagnostic about the backend; true before the first one. */
+  #isAvailable = true
+  #ended = false
+  #closed = false
+  #closing: Promise<void> | undefined
+  #ending: Promise<void> | undefined
+  /** Settles when every state was stored that projections have handed over. */
+  #saving: Promise<unknown> | undefined
+
+  /** Use `createLogBus`. */
+  constructor(options: never, tail: never)
+  constructor(options: CheckedLogOptions, tail: LogTail) {
+    const core = new BusCore(options, tail.window.ring)
+    const queue = new PublishQueue(tail, options)
+    core.isDurable = true
+    attachHooks(this, core)
+    this.#options = options
+    this.#core = core
+    this.#tail = tail
+    this.#queue = queue
+    this.#ended = tail.hasEnded
+    tail.listener = {
+      onEvent(event, bytes, dedupKey) {
+        core.deliver(event, bytes)
+        queue.onEvent(event, dedupKey)
+      },
+      onRestart(restart) {
+        core.ring = tail.window.ring
+        core.fannedOutId = restart.earliestAvailableId - 1
+        core.tellListeners(controlFrame('state_resync_required', restart))
+        for (const subscription of core.subscribers) (subscription as LogSubscription).restart(restart)
+        queue.onRestart(restart)
+      },
+      onEnd: () => {
+        this.#finish()
+        queue.onEnd()
+      },
+      onFollowing: () => {
+        this.#reportAvailable()
+        queue.flushSoon()
+      },
+      onRejection: (rejection) => core.report(rejection),
+      onFailure: (error) => {
+        this.#reportUnavailable(error)
+        queue.onFailure(error)
+      },
+    }
+  }
+
+  /** Identifies the log's ID sequence. A cursor of another epoch cannot be resumed. */
+  get epoch(): string {
+    return this.#tail.epoch
+  }
+
+  /** The last ID that this bus has read. Another process may be ahead. */
+  get lastEventId(): number {
+    return this.#tail.head
+  }
+
+  /** The oldest ID that the log retains, as far as this bus knows. */
+  get earliestAvailableId(): number {
+    return this.#tail.window.earliestAvailableId
+  }
+
+  /** The last event ID inherited from an earlier epoch, for example after a failover, or 0. */
+  get inheritedId(): number {
+    return this.#tail.window.inheritedId
+  }
+
+  /** Subscribers in this process. */
+  get subscriberCount(): number {
+    return this.#core.subscribers.size
+  }
+
+  /** Whether this bus has read the end of the log, as recorded by any process. */
+  get ended(): boolean {
+    return this.#ended
+  }
+
+  get closed(): boolean {
+    return this.#closed
+  }
+
+  /**
+   * Appends an event to the log. Events are stored in call order, at most once each.
+   *
+   * Resolves with the event, after a JSON round trip, once this bus has delivered it; later subscribers without a
+   * cursor do not receive it. Resolves with undefined if the bus has ended or the input is invalid, including data that
+   * is not JSON-serializable. The `event_rejected` diagnostic gives the reason.
+   *
+   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend does not confirm within
+   * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. Rejects immediately if the backend is
+   * unavailable and 10,000 publishes are pending. The event may still be stored, so retry only if duplicates are
+   * harmless. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, and with a fatal error of
+   * the driver, such as a missing permission.
+   *
+   * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
+   */
+  publish(input: PublishInput<Events>): Promise<EventOf<Events> | undefined> {
+    const published = this.#publish(input)
+    // Prevents an unhandled rejection.
+    published.catch(() => {})
+    return published
+  }
+
+  /**
+   * Registers a subscriber synchronously. Without a cursor, it receives the events after this bus's `lastEventId`.
+   * With one, delivery starts after the cursor is checked against the log, so it may come from another process or be ahead
+   * of this one.
+   *
+   * While the backend is unavailable, replays wait and live subscriptions stay open. `state_resync_required` reports events
+   * trimmed before a slow reader reached them, and a deleted or replaced log. A fatal error of the driver rejects
+   * the replay's next read and ends the subscription. Returns and throws like `EventBus.subscribe`.
+   */
+  subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {
+    const checked = checkSubscribeOptions(options as SubscribeOptions, {
+      ...this.#options,
+      epoch: this.epoch,
+    })
+    const { signal } = checked
+    const isOver = this.#closed || signal?.aborted === true
+    if (!isOver && !this.#ended) this.#core.checkLimit()
+
+    const subscription = new LogSubscription(this.#core, checked, this.#tail, this.#retained)
+    const cursor = startCursor(checked, this)
+    if (cursor !== undefined) {
+      const replay = this.#replay(subscription, cursor, checked)
+      subscription.resume(cursor, replay)
+      if (!isOver) void replay.place()
+    }
+    if (isOver || this.#ended) subscription.close({ drain: !isOver })
+    return subscription as Subscription<Frame<Events>>
+  }
+
+  /**
+   * Resolves when this bus has read every event stored before the call. `lastEventId` then covers every `publish` that
+   * had resolved in any process. Rejects with `BackendUnavailableError` after `timeoutMs`, or with a fatal error of the driver.
+   */
+  catchUp(): Promise<void> {
+    const tail = this.#tail
+    return tail.backend.confirm('catchUp', () => tail.catchUp())
+  }
+
+  /**
+   * Ends the bus in every process. The end is recorded after this bus's earlier publishes, and each bus sets `ended`
+   * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
+   *
+   * If the backend does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open.
+   * Idempotent.
+   */
+  end(): Promise<void> {
+    this.#ending ??= this.#end().finally(() => {
+      this.#ending = undefined
+    })
+    this.#ending.catch((error) => this.#reportUnavailable(error))
+    return this.#ending
+  }
+
+  /**
+   * Closes the bus in this process only. Queued frames stay readable unless `drain` is false. Replays in progress deliver
+   * the events in memory and report the rest as a gap.
+   *
+   * Resolves when pending publishes, `end` and projection saves have settled and the connections are released.
+   */
+  close(options: CloseOptions = {}): Promise<void> {
+    const drain = checkCloseOptions(options)
+    if (drain && this.#closing) return this.#closing
+    const hadEnded = drain && this.#ended
+    this.#ended = this.#closed = true
+    this.#core.closeAll(drain)
+    this.#core.notifyClosed(hadEnded)
+    this.#closing ??= this.#leave()
+    return this.#closing
+  }
+
+  /** For `createProjection`. Rejects like `catchUp`. */
+  async loadState(name: string): Promise<PlacedSnapshot | null> {
+    const log = this.#stateStore()
+    const state = await this.#tail.backend.confirm('loadState', () => log.loadState(name))
+    return state ? { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch } : null
+  }
+
+  /** For `createProjection`. `close` waits for it. Rejects like `catchUp`, or if the state is not JSON-serializable. */
+  saveState(name: string, snapshot: PlacedSnapshot): Promise<void> {
+    const saving = this.#saveState(name, snapshot)
+    this.stayOpenFor(saving)
+    return saving
+  }
+
+  /** For `createProjection`. `close` waits until a state is saved, but no longer than `timeoutMs` from now. */
+  stayOpenFor(saving: Promise<void>): void {
+    const over = new Promise<void>((resolve) => {
+      saving.finally(after(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
+    })
+    // Without a value, which would hold those of all earlier ones.
+    this.#saving = Promise.all([this.#saving, over]).then(() => {})
+  }
+
+  /** Statistics for this process. `published` counts local publishes only. */
+  stats(): BusStats {
+    const { lastEventId, earliestAvailableId } = this
+    return {
+      ...this.#core.counts,
+      published: this.#published,
+      lastEventId,
+      earliestAvailableId,
+      ringEvents: lastEventId + 1 - earliestAvailableId,
+      ringBytes: this.#tail.window.ring.bytes,
+      subscribers: Array.from(this.#core.subscribers, (subscriber) => subscriber.stats),
+    }
+  }
+
+  /** `close({ drain: false })`. */
+  async [asyncDispose](): Promise<void> {
+    await this.close({ drain: false })
+  }
+
+  #stateStore(): Required<Pick<SharedLog, 'loadState' | 'saveState'>> {
+    const { log } = this.#tail.backend
+    if (log.loadState && log.saveState) return log as Required<SharedLog>
+    throw invalidLog('storeAs requires a log with loadState and saveState')
+  }
+
+  async #saveState(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<void> {
+    const log = this.#stateStore()
+    const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
+    const { backend, window } = this.#tail
+    const { position } = window
+    await backend.confirm('saveState', () => log.saveState(name, state, position))
+  }
+
+  #replay(subscription: LogSubscription, cursor: number, options: CheckedSubscribeOptions): LogReplay {
+    const announce = (resync: StateResyncRequired) => this.#core.announce('resyncs', resync, options.label)
+    return new LogReplay(this.#tail, subscription, options, cursor, announce)
+  }
+
+  async #publish(input: PublishInput<Events>): Promise<EventOf<Events> | undefined> {
+    if (this.#isEnding) return undefined
+    const draft = draftOf(input, true)
+    // Getters and `toJSON` have run, and may have ended the bus.
+    if (this.#isEnding) return undefined
+    if (draft.id === undefined) return this.#core.reject(draft)
+    if (this.#tail.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
+      return this.#core.reject(rejection('ids_exhausted', draft.type))
+    }
+    const json = envelopeJson(draft)
+    const { maxEventBytes } = this.#options
+    // A character takes at most three bytes, so most events need no measuring.
+    if (json.length * 3 > maxEventBytes && sizeOf(draft) > maxEventBytes) {
+      this.#core.reject(rejection('too_large', draft.type))
+      throw eventTooLarge(sizeOf(draft), maxEventBytes)
+    }
+    try {
+      const event = await this.#queue.publish(`{${json.slice(NO_ID.length)}`)
+      if (event === undefined) return undefined
+      this.#published++
+      if (this.#tail.isFollowing) this.#reportAvailable()
+      return event as EventOf<Events>
+    } catch (error) {
+      this.#reportUnavailable(error)
+      throw error
+    }
+  }
+
+  /** Reported once, after an outage. */
+  #reportAvailable(): void {
+    if (this.#isAvailable) return
+    this.#isAvailable = true
+    this.#core.report({ type: 'backend_available' })
+  }
+
+  /** The backend cannot be reached, or something that was published is lost. Reported once for an outage. */
+  #reportUnavailable(error: unknown): void {
+    if (!this.#isAvailable) return
+    this.#isAvailable = false
+    this.#core.report({ type: 'backend_unavailable', error })
+  }
+
+  /** `publish` takes no more events. */
+  get #isEnding(): boolean {
+    return this.#ended || this.#ending !== undefined
+  }
+
+  async #end(): Promise<void> {
+    if (!this.#ended) await this.#queue.end()
+  }
+
+  /** This bus has read the end of the log. */
+  #finish(): void {
+    if (this.#ended) return
+    this.#ended = true
+    this.#core.closeAll(true)
+  }
+
+  async #leave(): Promise<void> {
+    await Promise.allSettled([this.#ending, this.#queue.idle()])
+    let saved: unknown
+    while (saved !== this.#saving) {
+      saved = this.#saving
+      await saved
+      // A projection that was saving hands over its last state only now.
+      await new Promise<void>(afterTurn)
+    }
+    await this.#tail.close()
+  }
+}

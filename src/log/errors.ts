@@ -1,0 +1,25 @@
+/**
+ * The backend did not confirm an operation in time. It may still succeed: if the backend stores an in-flight publish, every
+ * subscriber receives it. `cause` is the driver's last error, if any.
+ */
+export class BackendUnavailableError extends Error {
+  readonly code = 'backend_unavailable'
+
+  constructor(what: string, timeoutMs: number, cause?: unknown) {
+    super(
+      `${what} was not confirmed by the backend within ${timeoutMs} ms`,
+      cause === undefined ? undefined : { cause },
+    )
+    this.name = 'BackendUnavailableError'
+  }
+}
+
+export function eventTooLarge(bytes: number, limit: number): RangeError {
+  const error = new RangeError(`the event has ${bytes} bytes of JSON, but maxEventBytes is ${limit}`)
+  return Object.assign(error, { code: 'event_too_large' })
+}
+
+/** A driver broke the contract of `SharedLog`. */
+export function invalidLog(message: string): TypeError {
+  return Object.assign(new TypeError(message), { code: 'invalid_log' })
+}

@@ -1,0 +1,42 @@
+/** The options of a bus on a shared log, checked, with every default filled in. */
+
+import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
+import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
+import { option } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+
+/** Something that happened on a bus, or to its connection to the backend. */
+export type LogDiagnostic = Diagnostic | BackendDiagnostic
+
+/** Has a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
+interface DiagnosticCallback {
+  call(diagnostic: LogDiagnostic): void
+}
+
+export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
+  /** See `EventBus`. Also called when the backend becomes unavailable or recovers. */
+  onDiagnostic?: DiagnosticCallback['call'] | undefined
+  /** How long opening, `publish`, `end` and `catchUp` wait for the backend. Default: 10,000 ms; 0 and `Infinity`: forever. */
+  timeoutMs?: number | undefined
+  /**
+   * Maximum size of one event, in UTF-8 bytes of JSON. Default: 16 MiB. A large event delays every bus that shares its
+   * connection.
+   */
+  maxEventBytes?: number | undefined
+}
+
+const LOG_OPTIONS: OptionNames<Omit<LogBusOptions, keyof EventBusOptions>> = {
+  timeoutMs: true,
+  maxEventBytes: true,
+}
+
+export type CheckedLogOptions = ReturnType<typeof checkLogOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkLogOptions(options: LogBusOptions) {
+  warnOfMisspelledOptions(options, LOG_OPTIONS)
+  const timeoutMs = option(options, 'timeoutMs', 'number', 10_000, 0) || Infinity
+  const maxEventBytes = option(options, 'maxEventBytes', 'number', 16 * 2 ** 20)
+  const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
+  return { ...shared, timeoutMs, maxEventBytes }
+}

@@ -1,0 +1,117 @@
+/** The contract between `createLogBus` and a backend's driver. */
+
+/** A stored event. */
+export interface LogEntry {
+  readonly id: number
+  /** The log's epoch when the event was appended. */
+  readonly epoch: string
+  /** The event without its ID, exactly as given to `append`. */
+  readonly json: string
+  /** `<dedupKey of its batch>.<n>`, where n counts the events of the batch from 1. */
+  readonly dedupKey: string
+}
+
+/** How far a bus has read. */
+export interface LogPosition {
+  /** Empty before the first `sync`. */
+  readonly epoch: string
+  readonly lastId: number
+  /** The `dedupKey` of that event; empty if unknown. */
+  readonly dedupKey: string
+}
+
+/** The state of a log at one moment. */
+export interface LogBounds {
+  /** Must match `[A-Za-z0-9_-]{1,64}`. */
+  readonly epoch: string
+  /** The last ID when this epoch began. Entries up to here carry an earlier epoch. */
+  readonly inheritedId: number
+  /** The oldest stored ID, or `lastId + 1` if nothing is stored. */
+  readonly firstId: number
+  /** The last ID assigned, even if that entry was trimmed; 0 for a new log. */
+  readonly lastId: number
+  readonly ended: boolean
+  /** The oldest ID within `maxBytes`, if older entries are still stored. Default: `firstId`. */
+  readonly firstIdWithinBytes?: number | undefined
+  /** The `dedupKey` of entry `lastId`. Lets a bus detect a restored backup before it has read an event. */
+  readonly lastDedupKey?: string | undefined
+}
+
+/** Events to append together. */
+export interface LogBatch {
+  /** Append only if the log still has this epoch. */
+  readonly epoch: string
+  /** Unique to this batch, and the same when it is sent again. Matches `[a-z0-9.]+`. */
+  readonly dedupKey: string
+  /** If the batch is already stored, its IDs are greater than this. */
+  readonly afterId: number
+  /** One line of JSON for each event; at most 500. */
+  readonly events: readonly string[]
+  /** Entries older than the last `maxEntries` may be trimmed. */
+  readonly maxEntries: number
+  /** So may those beyond this many bytes, except for the entries of this batch. `Infinity` if there is no limit. */
+  readonly maxBytes: number
+}
+
+/** The state of a projection, and the last event in it. */
+export interface LogState {
+  readonly json: string
+  readonly epoch: string
+  readonly lastEventId: number
+}
+
+/**
+ * Receives a driver's notifications. `onEntries` and `onChange` are only hints: losing, repeating or reordering them delays
+ * events and never loses one. No method throws.
+ */
+export interface LogFollower {
+  /** These entries were appended. Saves a `sync` and a `read` if they are the next ones. */
+  onEntries(entries: readonly LogEntry[]): void
+  /** The log may have changed. */
+  onChange(): void
+  /** The backend takes requests and hints are flowing. Call it once that first holds, and after every reconnect. */
+  onAvailable(): void
+  /** The backend cannot be reached. The bus waits for `onAvailable`. */
+  onUnavailable(error: unknown): void
+}
+
+/**
+ * - `'fatal'`: retrying will not help. The caller gets the error immediately, so it should have a `code`.
+ * - `'rejected'`: the backend did not apply the request. It is retried.
+ * - `'unknown'`: the request may have been applied. It is retried with the same `dedupKey`.
+ */
+export type LogErrorKind = 'fatal' | 'rejected' | 'unknown'
+
+/**
+ * One bus's handle on a log that several processes share. Handles of different keys should share their connections. A method
+ * may reject at any time, and must eventually settle.
+ */
+export interface SharedLog {
+  /**
+   * Returns the bounds. Atomically starts `freshEpoch` first if the log does not exist, or if it has `seen.epoch` but has lost
+   * events: its last ID is below `seen.lastId`, or that entry has another `dedupKey`. Remaining entries are inherited.
+   */
+  sync(seen: LogPosition, freshEpoch: string): Promise<LogBounds>
+  /**
+   * Appends all events or none, with consecutive IDs, and returns the last ID. If the batch is already stored, returns its
+   * last ID and appends nothing. Returns `'epoch'` if the log has another epoch, and `'ended'` if it has ended.
+   */
+  append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
+  /** Returns the oldest stored entries with `afterId < id <= toId`, in order. Any page size will do; empty if there are none. */
+  read(afterId: number, toId: number): Promise<readonly LogEntry[]>
+  /** Marks the log as ended, unless it has another epoch. Idempotent. */
+  end(epoch: string): Promise<'epoch' | 'ended'>
+  /** Called once, first. Without it, events of other processes arrive with the next periodic `sync`. */
+  watch?(follower: LogFollower): void
+  /** Default: every error is `'unknown'`. */
+  classify?(error: unknown): LogErrorKind
+  /** For `storeAs`. Returns the state saved under this name, or null. */
+  loadState?(name: string): Promise<LogState | null>
+  /**
+   * For `storeAs`. Does nothing if a later state of the same epoch is saved, if the log's epoch is not `state.epoch`, or if
+   * the log has lost events up to `seen`, as in `sync`.
+   */
+  saveState?(name: string, state: LogState, seen: LogPosition): Promise<void>
+  /** Called once, last. Releases what this handle holds; the log itself stays. */
+  close?(): void | Promise<void>
+}

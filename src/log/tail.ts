@@ -1,0 +1,310 @@
+/**
+ * Follows the end of a shared log for one bus.
+ *
+ * A hint that continues the window is delivered as it is. Anything else leads to a `sync` and a `read`: the log is the truth.
+ * One loop does all of this in turn, so no reply is ever applied to a window that has changed since the request.
+ *
+ * The window is replaced if events are missing or the log has another epoch. `onRestart` then announces what is gone.
+ */
+
+import type { Rejection } from '../core/draft.ts'
+import { sizeOf } from '../core/encoding-cache.ts'
+import type { BusEvent, StateResyncRequired } from '../core/event.ts'
+import { freshEpoch } from '../core/options.ts'
+import { afterTurn } from '../util/after-turn.ts'
+import { after } from '../util/timer.ts'
+import { type Backend, retryDelay } from './backend.ts'
+import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
+import { EventWindow } from './event-window.ts'
+import type { CheckedLogOptions } from './options.ts'
+import type { LogBounds, LogEntry, LogFollower } from './shared-log.ts'
+import { joinSweep, leaveSweep } from './sweep.ts'
+
+const MAX_BURST = 64
+/** A bus that is further behind drops hints and reads the log instead. */
+const MAX_HINTS = 2000
+/** Read when an ended log is opened, so that a server can tell at once whether a client has missed anything. */
+const ENDED_LOG_PRELOAD = 32
+
+/** The data of the resync frame for a replaced window. */
+export type Restart = StateResyncRequired['data'] & { readonly lastDeliveredId: number }
+
+/** The bus, as its tail sees it. */
+export interface TailListener {
+  onEvent(event: BusEvent, bytes: number, dedupKey: string): void
+  onRestart(restart: Restart): void
+  /** All events were read, and there will be no more. */
+  onEnd(): void
+  /** The log continues the window, so events can be published. */
+  onFollowing(): void
+  /** Another program wrote an entry that is no event. */
+  onRejection(rejection: Rejection): void
+  /** The backend is unavailable, or refuses this log. */
+  onFailure(error: unknown): void
+}
+
+/** A caller that waits for the next sync, or also for the read after it. */
+interface Waiter {
+  readonly needsRead: boolean
+  resolve(): void
+  reject(error: unknown): void
+}
+
+export class LogTail implements LogFollower {
+  readonly backend: Backend
+  /** The last sync found that the log continues the window, and the backend has been available since. */
+  isFollowing = false
+  /** The result of the last sync. */
+  bounds: LogBounds | undefined
+  window: EventWindow
+  listener: TailListener | undefined
+  readonly #options: CheckedLogOptions
+  /** Events delivered without yielding. They arrive hundreds at a time, which must not evict a fast subscriber. */
+  readonly #burst: number
+  #sinceYield = 0
+  #hints: LogEntry[] = []
+  /** Set if a sync is due. */
+  #waiters: Waiter[] | undefined
+  #isBusy = false
+  #failures = 0
+  #cancelRetry: (() => void) | undefined
+
+  constructor(backend: Backend, options: CheckedLogOptions) {
+    this.backend = backend
+    this.#options = options
+    this.#burst = Math.max(1, Math.min(MAX_BURST, Math.floor(options.maxQueued / 4)))
+    this.window = new EventWindow(options, { epoch: '', inheritedId: 0 }, 0)
+  }
+
+  get epoch(): string {
+    return this.window.epoch
+  }
+
+  /** The last ID that was read. */
+  get head(): number {
+    return this.window.head
+  }
+
+  get hasEnded(): boolean {
+    return this.bounds?.ended === true && this.head >= this.bounds.lastId
+  }
+
+  /** The oldest ID that a new subscriber may get, by the last sync. The log keeps more than that, for buses that lag. */
+  get earliestId(): number {
+    return Math.max(this.#earliestIdIn(this.bounds as LogBounds), this.window.firstIdWithinBytes)
+  }
+
+  onEntries(entries: readonly LogEntry[]): void {
+    if (this.#hints.length > MAX_HINTS) this.#waiters ??= []
+    else for (const entry of entries) this.#hints.push(entry)
+    this.#wake()
+  }
+
+  onChange(): void {
+    this.#waiters ??= []
+    this.#wake()
+  }
+
+  onAvailable(): void {
+    this.backend.setAvailable(true)
+    // A bus that is being opened asks for its first sync itself.
+    if (this.bounds) this.onChange()
+  }
+
+  onUnavailable(error: unknown): void {
+    this.backend.setAvailable(false, error)
+    this.#stopFollowing(error)
+  }
+
+  /** Resolves when `bounds` is the result of a sync that was sent after the call. Concurrent calls share one. */
+  sync(): Promise<void> {
+    return this.#wait(false)
+  }
+
+  /** Like `sync`, but also waits until every event within those bounds is delivered. */
+  catchUp(): Promise<void> {
+    return this.#wait(true)
+  }
+
+  /** Resolves after the sockets have been polled, which may bring more hints. */
+  nextTurn(): Promise<void> {
+    const { setImmediate = afterTurn } = globalThis as { setImmediate?: typeof afterTurn }
+    return new Promise((resolve) => setImmediate(resolve))
+  }
+
+  close(): Promise<void> {
+    this.isFollowing = false
+    this.listener = undefined
+    this.#cancelRetry?.()
+    leaveSweep(this)
+    this.window.ring.clear()
+    return this.backend.close()
+  }
+
+  #wait(needsRead: boolean): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#waiters ??= []
+      this.#waiters.push({ needsRead, resolve, reject })
+      this.#wake()
+    })
+  }
+
+  #wake(): void {
+    if (!this.#isBusy) void this.#run()
+  }
+
+  async #run(): Promise<void> {
+    this.#isBusy = true
+    do {
+      await this.#deliverHints()
+      // The rest does not continue the window. It is older than the next sync, whose read will bring it.
+      if (this.#hints.length > 0 && !this.#continuesWindow(this.#hints[0] as LogEntry)) {
+        this.#hints = []
+        this.#waiters ??= []
+      }
+      const waiters = this.#waiters
+      this.#waiters = undefined
+      if (waiters) await this.#syncAndRead(waiters)
+    } while (this.#hints.length > 0 || this.#waiters)
+    this.#isBusy = false
+  }
+
+  /** Stops at a hint that does not continue the window, or as soon as the hints that were there at the call are done. */
+  async #deliverHints(): Promise<void> {
+    for (let left = this.#hints.length; left > 0; left--) {
+      const entry = this.#hints[0] as LogEntry
+      if (this.#sinceYield >= this.#burst && entry.id > this.head) await this.#yield()
+      if (!this.#continuesWindow(entry)) return
+      this.#hints.shift()
+      if (entry.id <= this.head) continue
+      const event = readEntry(entry, this.window)
+      if (event.id === undefined) this.#waiters ??= []
+      else this.#deliver(event, entry.dedupKey)
+    }
+  }
+
+  /** Whether the entry is the next one, or one that was delivered before. */
+  #continuesWindow(entry: LogEntry): boolean {
+    const { window, head } = this
+    if (!this.isFollowing || !isOfEpoch(entry, window)) return false
+    // Another event under the last ID means that an older copy of the log has taken over.
+    return entry.id === head ? entry.dedupKey === window.dedupKey : entry.id <= head + 1
+  }
+
+  async #syncAndRead(waiters: readonly Waiter[]): Promise<void> {
+    this.#cancelRetry?.()
+    try {
+      await this.#sync()
+      // Replays begin before the read, which could otherwise overflow their subscribers' queues.
+      for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
+      await this.#readToLastId()
+      this.#failures = 0
+      if (this.hasEnded) {
+        leaveSweep(this)
+        this.listener?.onEnd()
+      }
+      for (const waiter of waiters) waiter.resolve()
+    } catch (error) {
+      const { backend } = this
+      backend.lastError = error
+      if (backend.classify(error) === 'fatal') this.#stopFollowing(error)
+      else if (backend.isAvailable)
+        this.#cancelRetry = after(retryDelay(this.#failures++), () => this.onChange())
+      for (const waiter of waiters) waiter.reject(error)
+    }
+  }
+
+  async #sync(): Promise<void> {
+    const bounds = checkBounds(
+      await this.#request(() => this.backend.log.sync(this.window.position, freshEpoch())),
+    )
+    this.backend.lastError = undefined
+    // They may hold events that the log has already trimmed.
+    if (bounds.epoch === this.epoch) await this.#deliverHints()
+    this.#checkAvailable()
+
+    const { epoch, firstId, firstIdWithinBytes = firstId, lastId, ended } = bounds
+    const earliestId = this.#earliestIdIn(bounds)
+    if (!this.bounds) {
+      const head = ended ? Math.max(lastId - ENDED_LOG_PRELOAD, earliestId - 1) : lastId
+      this.window = new EventWindow(this.#options, bounds, head)
+      joinSweep(this)
+    } else if (epoch !== this.epoch) this.#restart('epoch_reset', bounds, earliestId)
+    else if (firstId > this.head + 1) this.#restart('ring_evicted', bounds, firstId)
+    this.bounds = bounds
+    // Unread events are still delivered, even if they exceed the byte limit.
+    this.window.firstRetainedId = Math.max(firstId, Math.min(firstIdWithinBytes, this.head + 1))
+    if (this.head === lastId) this.window.dedupKey ||= bounds.lastDedupKey ?? ''
+    if (this.isFollowing) return
+    this.isFollowing = true
+    this.listener?.onFollowing()
+  }
+
+  async #readToLastId(): Promise<void> {
+    for (
+      let { lastId } = this.bounds as LogBounds;
+      this.head < lastId;
+      { lastId } = this.bounds as LogBounds
+    ) {
+      const { head } = this
+      const entries = checkPage(await this.#request(() => this.backend.log.read(head, lastId)), head, lastId)
+      if (entries.length === 0) await this.#skipTo(lastId)
+      for (const entry of entries) {
+        if (this.#sinceYield >= this.#burst) await this.#yield()
+        this.#checkAvailable()
+        const event = readEntry(entry, this.window)
+        if (event.id === undefined) {
+          await this.#skipTo(entry.id, event)
+          break
+        }
+        if (event.id > this.head + 1) this.#restart('ring_evicted', this.window, event.id)
+        this.#deliver(event, entry.dedupKey)
+      }
+    }
+  }
+
+  /** Announces the events up to `id` as lost, unless the reason that they cannot be read is a replaced log. */
+  async #skipTo(id: number, rejection?: Rejection): Promise<void> {
+    const { window } = this
+    await this.#sync()
+    if (window !== this.window || this.head >= id) return
+    if (rejection) this.listener?.onRejection(rejection)
+    this.#restart('ring_evicted', window, id + 1)
+  }
+
+  #earliestIdIn({ firstId, firstIdWithinBytes = firstId, lastId }: LogBounds): number {
+    return Math.max(firstIdWithinBytes, lastId + 1 - this.#options.ringSize)
+  }
+
+  #request<T>(send: () => Promise<T>): Promise<T> {
+    this.#checkAvailable()
+    return send()
+  }
+
+  #checkAvailable(): void {
+    if (!this.backend.isAvailable) throw this.backend.lastError
+  }
+
+  #yield(): Promise<void> {
+    this.#sinceYield = 0
+    return this.nextTurn()
+  }
+
+  #deliver(event: BusEvent, dedupKey: string): void {
+    this.#sinceYield++
+    const bytes = this.#options.measured ? sizeOf(event) : 0
+    this.window.append(event, bytes, dedupKey)
+    this.listener?.onEvent(event, bytes, dedupKey)
+  }
+
+  #restart(reason: Restart['reason'], epoch: EpochBounds, earliestAvailableId: number): void {
+    const lastDeliveredId = this.head
+    this.window = new EventWindow(this.#options, epoch, earliestAvailableId - 1)
+    this.listener?.onRestart({ reason, lastDeliveredId, earliestAvailableId, epoch: epoch.epoch })
+  }
+
+  #stopFollowing(error: unknown): void {
+    this.isFollowing = false
+    this.listener?.onFailure(error)
+  }
+}

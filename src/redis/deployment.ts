@@ -1,0 +1,219 @@
+/**
+ * The servers behind one client, shared by all buses of this process, and which of them has which stream.
+ *
+ * An ordinary client stays with the server that it leads to, until that redirects a command. From then on, and for a cluster
+ * client from the start, streams go to the primary of their slot.
+ */
+
+import type { LogFollower } from '../log/shared-log.ts'
+import { after } from '../util/timer.ts'
+import type { RedisClient } from './client.ts'
+import { type Address, Dialer } from './dialer.ts'
+import { explain, messageOf, RedisRefusal, replyCodeOf } from './errors.ts'
+import { identityOf } from './identity.ts'
+import type { Script } from './scripts.ts'
+import { RedisServer } from './server.ts'
+import { nameOf, SlotMap, slotOf } from './slots.ts'
+import { WatchedStream } from './watched-stream.ts'
+
+/** Between two queries of the slots. While slots move, every command may be redirected. */
+const REFRESH_PAUSE_MS = 100
+const RETRY_REFRESH_MS = 500
+
+interface Route {
+  readonly stream: WatchedStream
+  /** Computed when it is first needed. */
+  slot?: number
+  server?: RedisServer | undefined
+}
+
+const deployments = /* @__PURE__ */ new Map<unknown, Deployment>()
+
+export class Deployment {
+  readonly #identity: unknown
+  readonly #dialer: Dialer
+  readonly #routes = new Map<string, Route>()
+  /** By address. The server that an ordinary client leads to has the empty one. */
+  readonly #servers = new Map<string, RedisServer>()
+  #isCluster: boolean
+  #slots: SlotMap | undefined
+  #refresh: 'idle' | 'running' | 'repeat' = 'idle'
+  #cancelPause = () => {}
+  #refreshCount = 0
+  /** Why the slots are unknown. */
+  #refreshError: unknown
+
+  /** Must be followed by `watch`. Connections are opened with the first stream and closed with the last. */
+  static of(client: RedisClient): Deployment {
+    const identity = identityOf(client)
+    const deployment = deployments.get(identity) ?? new Deployment(client, identity)
+    deployments.set(identity, deployment)
+    return deployment
+  }
+
+  private constructor(client: RedisClient, identity: unknown) {
+    this.#identity = identity
+    this.#dialer = new Dialer(client)
+    this.#isCluster = this.#dialer.isCluster
+  }
+
+  get isCluster(): boolean {
+    return this.#isCluster
+  }
+
+  watch(key: string, follower: LogFollower): WatchedStream {
+    const known = this.#routes.get(key)
+    const route = known ?? { stream: new WatchedStream(key) }
+    this.#routes.set(key, route)
+    route.stream.add(follower)
+    if (!known) this.#place(route)
+    return route.stream
+  }
+
+  unwatch(stream: WatchedStream, follower: LogFollower): void {
+    stream.followers.delete(follower)
+    if (stream.followers.size > 0) return
+    const server = this.serverOf(stream.key)
+    this.#routes.delete(stream.key)
+    stream.hintedId = undefined
+    if (this.#routes.size > 0) server?.delete(stream)
+    else this.#close()
+  }
+
+  serverOf(key: string): RedisServer | undefined {
+    return this.#routes.get(key)?.server
+  }
+
+  /** Sends a command to the server of a watched key. */
+  async send(key: string, args: readonly string[]): Promise<unknown> {
+    const server = this.serverOf(key)
+    if (!server) throw this.#refreshError ?? new Error('no Redis node has this key')
+    try {
+      return await server.send(args).catch((error) => this.#followRedirect(error, args))
+    } catch (error) {
+      throw explain(error, key)
+    }
+  }
+
+  /** Runs a script. Its first key decides the server. */
+  async run({ sha, text }: Script, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    const key = keys[0] as string
+    try {
+      return await this.send(key, ['EVALSHA', sha, `${keys.length}`, ...keys, ...args])
+    } catch (error) {
+      if (replyCodeOf(error) !== 'NOSCRIPT') throw error
+      return this.send(key, ['EVAL', text, `${keys.length}`, ...keys, ...args])
+    }
+  }
+
+  #close(): void {
+    deployments.delete(this.#identity)
+    this.#cancelPause()
+    for (const server of this.#servers.values()) server.close()
+  }
+
+  /** `MOVED` is thrown on, since the stream has to subscribe at its new server before its bus retries. */
+  async #followRedirect(error: unknown, args: readonly string[]): Promise<unknown> {
+    const [, kind, host, port] = /^(MOVED|ASK) \d+ (.*):(\d+)$/.exec(messageOf(error)) ?? []
+    if (kind === undefined || this.#routes.size === 0) throw error
+    this.#isCluster = true
+    // A node may announce its port alone.
+    const address = host
+      ? { host, port: Number(port) }
+      : this.#slots?.nodes.find((node) => `${node.port}` === port)
+    if (kind === 'MOVED' || !address) {
+      this.#refreshSlots()
+      throw this.#refreshError instanceof RedisRefusal ? this.#refreshError : error
+    }
+    // The key has left a slot that is being moved. Only the command after `ASKING` may follow it.
+    const server = this.#serverAt(address)
+    if (!server.link) throw error
+    const [, reply] = await Promise.all([server.send(['ASKING']), server.send(args)])
+    return reply
+  }
+
+  /** Moves a stream to the server that has it now. */
+  #place(route: Route): void {
+    const server = this.#serverFor(route)
+    if (!server) {
+      this.#refreshSlots()
+      if (this.#refreshError && !route.server) route.stream.setUnavailable(this.#refreshError)
+    } else if (server !== route.server) {
+      route.server?.delete(route.stream)
+      route.server = server
+      server.add(route.stream)
+    }
+  }
+
+  #serverFor(route: Route): RedisServer | undefined {
+    if (!this.#slots) return this.#dialer.isCluster ? undefined : this.#serverAt(undefined)
+    route.slot ??= slotOf(route.stream.key)
+    const address = this.#slots.primaryOf(route.slot)
+    return address && this.#serverAt(address)
+  }
+
+  #serverAt(address: Address | undefined): RedisServer {
+    const name = address ? nameOf(address) : ''
+    const known = this.#servers.get(name)
+    if (known) return known
+    const host = {
+      dial: () => this.#dialer.target(address),
+      onTopologyChange: (hasSlotMoved: boolean) => this.#onTopologyChange(hasSlotMoved),
+    }
+    const server = new RedisServer(host, address !== undefined)
+    this.#servers.set(name, server)
+    return server
+  }
+
+  #onTopologyChange(hasSlotMoved: boolean): void {
+    this.#isCluster ||= hasSlotMoved
+    if (this.#isCluster) this.#refreshSlots()
+  }
+
+  /** Queries the slots now, or once more after the query in flight. */
+  #refreshSlots(): void {
+    if (this.#refresh === 'idle') void this.#refreshNow()
+    else this.#refresh = 'repeat'
+  }
+
+  async #refreshNow(): Promise<void> {
+    this.#refresh = 'running'
+    // The nodes take turns, since any of them may be down or out of date. So does the client's own address, which may lead to new ones.
+    const candidates = [undefined, ...(this.#slots?.nodes ?? [])]
+    const node = candidates[this.#refreshCount++ % candidates.length]
+    let pauseMs = REFRESH_PAUSE_MS
+    try {
+      const slots = await SlotMap.query(await this.#dialer.target(node))
+      if (slots.nodes.length === 0) throw new Error('the Redis Cluster has no slots')
+      this.#slots = slots
+      this.#refreshError = undefined
+    } catch (error) {
+      this.#refreshError = replyCodeOf(error) === 'NOPERM' ? clusterSlotsDenied(error) : error
+      this.#refresh = 'repeat'
+      if (!this.#slots) pauseMs = RETRY_REFRESH_MS
+    }
+    if (this.#routes.size === 0) return
+    for (const route of this.#routes.values()) this.#place(route)
+    this.#closeUnusedServers()
+    const next = () => {
+      if (this.#refresh === 'repeat') void this.#refreshNow()
+      else this.#refresh = 'idle'
+    }
+    this.#cancelPause = after(pauseMs, next, 'awaited')
+  }
+
+  /** Those that are up stay as long as they are in the cluster, since they may be the target of an `ASK`. */
+  #closeUnusedServers(): void {
+    const members = new Set(this.#slots?.nodes.map(nameOf))
+    for (const [name, server] of this.#servers) {
+      if (server.streams.size > 0 || (members.has(name) && !server.hasFailed)) continue
+      server.close()
+      this.#servers.delete(name)
+    }
+  }
+}
+
+function clusterSlotsDenied(error: unknown): RedisRefusal {
+  const advice = 'on Redis Cluster, the ACL user needs +cluster|slots and +asking'
+  return new RedisRefusal('permission_denied', `${messageOf(error)} (${advice})`, error)
+}

@@ -1,0 +1,178 @@
+/** The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
+
+import type {
+  LogBatch,
+  LogBounds,
+  LogEntry,
+  LogFollower,
+  LogPosition,
+  LogState,
+  SharedLog,
+} from '../log/shared-log.ts'
+import { after, settlesWithin } from '../util/timer.ts'
+import { Deployment } from './deployment.ts'
+import { type StreamEntry, toLogEntry } from './entries.ts'
+import { classify } from './errors.ts'
+import type { CheckedRedisOptions } from './options.ts'
+import { PageSize } from './page-size.ts'
+import { scripts } from './scripts.ts'
+import { RedisStates } from './states.ts'
+import type { WatchedStream } from './watched-stream.ts'
+
+/** So that one renewal may fail, and the next may be late. */
+const RENEWALS_PER_TTL = 3
+/** How long `close` waits for a server that is silent. */
+const LAST_RENEWAL_MS = 1000
+
+type SyncReply = [
+  epoch: string,
+  inheritedId: number,
+  firstId: number,
+  firstIdWithinBytes: number,
+  lastId: number,
+  ended: number,
+  lastDedupKey: string,
+]
+
+export class RedisLog implements SharedLog {
+  readonly classify = classify
+  readonly #options: CheckedRedisOptions
+  readonly #pageSize = new PageSize()
+  // Set by `watch`, which is called first.
+  #deployment!: Deployment
+  #stream!: WatchedStream
+  #follower!: LogFollower
+  #cancelRenewal: (() => void) | undefined
+
+  constructor(options: CheckedRedisOptions) {
+    this.#options = options
+  }
+
+  watch(follower: LogFollower): void {
+    this.#follower = follower
+    this.#deployment = Deployment.of(this.#options.client)
+    this.#stream = this.#deployment.watch(this.#options.key, follower)
+  }
+
+  async sync(seen: LogPosition, freshEpoch: string): Promise<LogBounds> {
+    const { ttlMs, maxRingBytes } = this.#options
+    let reply: SyncReply
+    try {
+      reply = (await this.#run(
+        'sync',
+        freshEpoch,
+        seen.epoch,
+        seen.lastId,
+        seen.dedupKey,
+        ttlMs,
+        capOf(maxRingBytes),
+      )) as SyncReply
+    } catch (error) {
+      // It would fail the fallback read of all streams.
+      if (classify(error) === 'fatal') this.#stream.hintedId = undefined
+      throw error
+    }
+    const [epoch, inheritedId, firstId, firstIdWithinBytes, lastId, ended, lastDedupKey] = reply
+    const bounds = {
+      epoch,
+      inheritedId,
+      firstId,
+      firstIdWithinBytes,
+      lastId,
+      ended: ended === 1,
+      lastDedupKey,
+    }
+    this.#stream.onSync(bounds)
+    this.#link?.reader.include(this.#stream)
+    if (ttlMs > 0 && !this.#cancelRenewal) {
+      this.#states.renew()
+      this.#renewLater()
+    }
+    return bounds
+  }
+
+  append({
+    epoch,
+    dedupKey,
+    afterId,
+    events,
+    maxEntries,
+    maxBytes,
+  }: LogBatch): Promise<number | 'epoch' | 'ended'> {
+    const { key, ttlMs } = this.#options
+    const settings = [
+      epoch,
+      `${maxEntries}`,
+      `${ttlMs}`,
+      `${capOf(maxBytes)}`,
+      dedupKey,
+      `${afterId}`,
+      `${this.#link?.database ?? 0}`,
+    ]
+    return this.#deployment.run(scripts().append, [key], settings.concat(events)) as Promise<
+      number | 'epoch' | 'ended'
+    >
+  }
+
+  async read(afterId: number, toId: number): Promise<LogEntry[]> {
+    const { key } = this.#options
+    const command = ['XRANGE', key, `0-${afterId + 1}`, `0-${toId}`, 'COUNT', `${this.#pageSize.count}`]
+    const entries = (await this.#deployment.send(key, command)) as StreamEntry[]
+    this.#pageSize.saw(entries)
+    this.#link?.reader.inspect(this.#stream, entries)
+    return entries.map(toLogEntry)
+  }
+
+  end(epoch: string): Promise<'epoch' | 'ended'> {
+    return this.#run('end', epoch, this.#link?.database ?? 0) as Promise<'epoch' | 'ended'>
+  }
+
+  loadState(name: string): Promise<LogState | null> {
+    return this.#states.load(name)
+  }
+
+  saveState(name: string, state: LogState, seen: LogPosition): Promise<void> {
+    return this.#states.save(name, state, seen)
+  }
+
+  async close(): Promise<void> {
+    const wasRenewing = this.#cancelRenewal !== undefined
+    this.#cancelRenewal?.()
+    // A sync in flight must not start the renewals again.
+    this.#cancelRenewal = () => {}
+    // The time to live counts from now.
+    if (wasRenewing) await settlesWithin(LAST_RENEWAL_MS, this.#renew())
+    this.#deployment.unwatch(this.#stream, this.#follower)
+  }
+
+  get #link() {
+    return this.#deployment.serverOf(this.#options.key)?.link
+  }
+
+  get #states(): RedisStates {
+    return new RedisStates(this.#deployment, this.#options.key, this.#options.ttlMs)
+  }
+
+  #renewLater(): void {
+    this.#cancelRenewal = after(Math.floor(this.#options.ttlMs / RENEWALS_PER_TTL), () => {
+      void this.#renew()
+      this.#renewLater()
+    })
+  }
+
+  /** Never rejects. After an outage, the next sync renews the stream. */
+  async #renew(): Promise<void> {
+    const { key, ttlMs } = this.#options
+    this.#states.renew()
+    await this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`]).catch(() => {})
+  }
+
+  #run(operation: 'sync' | 'end', ...args: (string | number)[]): Promise<unknown> {
+    return this.#deployment.run(scripts().stream, [this.#options.key], [operation, ...args.map(String)])
+  }
+}
+
+/** The scripts take 0 for no limit. */
+function capOf(maxBytes: number): number {
+  return maxBytes === Infinity ? 0 : maxBytes
+}

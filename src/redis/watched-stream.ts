@@ -1,0 +1,70 @@
+import type { LogBounds, LogEntry, LogFollower } from '../log/shared-log.ts'
+
+/** A key that has open buses in this process. They share one subscription. */
+export class WatchedStream {
+  readonly key: string
+  readonly followers = new Set<LogFollower>()
+  /** Undefined while it is being subscribed. */
+  status: { readonly isAvailable: boolean; readonly error?: unknown } | undefined
+  /** Every follower was told of the events up to here. Undefined unless the stream is known to exist and to take events. */
+  hintedId: number | undefined
+  /** An entry up to here does not show that its writer is still running. */
+  #knownId = 0
+  #epoch = ''
+
+  constructor(key: string) {
+    this.key = key
+  }
+
+  add(follower: LogFollower): void {
+    this.followers.add(follower)
+    if (this.status?.isAvailable) follower.onAvailable()
+    else if (this.status) follower.onUnavailable(this.status.error)
+  }
+
+  setAvailable(): void {
+    this.status = { isAvailable: true }
+    this.hintedId = undefined
+    for (const follower of this.followers) follower.onAvailable()
+  }
+
+  setUnavailable(error: unknown): void {
+    this.status = { isAvailable: false, error }
+    this.hintedId = undefined
+    for (const follower of this.followers) follower.onUnavailable(error)
+  }
+
+  /** Without entries, the followers read the stream themselves. */
+  hint(entries: readonly LogEntry[] = []): void {
+    for (const follower of this.followers) {
+      if (entries.length > 0) follower.onEntries(entries)
+      else follower.onChange()
+    }
+  }
+
+  /** Returns false, and does nothing, if the stream is not known to have this epoch. */
+  advance(epoch: string, lastId: number): boolean {
+    if (epoch !== this.#epoch || this.hintedId === undefined) return false
+    this.hintedId = Math.max(this.hintedId, lastId)
+    return true
+  }
+
+  /** One of the followers has synced. */
+  onSync({ epoch, lastId, ended }: LogBounds): void {
+    if (epoch !== this.#epoch) {
+      if (this.#epoch !== '' && this.followers.size > 1) this.hint()
+      this.#epoch = epoch
+      this.#knownId = lastId
+      this.hintedId = undefined
+    }
+    // The other followers do not know this result, so it must not hide anything from them.
+    if (!ended) this.hintedId ??= lastId
+  }
+
+  /** Whether this ID is new since the stream was opened. True once for each. */
+  isNews(id: number): boolean {
+    if (id <= this.#knownId) return false
+    this.#knownId = id
+    return true
+  }
+}
