@@ -4,7 +4,7 @@ import { type BusEvent, isReservedType, type StateResyncRequired } from '../core
 import { check, option, wrongType } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { ConsumerPosition } from './position.ts'
-import { isEqualOverJson, show } from './values.ts'
+import { isEqualOverJson, isThenable, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 /** An event or a control frame. A `snapshot` frame may have the ID of the last event in its state. */
@@ -182,7 +182,11 @@ export class ReplayAudit {
 
   #passes(event: BusEvent): boolean {
     const { filter } = this.#expectations
-    return !filter || filter(event)
+    if (!filter) return true
+    const verdict: unknown = filter(event)
+    // A promise is truthy, so the check would accept a route that leaks every event through the same filter.
+    if (isThenable(verdict)) throw new TypeError('filter must be synchronous, but it returned a promise')
+    return Boolean(verdict)
   }
 
   #nextDue(after: number): number {

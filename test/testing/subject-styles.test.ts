@@ -5,6 +5,7 @@ import { streamSSE } from 'hono/streaming'
 import { expect, test, vi } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { checkBus, checkConsumer, checkEndpoint } from '../../src/testing/index.ts'
+import { sseResponse } from '../../src/web/index.ts'
 import { PROPERTY_TIMEOUT } from '../support/runs.ts'
 import { busWith, endpointWith, texts } from './subjects.ts'
 
@@ -99,4 +100,13 @@ test('a check lets other tasks run', async () => {
   setImmediate(task)
   await checkBus(busWith(), seeded)
   expect(task).toHaveBeenCalled()
+})
+
+test('a route with an async filter does not pass', async () => {
+  const filter = (async () => false) as never
+  const check = checkEndpoint((bus) => (request) => sseResponse(bus, request, { filter }), {
+    ...seeded,
+    filter,
+  })
+  await expect(check).rejects.toThrow(/filter.* (synchronous|promise)/)
 })
