@@ -163,6 +163,7 @@ class EndpointRun {
     const client = this.#client
     for (let fruitless = 0; ; ) {
       const before = client.audit.position.id
+      const connection = this.#connection
       while (this.#connection) {
         if (client.isBehind) await this.#connection.receive()
         else if (client.audit.position.id === undefined) {
@@ -171,7 +172,12 @@ class EndpointRun {
         this.#readBlock()
       }
       fruitless = client.audit.position.id === before ? fruitless + 1 : 0
-      if (!client.isBehind || fruitless > MAX_FRUITLESS) break
+      if (!client.isBehind) break
+      if (fruitless > MAX_FRUITLESS) {
+        // The error explains why the events never arrived.
+        if (connection?.failure) throw connection.failure.cause
+        break
+      }
       await this.#connect(false)
     }
     if (client.isBehind || this.#bus.ended) client.audit.finish()

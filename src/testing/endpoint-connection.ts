@@ -17,6 +17,8 @@ export class EndpointConnection {
   /** Blocks that have arrived and were not taken yet. A disconnect loses them. */
   readonly blocks: WireBlock[] = []
   hasEnded = false
+  /** Set if the body ended with an error. */
+  failure: { readonly cause: unknown } | undefined
   readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   readonly #parser: BlockParser
   #receiving: Promise<void> | undefined
@@ -43,7 +45,9 @@ export class EndpointConnection {
     while (this.blocks.length === 0 && !this.hasEnded) {
       if (++this.#chunks > MAX_CHUNKS) throw new Violation('hung', 'the response never stops writing')
       // A body that fails is a disconnect like any other.
-      const chunk = await this.#reader?.read().catch(() => undefined)
+      const chunk = await this.#reader?.read().catch((error) => {
+        this.failure = { cause: error?.cause ?? error }
+      })
       if (chunk?.value) this.#parser.feed(chunk.value)
       else this.hasEnded = true
     }

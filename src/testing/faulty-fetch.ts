@@ -67,6 +67,14 @@ function checkFault(fault: Fault | undefined, index: number): Fault | undefined 
   return fault
 }
 
+/** A copy, since the handler may reuse its buffer. Servers for Node also accept strings. */
+function bytesOf(chunk: Uint8Array | string): Uint8Array {
+  if (typeof chunk === 'string') return utf8(chunk)
+  if (typeof chunk?.byteLength !== 'number')
+    throw wrongType('each chunk of the response body', 'bytes or a string', chunk)
+  return new Uint8Array(chunk)
+}
+
 /** A connection keeps the caller's request alive: in Node, the signal of a collected request no longer aborts. */
 const inputs = new WeakMap<FaultyConnection, Request | URL>()
 
@@ -156,8 +164,7 @@ class FaultyConnection {
         this.#forgetSignal()
         return body.close()
       }
-      // A copy, since the handler may reuse its buffer. Servers for Node also accept strings.
-      this.#unsent = typeof value === 'string' ? utf8(value) : new Uint8Array(value)
+      this.#unsent = bytesOf(value)
     }
     const chunk = this.#unsent.slice(0, Math.min(this.#chunkBytes, this.#bytesLeft))
     this.#unsent = this.#unsent.subarray(chunk.length)

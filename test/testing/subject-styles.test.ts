@@ -12,6 +12,7 @@ import { busWith, endpointWith, texts } from './subjects.ts'
 vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 
 const seeded = { seed: 1, timeout: 10_000 }
+const sse = { headers: { 'content-type': 'text/event-stream' } }
 
 test('a Hono route that subscribes late and never ends its response passes', () =>
   checkEndpoint(
@@ -109,4 +110,31 @@ test('a route with an async filter does not pass', async () => {
     filter,
   })
   await expect(check).rejects.toThrow(/filter.* (synchronous|promise)/)
+})
+
+test('a route whose body keeps failing is reported with its error', async () => {
+  const cause = new Error('no database')
+  const route = () => new Response(new ReadableStream({ pull: (out) => out.error(cause) }), sse)
+  await expect(checkEndpoint(() => route, seeded)).rejects.toMatchObject({ code: 'subject_threw', cause })
+})
+
+test('a route that disconnects by failing its body passes', () =>
+  checkEndpoint(
+    (bus) => async (request) => {
+      const reader = (await endpointWith()(bus)(request)).body?.getReader()
+      let chunksLeft = 4
+      async function pull(out: ReadableStreamDefaultController) {
+        const chunk = chunksLeft-- > 0 ? (await reader?.read())?.value : undefined
+        if (chunk) out.enqueue(chunk)
+        else out.error(new Error('disconnected'))
+      }
+      return new Response(new ReadableStream({ pull }, { highWaterMark: 0 }), sse)
+    },
+    seeded,
+  ))
+
+test('a route that writes frames without formatting them is told so', async () => {
+  const route = () =>
+    new Response(new ReadableStream({ pull: (out) => out.enqueue({ type: 'message' }) }), sse)
+  await expect(checkEndpoint(() => route, seeded)).rejects.toThrow('each chunk of the response body must')
 })
