@@ -8,7 +8,7 @@ import { busOptionsFor } from './bus-options.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
 import { assertProperty, type CheckParameters, nextTurn, type Trial } from './property.ts'
 import { checkArbitrary, faultPlans } from './scenarios.ts'
-import { countOf, isEqual, show } from './values.ts'
+import { countOf, isEqual, isThenable, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 export interface ConsumerSubject<Events extends readonly PublishInput[], Result> {
@@ -85,6 +85,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
   const bus = new EventBus({ ...busOptionsFor(trial), ringSize: events.length })
   trial.defer(() => bus.close({ drain: false }))
   const given = subject.streamOptions?.(bus)
+  if (isThenable(given)) throw new TypeError('streamOptions must be synchronous, but it returned a promise')
   const options: SseStreamOptions = { retryMs: 1, from: given?.snapshot ? undefined : 'earliest', ...given }
   const unpublished = [...events]
   const publish = (count: number) => {
@@ -102,7 +103,13 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
   const respond = (request: Request) => {
     // Only after the consumer has begun to read. Otherwise a snapshot would hold every event, and its reducer would never run.
     if (!bus.ended) nextTurn().then(publishRest).catch(trial.fail)
-    return sseResponse(bus, request, options)
+    try {
+      return sseResponse(bus, request, options)
+    } catch (error) {
+      // The consumer would take an invalid option for a network error, and retry.
+      trial.fail(error)
+      throw error
+    }
   }
   const send = faultyFetch(respond, faults, { chunkBytes })
   const maxRequests = faults.length + SPARE_REQUESTS

@@ -216,6 +216,14 @@ test.each<[string, () => unknown]>([
     () => checkConsumer({ ...texts, consume: consumerWith(), events: fc.nat() } as never),
   ],
   ['consume', () => checkConsumer(texts as never)],
+  [
+    'retryMs',
+    () => checkConsumer({ ...texts, consume: readWithConnectBus, streamOptions: () => ({ retryMs: -1 }) }),
+  ],
+  [
+    'streamOptions',
+    () => checkConsumer({ ...texts, consume: consumerWith(), streamOptions: (async () => ({})) as never }),
+  ],
   ['kinds', () => faultPlans({ kinds: [] })],
 ])('a wrong argument is named: %s', async (name, call) => {
   await expect(async () => call()).rejects.toThrow(`${name} must`)
