@@ -3,6 +3,7 @@ import { isLastFrame } from '../client/connection.ts'
 import { EventBus } from '../core/bus.ts'
 import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { EndpointClient } from './endpoint-client.ts'
 import { EndpointConnection } from './endpoint-connection.ts'
@@ -39,6 +40,11 @@ interface EndpointScenario {
   readonly events: readonly PublishInput[] | undefined
 }
 
+const ENDPOINT_PARAMETERS: OptionNames<Omit<EndpointParameters, keyof CheckParameters>> = {
+  events: true,
+  filter: true,
+  state: true,
+}
 /** How long a `read` step waits for an event that is due. Only the last step has to get it. */
 const READ_PATIENCE_MS = 10
 /** How long a new client waits for its first ID at the end. None may be due, and the route may keep its response open. */
@@ -58,6 +64,7 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
 ): Promise<void> {
   check('createEndpoint', createEndpoint, 'function')
   const expectations = checkExpectations(check('parameters', parameters, 'object'))
+  warnOfMisspelledOptions(parameters, ENDPOINT_PARAMETERS)
   const events = checkArbitrary<EndpointScenario['events']>(
     'events',
     parameters.events ?? constant(undefined),

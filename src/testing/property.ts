@@ -10,6 +10,7 @@ import {
 } from 'fast-check'
 import { afterTurn } from '../util/after-turn.ts'
 import { option } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
 
@@ -22,6 +23,12 @@ export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter
 // Taken at import, so that a subject that hangs still fails when a test has faked the clock.
 const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout, Date: RealDate } = globalThis
 
+/** The others belong to fast-check, and differ between its versions. */
+const COMMON_PARAMETERS: OptionNames<Pick<CheckParameters, 'numRuns' | 'seed' | 'timeout'>> = {
+  numRuns: true,
+  seed: true,
+  timeout: true,
+}
 const MIN_SHRINK_TIMEOUT_MS = 50
 const MAX_REPORTED_STEPS = 40
 
@@ -119,6 +126,7 @@ export async function assertProperty<Scenario>(
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
     throw new TypeError('parameters must be an object')
+  warnOfMisspelledOptions(parameters, COMMON_PARAMETERS)
   const timeoutMs = option(
     parameters,
     'timeout',

@@ -2,7 +2,7 @@ import { EventSource } from 'eventsource'
 import fc from 'fast-check'
 import { Hono } from 'hono'
 import { streamSSE } from 'hono/streaming'
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { checkBus, checkConsumer, checkEndpoint } from '../../src/testing/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
@@ -137,4 +137,14 @@ test('a route that writes frames without formatting them is told so', async () =
   const route = () =>
     new Response(new ReadableStream({ pull: (out) => out.enqueue({ type: 'message' }) }), sse)
   await expect(checkEndpoint(() => route, seeded)).rejects.toThrow('each chunk of the response body must')
+})
+
+test.each([
+  ['states', 'state'],
+  ['numRun', 'numRuns'],
+])('the misspelled parameter %s logs a warning', async (name, intended) => {
+  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+  onTestFinished(() => warn.mockRestore())
+  await checkEndpoint(endpointWith(), { ...seeded, numRuns: 1, [name]: 1 })
+  expect(warn.mock.calls).toEqual([[expect.stringContaining(`Did you mean "${intended}"?`)]])
 })
