@@ -30,6 +30,8 @@ const COMMON_PARAMETERS: OptionNames<Pick<CheckParameters, 'numRuns' | 'seed' | 
   timeout: true,
 }
 const MIN_SHRINK_TIMEOUT_MS = 50
+/** A longer timer would fire at once. */
+const MAX_TIMER_MS = 2 ** 31 - 1
 const MAX_REPORTED_STEPS = 40
 
 /** One execution of a scenario. */
@@ -127,13 +129,9 @@ export async function assertProperty<Scenario>(
   if (typeof parameters !== 'object' || parameters === null)
     throw new TypeError('parameters must be an object')
   warnOfMisspelledOptions(parameters, COMMON_PARAMETERS)
-  const timeoutMs = option(
-    parameters,
-    'timeout',
-    'number',
-    readConfigureGlobal().timeout ?? 1500,
-    1,
-    2 ** 31 - 1,
+  const timeoutMs = Math.min(
+    option(parameters, 'timeout', 'number', readConfigureGlobal().timeout ?? 1500),
+    MAX_TIMER_MS,
   )
   option(parameters, 'numRuns', 'number')
   const defaultSeed = readConfigureGlobal().seed ?? Math.floor(Math.random() * 2 ** 31)

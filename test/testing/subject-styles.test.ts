@@ -148,3 +148,6 @@ test.each([
   await checkEndpoint(endpointWith(), { ...seeded, numRuns: 1, [name]: 1 })
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`Did you mean "${intended}"?`)]])
 })
+
+test('an infinite timeout never expires', () =>
+  checkEndpoint(endpointWith(), { ...seeded, timeout: Infinity }))
