@@ -4,7 +4,7 @@
  */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -48,42 +48,70 @@ process.once('exit', () => {
   for (const child of running) child.kill('SIGKILL')
 })
 
+export interface ServerSetup {
+  /** Path of `redis-server` or `valkey-server`. Default: `REDIS_SERVER`, or the `redis-server` on the PATH. */
+  readonly binary?: string | undefined
+  /** As on its command line. */
+  readonly options?: readonly string[] | undefined
+  /** Makes it a sentinel, with these lines as its configuration file. */
+  readonly sentinel?: readonly string[] | undefined
+}
+
 export class RedisServer {
   readonly port: number
   readonly #directory = mkdtempSync(join(tmpdir(), 'resumable-bus-redis-'))
-  readonly #options: readonly string[]
+  readonly #setup: ServerSetup
   #process: ChildProcess | undefined
 
   /** Takes options as the command line of `redis-server` does; without any, nothing is kept on disk. */
-  static async start(...options: string[]): Promise<RedisServer> {
-    const server = await RedisServer.startForFile(...options)
-    onTestFinished(() => server.end())
-    return server
+  static start(...options: string[]): Promise<RedisServer> {
+    return RedisServer.startWith({ options })
   }
 
-  /** The same, to be ended by whoever asked. */
-  static async startForFile(...options: string[]): Promise<RedisServer> {
-    const server = new RedisServer(await freePort(), options)
+  /** The same, for another binary or a sentinel. */
+  static async startWith(setup: ServerSetup): Promise<RedisServer> {
+    const server = new RedisServer(await freePort(), setup)
+    onTestFinished(() => server.end())
     await server.up()
     return server
   }
 
-  private constructor(port: number, options: readonly string[]) {
+  /** Like `start`, to be ended by whoever asked. */
+  static async startForFile(...options: string[]): Promise<RedisServer> {
+    const server = new RedisServer(await freePort(), { options })
+    await server.up()
+    return server
+  }
+
+  private constructor(port: number, setup: ServerSetup) {
     this.port = port
-    this.#options = options
+    this.#setup = setup
+    if (setup.sentinel) writeFileSync(this.#sentinelFile, `${setup.sentinel.join('\n')}\n`)
   }
 
   get url(): string {
     return `redis://127.0.0.1:${this.port}`
   }
 
+  /** True while it is paused, too. */
+  get isRunning(): boolean {
+    return this.#process !== undefined && running.has(this.#process)
+  }
+
+  /** A sentinel refuses to start without a file to save its state in. */
+  get #sentinelFile(): string {
+    return join(this.#directory, 'sentinel.conf')
+  }
+
   /** Started, with the data that its directory has; settles when it takes commands. */
   async up(): Promise<void> {
+    const { binary = BINARY, options = [], sentinel } = this.#setup
     const child = spawn(
-      BINARY,
+      binary,
       [
+        ...(sentinel ? [this.#sentinelFile, '--sentinel'] : []),
         ...['--port', `${this.port}`, '--bind', '127.0.0.1', '--dir', this.#directory, '--daemonize', 'no'],
-        ...['--save', '', '--appendfsync', 'always', '--repl-diskless-sync-delay', '0', ...this.#options],
+        ...['--save', '', '--appendfsync', 'always', '--repl-diskless-sync-delay', '0', ...options],
       ],
       { stdio: ['ignore', 'pipe', 'ignore'] },
     )
@@ -94,7 +122,7 @@ export class RedisServer {
     const ready = new Promise<void>((resolve, reject) => {
       child.stdout?.on('data', (text) => {
         said += text
-        if (said.includes('Ready to accept connections')) resolve()
+        if (said.includes(sentinel ? '+monitor' : 'Ready to accept connections')) resolve()
       })
       child.once('error', reject)
       child.once('exit', () => reject(new Error(`redis-server ended:\n${said}`)))
@@ -149,7 +177,10 @@ export class RedisServer {
 
   /** A copy that follows this one, as far as this one is now. */
   async replica(): Promise<RedisServer> {
-    const replica = await RedisServer.start('--replicaof', '127.0.0.1', `${this.port}`)
+    const replica = await RedisServer.startWith({
+      binary: this.#setup.binary,
+      options: ['--replicaof', '127.0.0.1', `${this.port}`],
+    })
     await replica.follow(this)
     return replica
   }
@@ -177,7 +208,7 @@ export class RedisServer {
 
   async #signal(signal: NodeJS.Signals): Promise<void> {
     const child = this.#process
-    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return
+    if (child?.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
     const over = new Promise((resolve) => child.once('exit', resolve))
     // A paused process takes nothing but this.
     child.kill(signal)
@@ -185,8 +216,11 @@ export class RedisServer {
   }
 }
 
+/** A port that was handed out looks free until its server has started, and while that is down. */
+const handedOut = new Set<number>()
+
 /** Out of the range that the system gives to connections, so that it is still free at a restart. */
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   for (;;) {
     const port = 20_000 + Math.floor(Math.random() * 10_000)
     const isFree = await new Promise<boolean>((resolve) => {
@@ -194,6 +228,8 @@ async function freePort(): Promise<number> {
       probe.once('error', () => resolve(false))
       probe.listen(port, '127.0.0.1', () => probe.close(() => resolve(true)))
     })
-    if (isFree) return port
+    if (!isFree || handedOut.has(port)) continue
+    handedOut.add(port)
+    return port
   }
 }

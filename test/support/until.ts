@@ -16,6 +16,19 @@ export async function until(
   }
 }
 
+/** Like `until`, for a condition that has to ask a server, and therefore polls less often. */
+export async function untilAsync(
+  condition: () => Promise<boolean>,
+  what: string,
+  withinMs = 20_000,
+): Promise<void> {
+  const deadline = now() + withinMs
+  while (!(await within(condition(), what, withinMs))) {
+    if (now() > deadline) throw new Error(`still waiting after ${withinMs} ms for: ${what}`)
+    await new Promise((resolve) => later(resolve, 25))
+  }
+}
+
 /** The promise's own outcome, or a failure that says what never came. */
 export function within<T>(promise: PromiseLike<T>, what: string, withinMs = 10_000): Promise<T> {
   return new Promise((resolve, reject) => {
