@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { binaryOf } from '../runtimes/installed.ts'
 
 const INSTALL =
-  'npm install --prefix test/agents --ignore-scripts --no-package-lock && node test/runtimes/install-nodes.mjs 22'
+  'npm install --prefix test/agents --ignore-scripts --no-package-lock && node test/runtimes/install-conda.mjs node-22'
 
 interface Program {
   /** A file below `node_modules`. */

@@ -1,12 +1,13 @@
-/** The runtimes that `npm run test:all` installs beside this file, as programs. They are not on the PATH. */
+/** The runtimes and servers that `npm run test:all` installs beside this file, as programs. They are not on the PATH. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-const INSTALL = 'npm ci --prefix test/runtimes && node test/runtimes/install-nodes.mjs'
+const INSTALL = 'npm ci --prefix test/runtimes && node test/runtimes/install-conda.mjs'
 
 const manifest = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8')) as {
   nodes: string[]
+  servers: Record<string, string>
 }
 
 /** `node-22` and so on: the newest Node.js of that version. */
@@ -17,12 +18,20 @@ const BINARIES = new Map([
   ['deno', 'node_modules/@deno/linux-x64-glibc/deno'],
   ['workerd', 'node_modules/@cloudflare/workerd-linux-64/bin/workerd'],
   ...manifest.nodes.map((version) => [`node-${version}`, `node_modules/.nodes/${version}/bin/node`] as const),
+  // Each of these packages is named after its program.
+  ...Object.entries(manifest.servers).map(
+    ([name, spec]) => [name, `node_modules/.servers/${name}/bin/${spec.split('=')[0]}`] as const,
+  ),
 ])
 
 /** Where the program of a runtime is, once it is installed. */
 export function binaryOf(name: string): string {
   return join(import.meta.dirname, `${BINARIES.get(name)}`)
 }
+
+export const REDIS_6_2 = binaryOf('redis-6.2')
+export const REDIS_8 = binaryOf('redis-8')
+export const VALKEY = binaryOf('valkey')
 
 const missing = [...BINARIES.keys()].filter((name) => !existsSync(binaryOf(name)))
 

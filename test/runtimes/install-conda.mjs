@@ -1,0 +1,50 @@
+/**
+ * Installs the versions of Node.js and the servers that the tests use, from conda-forge, into `node_modules` beside this file. Those
+ * that are there already stay. Without conda it installs nothing, and the tests say what they miss.
+ *
+ *   node test/runtimes/install-conda.mjs [name …]    such as node-22 or valkey; by default all that package.json names
+ */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { existsSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+
+const { nodes, servers } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
+const folderOf = (...path) => join(import.meta.dirname, 'node_modules', ...path)
+
+const programs = [
+  ...nodes.map((version) => ({
+    name: `node-${version}`,
+    spec: `nodejs=${version}`,
+    folder: folderOf('.nodes', version),
+    binary: 'node',
+  })),
+  ...Object.entries(servers).map(([name, spec]) => ({
+    name,
+    spec,
+    folder: folderOf('.servers', name),
+    binary: spec.split('=')[0],
+  })),
+]
+
+function programNamed(name) {
+  const program = programs.find((one) => one.name === name)
+  if (!program) throw new Error(`unknown program ${name}; available: ${namesOf(programs)}`)
+  return program
+}
+
+const namesOf = (list) => list.map(({ name }) => name).join(', ')
+
+const wanted = process.argv.length > 2 ? process.argv.slice(2).map(programNamed) : programs
+const missing = wanted.filter(({ folder, binary }) => !existsSync(join(folder, 'bin', binary)))
+const conda = ['micromamba', 'mamba', 'conda'].find((name) => !spawnSync(name, ['--version']).error)
+
+if (missing.length > 0 && !conda) {
+  console.error(`${namesOf(missing)}: not installed, since there is no micromamba, mamba or conda`)
+} else {
+  for (const { folder, spec } of missing) {
+    // An interrupted installation may have left a part.
+    rmSync(folder, { recursive: true, force: true })
+    const source = ['-c', 'conda-forge', '--override-channels', spec]
+    execFileSync(conda, ['create', '-y', '-q', '-p', folder, ...source], { stdio: 'inherit' })
+  }
+}
