@@ -70,6 +70,7 @@ export class LogWriter {
 
   async #storeAll(): Promise<void> {
     const run = this.#run
+    const release = run.log.hold()
     do {
       try {
         await this.#storeNext()
@@ -84,6 +85,7 @@ export class LogWriter {
         await new Promise<void>((resolve) => after(LOG_RETRY_MS, resolve))
       }
     } while (this.#hasWork && this.#retriesLeft > 0 && !run.isClosed)
+    release()
     this.#flushing = undefined
     this.#progress.tell()
   }
@@ -93,7 +95,7 @@ export class LogWriter {
     const writer = run.claim?.processId
     if (this.#preamble) {
       const { claim, head } = run
-      await run.publish(this.#preamble, this.#preamble === 'head' ? { ...head } : { claim, head, writer })
+      await run.log.publish(this.#preamble, this.#preamble === 'head' ? { ...head } : { claim, head, writer })
       this.#preamble = undefined
       this.#repeatedHeadAt = this.#stored
       return
@@ -101,7 +103,7 @@ export class LogWriter {
     // The oldest bytes may have been dropped during an outage.
     const at = Math.max(this.#offset, run.recent.start)
     const piece = this.#pieceAt(at)
-    await run.publish('bytes', { at, bytes: toBase64(piece), writer })
+    await run.log.publish('bytes', { at, bytes: toBase64(piece), writer })
     this.#offset = at + piece.length
     if (this.#offset <= this.#stored) return
     this.#stored = this.#offset

@@ -29,8 +29,8 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   /** Milliseconds that a finished response is retained, and that a full one waits for a reader; default 300,000. */
   keepMs?: number | undefined
   /**
-   * Opens the log of a run: a bus that all processes share, for example on Redis. It is closed when this process no longer needs it.
-   * Default: each process knows only its own runs.
+   * Opens the log of a run: a bus that all processes share, for example on Redis. A persistent bus is closed when its run has
+   * finished, so give it a `ttlMs` of at least `keepMs`. Default: each process knows only its own runs.
    */
   open?: OpenLog | undefined
   /**

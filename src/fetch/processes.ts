@@ -82,7 +82,7 @@ export class Processes {
     this.#ownSigns++
     for (const run of this.#runs) {
       if (run.claim && !run.end && run.isRemote && this.#isLost(run.claim.processId)) {
-        run.publish('end', { how: 'writer_lost' }).catch(() => {})
+        run.log.publish('end', { how: 'writer_lost' }).catch(() => {})
         run.endWith('writer_lost')
       }
     }

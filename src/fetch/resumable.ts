@@ -142,7 +142,7 @@ class ResumableRoute<Req extends Request, Rest extends unknown[]> {
     if (!claim) {
       if (run.end) return errorResponse(run.end === 'complete' ? 'bytes_gone' : run.end)
       // A stop may overtake its request.
-      if (command.verb === 'stop' && !command.token) await run.publish('cancel', proven)
+      if (command.verb === 'stop' && !command.token) await run.log.publish('cancel', proven)
       return errorResponse('run_unknown')
     }
     const isOtherRun = command.token !== undefined && command.token !== claim.token

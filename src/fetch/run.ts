@@ -16,12 +16,12 @@
 
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusEvent, Frame } from '../core/event.ts'
-import { SubscriptionReader } from '../core/subscription-reader.ts'
 import { after, settlesWithin } from '../util/timer.ts'
 import { type Identity, mayAccess } from './access.ts'
 import { fromBase64 } from './base64.ts'
 import { Changes } from './changes.ts'
 import { RecentBytes } from './recent-bytes.ts'
+import { RunLog } from './run-log.ts'
 import type { RunErrorCode } from './wire.ts'
 
 /** Bytes that a run with a response costs beside its body: 5,900 were measured for a finished one. */
@@ -72,7 +72,7 @@ export interface RunOptions {
 
 export class Run {
   readonly id: string
-  readonly bus: BusLike
+  readonly log: RunLog
   claim: Claim | undefined
   head: Head | undefined
   /** The `Set-Cookie` headers for the starter. They are never stored in the log. */
@@ -99,7 +99,6 @@ export class Run {
   /** False if the log had dropped its first events, until it repeats them. */
   #isWhole: boolean | undefined
   readonly #options: RunOptions
-  readonly #log: SubscriptionReader
   /** The readers in other processes, one for each process. They are among `readers`, too. */
   readonly #remoteReaders = new Map<string, RunReader>()
   /** The offset of the last reader when it left. */
@@ -111,10 +110,9 @@ export class Run {
 
   constructor(id: string, bus: BusLike, options: RunOptions) {
     this.id = id
-    this.bus = bus
     this.#options = options
-    const log = bus.subscribe({ from: 'earliest', onEvicted: 'resume', warnings: false })
-    this.#log = new SubscriptionReader(log, () => this.#read())
+    const isOver = () => this.end !== undefined && this.isReady && this.uses === 0
+    this.log = new RunLog(bus, () => this.#read(), isOver)
     this.#read()
   }
 
@@ -146,17 +144,10 @@ export class Run {
     while (!condition()) await this.news.next()
   }
 
-  /** Adds to the log, and throws where that does not take it. A bus in memory has it when this returns. */
-  async publish(type: string, data: object): Promise<BusEvent> {
-    const event = await this.bus.publish({ type, data })
-    if (!event) throw new Error(`the run's log rejected "${type}"`)
-    return event
-  }
-
   /** Resolves with true if this claim is the first. */
   async tryClaim(claim: Claim): Promise<boolean> {
     try {
-      const { id } = await this.publish('claim', claim)
+      const { id } = await this.log.publish('claim', claim)
       await this.until(() => this.#lastEventId >= id || this.end)
       return this.claim?.token === claim.token
     } catch (error) {
@@ -189,7 +180,7 @@ export class Run {
   /** Rejects if the handler runs in another process, and the log is unavailable. */
   async stop(): Promise<void> {
     if (this.end) return
-    await (this.isRemote ? this.publish('end', { how: 'run_stopped' }) : this.finish('run_stopped'))
+    await (this.isRemote ? this.log.publish('end', { how: 'run_stopped' }) : this.finish('run_stopped'))
   }
 
   /** Ends a run whose handler is in this process. If the log is unavailable, other processes learn of it later. */
@@ -251,6 +242,7 @@ export class Run {
     this.onEnd?.()
     // It holds the request and its body.
     this.onEnd = undefined
+    this.log.closeIfDone()
     this.#tell()
     this.moves.tell()
   }
@@ -259,31 +251,35 @@ export class Run {
   close(): void {
     this.isClosed = true
     this.endWith('bytes_gone')
-    this.#log.close()
+    this.log.close()
     this.recent.clear()
     this.#countCost()
-    void this.bus.close({ drain: false })
     this.#tell()
     this.moves.tell()
   }
 
   /** Publishes an event that other requests wait for. Resolves after the first attempt, and retries in the background. */
   async #announce(type: 'end' | 'released', data: object, retries = LOG_RETRIES): Promise<void> {
+    const release = this.log.hold()
     try {
-      await this.publish(type, data)
+      await this.log.publish(type, data)
     } catch {
-      if (retries > 0) after(LOG_RETRY_MS, () => void this.#announce(type, data, retries - 1))
-      else this.endWith('run_failed')
+      if (retries > 0) {
+        after(LOG_RETRY_MS, () => void this.#announce(type, data, retries - 1).then(release))
+        return
+      }
+      this.endWith('run_failed')
     }
+    release()
   }
 
   #read(): void {
     for (;;) {
-      const frame = this.#log.next()
+      const frame = this.log.next()
       if (!frame) break
       this.#apply(frame)
     }
-    if (this.#log.hasEnded) {
+    if (this.log.hasEnded) {
       this.isReady = true
       if (this.isRemote) this.endWith('writer_lost')
     }
@@ -358,7 +354,7 @@ export class Run {
     if (at !== undefined && reported !== undefined && Math.abs(at - reported) < this.#options.maxBytes / 4)
       return
     this.#reportedTaken = at
-    this.publish('taken', { processId: this.#options.processId, at }).catch(() => {})
+    this.log.publish('taken', { processId: this.#options.processId, at }).catch(() => {})
   }
 
   #countCost(): void {

@@ -4,6 +4,8 @@
  * A run stays while somebody uses it: a request, a reader, or the handler's answer that is being written. Then it is idle,
  * and goes after `keepMs`, or sooner where others need the room. Runs without a response have a bound of their own, so that
  * refused and unknown requests evict nobody's data.
+ *
+ * A finished run stays although its shared log is closed: only this process has its cookies, and can serve it during an outage.
  */
 
 import { EventBus } from '../core/bus.ts'
@@ -182,7 +184,9 @@ export class Runs {
   async #open(id: string): Promise<Run> {
     try {
       // The run keeps its bytes itself, so a log that nobody else reads keeps nothing. Nor does it need an epoch of its own.
-      const bus = (await this.#openLog?.(id)) ?? new EventBus({ ringSize: 0, epoch: 'run' })
+      let bus = (await this.#openLog?.(id)) ?? new EventBus({ ringSize: 0, epoch: 'run' })
+      // Another route on the same registry has just finished with this bus.
+      if (bus.closed && this.#openLog) bus = await this.#openLog(id)
       const { maxBytes } = this.#options
       const run = new Run(id, bus, {
         processId: this.processId,
@@ -233,6 +237,7 @@ export class Runs {
       this.#drop(run)
       return
     }
+    run.log.closeIfDone()
     const { keepMs, maxTotalBytes } = this.#options
     this.#idle.set(
       run,
