@@ -41,6 +41,7 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   /**
    * Tells the host about work that outlives the response, such as `after` of Next.js. Called before the handler, with a promise
    * that resolves when the run has finished, followed by the arguments of the request. The promise never rejects.
+   * An exception fails the request. A promise that `waitUntil` returns is not awaited, and its rejection is ignored.
    */
   waitUntil?: ((finished: Promise<void>, request: Req, ...rest: Rest) => unknown) | undefined
 }

@@ -129,7 +129,8 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       await this.#name(run, start, finished.next())
       if (run.end) return errorResponse(run.end as RunErrorCode)
       start.hasCalledHandler = true
-      this.#options.waitUntil?.(finished.next(), request, ...rest)
+      // Not awaited, since it may wait for the run. Its failure must not end the process.
+      Promise.resolve(this.#options.waitUntil?.(finished.next(), request, ...rest)).catch(() => {})
       const response = await this.#callHandler(start, stopped, run.id)
       if (run.end) {
         void response?.body?.cancel().catch(() => {})

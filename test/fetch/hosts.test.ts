@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../src/fetch/index.ts'
 import { scripted } from '../support/fetch-answers.ts'
 import { keyed, outcome } from '../support/fetch-requests.ts'
@@ -40,6 +40,18 @@ test.each(['end', 'fail'] as const)(
     await finished
   },
 )
+
+test('an async waitUntil that rejects affects neither the run nor the process', async () => {
+  const onUnhandled = vi.fn()
+  process.on('unhandledRejection', onUnhandled)
+  onTestFinished(() => void process.off('unhandledRejection', onUnhandled))
+  const route = resumable(() => new Response('text'), {
+    waitUntil: () => Promise.reject(new Error('failed')),
+  })
+  expect(await outcome(route(keyed()))).toBe('200 text')
+  await new Promise(setImmediate)
+  expect(onUnhandled).not.toHaveBeenCalled()
+})
 
 test.each([10, 16_384, 200_000])('a handler may reuse a buffer of %i bytes', async (size) => {
   const buffer = new Uint8Array(size)
