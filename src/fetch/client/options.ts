@@ -36,7 +36,7 @@ const OPTIONS: OptionNames<ResumingFetchOptions> = {
 }
 
 export interface Settings {
-  readonly fetch: typeof fetch | undefined
+  readonly fetch: typeof fetch
   readonly onAbort: 'stop' | 'detach'
   readonly assumeResumable: boolean
   readonly connectTimeoutMs: number
@@ -44,7 +44,7 @@ export interface Settings {
 }
 
 /** Throws `TypeError` or `RangeError` naming the option. */
-export function checkOptions(options: ResumingFetchOptions): Settings {
+export function checkOptions(options: ResumingFetchOptions, defaultFetch: typeof fetch): Settings {
   warnOfMisspelledOptions(options, OPTIONS)
   const onAbort = option(options, 'onAbort', 'string', 'stop')
   if (onAbort !== 'stop' && onAbort !== 'detach') throw new RangeError("onAbort must be 'stop' or 'detach'")
@@ -53,7 +53,7 @@ export function checkOptions(options: ResumingFetchOptions): Settings {
   if (typeof giveUpMs !== 'number') throw wrongType('giveUpMs', 'a number', giveUpMs)
   if (!(giveUpMs >= 0)) throw new RangeError('giveUpMs must be 0 or more')
   return {
-    fetch: option(options, 'fetch', 'function'),
+    fetch: option(options, 'fetch', 'function', defaultFetch),
     onAbort,
     assumeResumable: option(options, 'assumeResumable', 'boolean', false),
     connectTimeoutMs: option(options, 'connectTimeoutMs', 'number', CONNECT_TIMEOUT_MS, 0) || Infinity,

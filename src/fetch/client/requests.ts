@@ -133,7 +133,7 @@ export class RunRequests {
   }
 
   async #sendAs(method: string, command: Command): Promise<Reply> {
-    const { fetch = globalThis.fetch, connectTimeoutMs } = this.#settings
+    const { fetch, connectTimeoutMs } = this.#settings
     const exchange = new Exchange()
     const forgetSignal = onAbort(command.signal, () => exchange.cut())
     exchange.limitTo(command.timeoutMs ?? connectTimeoutMs, 'no response within connectTimeoutMs')

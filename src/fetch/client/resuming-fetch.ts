@@ -1,4 +1,5 @@
 import { Call, type Endpoint } from './call.ts'
+import { GlobalFetch } from './global-fetch.ts'
 import { checkOptions, type ResumingFetchOptions } from './options.ts'
 import { methodOf, RunRequests } from './requests.ts'
 
@@ -26,7 +27,8 @@ const MAX_ENDPOINTS = 1000
  * @throws TypeError or RangeError for an invalid option.
  */
 export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch {
-  const settings = checkOptions(options)
+  const globalFetch = new GlobalFetch()
+  const settings = checkOptions(options, globalFetch.send)
   const endpoints = new Map<string, Endpoint>()
   const stoppers = new Set<() => Promise<void> | undefined>()
 
@@ -40,8 +42,11 @@ export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch
   }
 
   const send: typeof fetch = async (input, init) => {
+    const { bypass } = globalFetch
+    if (bypass) return bypass(input, init)
+    const { fetch } = settings
     const method = methodOf(input, init)
-    if (method !== 'GET' && method !== 'POST') return (settings.fetch ?? fetch)(input, init)
+    if (method !== 'GET' && method !== 'POST') return fetch(input, init)
     const requests = new RunRequests(input, init, settings)
     return new Call(requests, endpointOf(`${method} ${requests.url}`), settings, stoppers).start()
   }
