@@ -4,12 +4,18 @@ import { createServer } from 'node:net'
 import { fileURLToPath } from 'node:url'
 
 /**
- * Starts a private Redis on loopback without persistence, unless `REDIS_URL` names a server.
+ * Starts a private Redis, unless `REDIS_URL` names a server.
  * @returns {Promise<{ url: string, stop(): void }>}
  */
 export async function startRedis() {
-  if (process.env.REDIS_URL) return { url: process.env.REDIS_URL, stop() {} }
+  return process.env.REDIS_URL ? { url: process.env.REDIS_URL, stop() {} } : startPrivateRedis()
+}
 
+/**
+ * Starts a Redis on loopback without persistence.
+ * @returns {Promise<{ url: string, stop(): void }>}
+ */
+export async function startPrivateRedis() {
   const probe = createServer().listen(0, '127.0.0.1')
   await once(probe, 'listening')
   const { port } = probe.address()
