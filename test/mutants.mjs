@@ -19,7 +19,7 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)))
 /** Where the tests are for each part of the source. The first part that a path begins with counts. */
 const TESTS = {
   'src/core/snapshot.ts': ['test/web/snapshot.clock', 'test/state/projection'],
-  'src/core/': ['test/core/', 'test/conformance/event-bus', 'test/conformance/delayed-log'],
+  'src/core/': ['test/core/', 'test/conformance/event-bus', 'test/conformance/memory-log'],
   'src/stream/byte-pump.ts': ['test/stream/byte-pump', 'test/web/', 'test/node/'],
   'src/util/after-turn.ts': ['test/fetch/bounds', 'test/web/body'],
   'src/core/bus-hooks.ts': ['test/core/registry', 'test/web/options', 'test/web/snapshot.clock'],

@@ -1,7 +1,7 @@
 -- Appends a batch of events, all or none, and announces it. See stream.lua for both formats.
 -- ARGV: epoch, maximum entries, time to live, byte limit (0 for none), dedup key, the last ID that is older than the batch,
 -- database, then the JSON of each event.
--- Returns the last ID, or 'epoch' or 'ended' if nothing was appended.
+-- Returns the last ID as text, or 'epoch' or 'ended' if nothing was appended.
 --
 -- Every event comes through here, so this script is on its own and defines no functions.
 
@@ -16,7 +16,7 @@ if no_group then return string.find(no_group, 'NOGROUP', 1, true) and 'epoch' or
 
 -- A batch whose reply was lost is sent again. The first command may have stored it, or may only arrive now, after the second.
 for _, entry in ipairs(redis.call('XREVRANGE', key, '+', '(0-' .. after, 'COUNT', 10000)) do
-  if string.sub(entry[2][4] or '', 1, #mark + 1) == mark .. '.' then return tonumber(string.sub(entry[1], 3)) end
+  if string.sub(entry[2][4] or '', 1, #mark + 1) == mark .. '.' then return string.sub(entry[1], 3) end
 end
 
 -- The bytes of all events that were published so far.
@@ -71,4 +71,4 @@ while cap ~= '0' and total > tonumber(cap) do
 end
 
 if ttl ~= '0' then redis.call('PEXPIRE', key, ttl) end
-return tonumber(last_id)
+return last_id

@@ -26,10 +26,10 @@ const LAST_RENEWAL_MS = 1000
 
 type SyncReply = [
   epoch: string,
-  inheritedId: number,
-  firstId: number,
-  firstIdWithinBytes: number,
-  lastId: number,
+  inheritedId: string,
+  firstId: string,
+  firstIdWithinBytes: string,
+  lastId: string,
   ended: number,
   lastDedupKey: string,
 ]
@@ -75,10 +75,10 @@ export class RedisLog implements SharedLog {
     const [epoch, inheritedId, firstId, firstIdWithinBytes, lastId, ended, lastDedupKey] = reply
     const bounds = {
       epoch,
-      inheritedId,
-      firstId,
-      firstIdWithinBytes,
-      lastId,
+      inheritedId: Number(inheritedId),
+      firstId: Number(firstId),
+      firstIdWithinBytes: Number(firstIdWithinBytes),
+      lastId: Number(lastId),
       ended: ended === 1,
       lastDedupKey,
     }
@@ -91,7 +91,7 @@ export class RedisLog implements SharedLog {
     return bounds
   }
 
-  append({
+  async append({
     epoch,
     dedupKey,
     afterId,
@@ -109,9 +109,8 @@ export class RedisLog implements SharedLog {
       `${afterId}`,
       `${this.#link?.database ?? 0}`,
     ]
-    return this.#deployment.run(scripts().append, [key], settings.concat(events)) as Promise<
-      number | 'epoch' | 'ended'
-    >
+    const reply = await this.#deployment.run(scripts().append, [key], settings.concat(events))
+    return reply === 'epoch' || reply === 'ended' ? reply : Number(reply)
   }
 
   async read(afterId: number, toId: number): Promise<LogEntry[]> {

@@ -29,8 +29,13 @@ local function event_id(entry_id)
   return tonumber(string.match(entry_id, '^0%-(%d+)$'))
 end
 
+-- IDs are returned as text, since client libraries round large integers.
+local function digits(id)
+  return string.format('%.0f', id)
+end
+
 local function entry_id(id)
-  return string.format('0-%.0f', id)
+  return '0-' .. digits(id)
 end
 
 -- Returns the epoch, and the last id that was taken over from an earlier one. Returns nothing where there is none.
@@ -131,7 +136,8 @@ function operations.sync(fresh, known, head, mark, ttl, cap)
   local within = cap == '0' and stream.first or first_within(stream, tonumber(cap))
   local last_entry = entry_at(stream, stream.last)
   local last_mark = last_entry and field(last_entry[2], 'mark') or ''
-  return { epoch, inherited, stream.first, within, stream.last, stream.has_ended and 1 or 0, last_mark }
+  local ended = stream.has_ended and 1 or 0
+  return { epoch, digits(inherited), digits(stream.first), digits(within), digits(stream.last), ended, last_mark }
 end
 
 -- Arguments: the epoch, the database. Returns 'epoch' if the stream has another one, else 'ended'.
@@ -139,7 +145,7 @@ operations['end'] = function(epoch, database)
   local stream = has_epoch(epoch) and describe()
   if not stream then return 'epoch' end
   if not stream.has_ended then
-    local last = string.format('%.0f', stream.last)
+    local last = digits(stream.last)
     redis.call('XADD', key, '1-0', 'end', last)
     redis.pcall('SPUBLISH', key, '[' .. database .. ',"' .. epoch .. '",' .. last .. ',""]')
   end

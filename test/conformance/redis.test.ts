@@ -2,8 +2,9 @@ import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { afterAll, beforeAll, describe } from 'vitest'
 import { createRedisBus, type RedisBus, type RedisClient } from '../../src/redis/index.ts'
+import { node, separateClient, separateIoRedis } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
-import { describeBus } from './suite.ts'
+import { describeBus, describeSharedLog } from './suite.ts'
 
 /** Of a server that runs already. Without it one is started. */
 const { REDIS_URL } = process.env
@@ -57,5 +58,22 @@ describeHere('Redis', () => {
         }
       },
     })
+  })
+})
+
+describeOnRedis('Redis', () => {
+  describeSharedLog('a server of its own, with clients of both libraries', async () => {
+    const server = await RedisServer.start('--appendonly', 'yes')
+    let nodes = 0
+    return {
+      node: (options) =>
+        node(server.url, {
+          client: (nodes++ % 2 ? separateIoRedis : separateClient)(server.url),
+          ...options,
+        }),
+      kill: () => server.kill(),
+      up: () => server.up(),
+      backup: () => server.backup(),
+    }
   })
 })

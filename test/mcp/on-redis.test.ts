@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { createEventStore, isUnknown, numbers, replay, storeNotes } from '../support/mcp.ts'
-import { KEY, lagging, node, pair } from '../support/redis-bus.ts'
+import { KEY, node, pair } from '../support/redis-bus.ts'
+import { meddled } from '../support/redis-client.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 
 const NAMESPACE = 'mcp'
@@ -20,12 +21,17 @@ describeOnRedis('an event store on a Redis bus', () => {
     }
   })
 
-  test('replays on a node that lags what the other one had stored', async () => {
+  test('replays on a node that has missed the announcements what the other one had stored', async () => {
     const server = await RedisServer.start()
     const { bus } = await node(server.url)
-    const behind = await lagging(server)
+    const behind = await node(server.url, {
+      client: meddled(
+        server.url,
+        (args, send) => send(args),
+        () => false,
+      ),
+    })
     const [first] = await storeNotes(createEventStore({ namespace: NAMESPACE, bus }), 'a', ...numbers(0, 9))
-    expect(behind.bus.lastEventId).toBe(0)
     const there = createEventStore({ namespace: NAMESPACE, bus: behind.bus })
     expect((await replay(there, first as string)).notes).toEqual(numbers(1, 9))
   })

@@ -3,21 +3,20 @@ import type { AddressInfo } from 'node:net'
 import { createParser } from 'eventsource-parser'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
-import type { BusEvent, BusLike, Frame } from '../../src/index.ts'
+import type { BusLike, Frame } from '../../src/index.ts'
 import { serveSse } from '../../src/node/index.ts'
 import { ResumableSession } from '../../src/session/index.ts'
 import { read } from '../conformance/world.ts'
 import { complete, range } from '../support/frames.ts'
-import { KEY, lagging, type Node, node, pair, publish } from '../support/redis-bus.ts'
+import { KEY, lagging, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { FakeTransport } from '../support/session-transport.ts'
+import { last, type Node, publish } from '../support/shared-bus.ts'
 import { until, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
 const shared = sharedRedis()
-
-const last = (events: readonly BusEvent[]) => events.at(-1) as BusEvent
 
 /** The address of the bus over HTTP. */
 async function served(bus: BusLike): Promise<string> {

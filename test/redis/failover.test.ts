@@ -4,15 +4,14 @@ import type { RedisBus } from '../../src/redis/index.ts'
 import { rest } from '../conformance/world.ts'
 import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
-import { Follower, KEY, type Node, node, pair, publish, publishTogether } from '../support/redis-bus.ts'
+import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
+import { Follower, last, type Node, publish, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
 const shared = sharedRedis()
-
-const last = (events: readonly BusEvent[]) => events.at(-1) as BusEvent
 
 interface Site {
   readonly primary: RedisServer
@@ -112,33 +111,6 @@ describeOnRedis('a failover to a replica', () => {
       }
     },
   )
-})
-
-describeOnRedis('a restart from an older snapshot', () => {
-  it('keeps what the snapshot has, in a new epoch that can be told from a third', async () => {
-    const server = await RedisServer.start()
-    const [a, b] = await pair(server.url)
-    const epochs = [a.bus.epoch]
-    const kept = await publish(a.bus, 20)
-    for (let restart = 0; restart < 2; restart++) {
-      await server.call('SAVE')
-      await publish(b.bus, 1)
-      await until(() => a.bus.lastEventId > kept.length)
-      await server.kill()
-      await server.up()
-      await until(() => [a, b].every(({ bus }) => !epochs.includes(bus.epoch)), 'a new epoch')
-      epochs.push(a.bus.epoch)
-      kept.push(...(await publish(a.bus, 5)))
-    }
-    const stranger = await node(server.url)
-    for (const { bus } of [a, b, stranger]) {
-      for (const epoch of epochs) {
-        const follower = await new Follower(bus, { lastEventId: 3, epoch }).upTo(last(kept))
-        expect(follower.reasons).toEqual(epoch === bus.epoch ? [] : ['epoch_reset'])
-        expect(follower.events).toEqual(epoch === bus.epoch ? kept.slice(3) : kept)
-      }
-    }
-  })
 })
 
 /** Events that a stream has before it is damaged. */

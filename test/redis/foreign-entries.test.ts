@@ -1,16 +1,14 @@
 import { expect, it, vi } from 'vitest'
-import type { BusEvent } from '../../src/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { range } from '../support/frames.ts'
-import { Follower, KEY, node, pair, publish } from '../support/redis-bus.ts'
+import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
+import { Follower, last, publish } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
 const shared = sharedRedis()
-
-const last = (events: readonly BusEvent[]) => events.at(-1) as BusEvent
 
 describeOnRedis('an entry that no bus wrote', () => {
   const texts: [text: string, report: object][] = [

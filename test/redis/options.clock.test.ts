@@ -1,17 +1,16 @@
-import { Cluster, Redis } from 'ioredis'
-import { createClient, createCluster, RESP_TYPES } from 'redis'
+import { Redis } from 'ioredis'
+import { createClient, RESP_TYPES } from 'redis'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
 import { createRedisBus, type RedisBus, type RedisBusOptions } from '../../src/redis/index.ts'
 import { read } from '../conformance/world.ts'
 import { complete, range } from '../support/frames.ts'
-import { Follower, KEY, node, pair, publish, publishTogether } from '../support/redis-bus.ts'
+import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, type RedisServer, sharedRedis } from '../support/redis-server.ts'
+import { Follower, last, publish, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
-
-const last = (events: readonly BusEvent[]) => events.at(-1) as BusEvent
 
 /** Sockets of the whole process. Other test files may have left some that are about to close. */
 const openSockets = () => process.getActiveResourcesInfo().filter((name) => name === 'TCPSocketWrap').length
@@ -40,6 +39,7 @@ describe('an option of the wrong type or out of its domain', () => {
     ['ringSize', -1, RangeError],
     ['ringSize', '8', TypeError],
     ['maxRingBytes', 0, RangeError],
+    ['maxEventBytes', 0, RangeError],
     ['maxQueued', 0, RangeError],
     ['onDiagnostic', 1, TypeError],
   ]
@@ -51,17 +51,6 @@ describe('an option of the wrong type or out of its domain', () => {
     expect(error).toBeInstanceOf(kind)
     expect(error.message).toContain(name)
     expect(openSockets()).toBeLessThanOrEqual(before)
-  })
-
-  it('is a client of a cluster, in either library: the error says what is needed', async () => {
-    const clusters = [
-      createCluster({ rootNodes: [{ url: 'redis://127.0.0.1' }] }),
-      new Cluster(['redis://127.0.0.1'], { lazyConnect: true }),
-    ]
-    for (const cluster of clusters) {
-      const options = { client: cluster, key: KEY } as unknown as RedisBusOptions
-      await expect(createRedisBus(options)).rejects.toThrow(/^client must be .*redis 5.*ioredis 5/)
-    }
   })
 
   it.each([undefined, null, 1])('is refused where there are no options at all: %j', async (options) => {

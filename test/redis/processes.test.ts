@@ -6,8 +6,9 @@ import { createRedisBus } from '../../src/redis/index.ts'
 import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
 import { Program } from '../support/programs.ts'
-import { Follower, node, publish, saidBy } from '../support/redis-bus.ts'
+import { node } from '../support/redis-bus.ts'
 import { describeOnRedis, type RedisServer, sharedRedis } from '../support/redis-server.ts'
+import { Follower, publish, saidBy } from '../support/shared-bus.ts'
 import { until, within } from '../support/until.ts'
 
 const shared = sharedRedis()
@@ -148,24 +149,21 @@ describeOnRedis('two processes on one Redis', () => {
   })
 })
 
-/** Their commands; a reader that has a stream to read is in `xread`. */
-async function commands(server: RedisServer): Promise<string[]> {
-  return (await server.clients()).map((line) => / cmd=(\S+)/.exec(line)?.[1] as string).sort()
+/** How many channels each connection is subscribed to. */
+async function subscriptions(server: RedisServer): Promise<number[]> {
+  return (await server.clients()).map((line) => Number(/ ssub=(\d+)/.exec(line)?.[1])).sort()
 }
 
 describeOnRedis('the connections of a process', () => {
-  it(`are one that blocks and one for commands, for ${BUSES} buses; none after the last one`, async () => {
+  it(`are one for announcements and one for commands, for ${BUSES} buses; none after the last one`, async () => {
     const server = shared()
     const program = await Program.start('redis/programs/opener.ts', server.url, `${BUSES}`)
     expect(await program.said()).toEqual({ open: BUSES })
-    let seen: string[] = []
-    while (!seen.includes('xread')) seen = await commands(server)
-    expect(seen).toHaveLength(2)
-    expect(seen.filter((command) => command === 'xread')).toHaveLength(1)
+    expect(await subscriptions(server)).toEqual([0, BUSES])
     program.send('close')
     expect(await program.said()).toBe('closed')
     expect(await within(program.over, 'the process to end by itself')).toBe(0)
-    while ((await commands(server)).length > 0);
+    while ((await server.clients()).length > 0);
   })
 
   it('are shared by buses of different clients of one server, and stay until the last of them is closed', async () => {

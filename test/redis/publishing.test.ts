@@ -1,22 +1,21 @@
 import { createClient } from 'redis'
 import { expect, it, vi } from 'vitest'
-import type { BusEvent } from '../../src/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { rest } from '../conformance/world.ts'
 import { complete, range } from '../support/frames.ts'
 import { Program } from '../support/programs.ts'
+import { node, pair } from '../support/redis-bus.ts'
+import { meddled, operationOf } from '../support/redis-client.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
 import {
   Follower,
+  last,
   type Node,
-  node,
   Publisher,
-  pair,
   publish,
   publishTogether,
   saidBy,
-} from '../support/redis-bus.ts'
-import { meddled, operationOf } from '../support/redis-client.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
+} from '../support/shared-bus.ts'
 import { pause, until, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
@@ -25,8 +24,6 @@ const shared = sharedRedis()
 
 /** How many connections are killed under way. */
 const KILLS = Number(process.env.REDIS_KILLS ?? 30)
-
-const last = (events: readonly BusEvent[]) => events.at(-1) as BusEvent
 
 /** Publishes from all of these while something happens; then each event is with each subscriber once, in its order. */
 async function throughout(nodes: readonly Node[], happening: (publishers: Publisher[]) => Promise<void>) {
@@ -164,16 +161,22 @@ describeOnRedis('what is published without waiting', () => {
     const other = await node(server.url, options)
     const follower = new Follower(other.bus)
     let isLost = false
-    const client = meddled(server.url, async (args, send, cut) => {
-      // The one that published has not read it either.
-      if (args[0] === 'XREAD' && !isLost) return new Promise(() => {})
-      if (operationOf(args) !== 'append' || isLost) return send(args)
-      isLost = true
-      await send(args)
-      await Promise.all(range(1, 1500).map((n) => other.bus.publish({ type: 'tock', data: n })))
-      cut()
-      throw new Error('the socket was closed')
-    })
+    let isCut = false
+    const client = meddled(
+      server.url,
+      async (args, send, cut) => {
+        // The one that published has not read it either.
+        if (args[0] === 'XRANGE' && !isCut) throw new Error('TRYAGAIN later')
+        if (operationOf(args) !== 'append' || isLost) return send(args)
+        isLost = true
+        await send(args)
+        await Promise.all(range(1, 1500).map((n) => other.bus.publish({ type: 'tock', data: n })))
+        cut()
+        isCut = true
+        throw new Error('the socket was closed')
+      },
+      () => isCut,
+    )
     const { bus } = await node(server.url, { ...options, client })
     await expect(bus.publish({ type: 'tick' })).rejects.toMatchObject({ code: 'backend_unavailable' })
     await follower.upTo(last(await publish(bus, 1)))
@@ -230,21 +233,22 @@ describeOnRedis('the end of a bus', () => {
 
   it('is confirmed though the connection is cut right after its recording', async () => {
     const server = shared()
-    let isEnding = false
     let isCut = false
-    const client = meddled(server.url, async (args, send, cut) => {
-      const answer = await send(args)
-      // The node does not hear of its end before the cut.
-      if (args[0] === 'XREAD' && isEnding) await until(() => isCut)
-      if (operationOf(args) === 'end' && !isCut) {
-        isCut = true
-        cut()
-      }
-      return answer
-    })
+    const client = meddled(
+      server.url,
+      async (args, send, cut) => {
+        const answer = await send(args)
+        if (operationOf(args) === 'end' && !isCut) {
+          isCut = true
+          cut()
+          throw new Error('the socket was closed')
+        }
+        return answer
+      },
+      () => false,
+    )
     const [one, other] = [await node(server.url, { client }), await node(server.url)]
     await publish(one.bus, 2)
-    isEnding = true
     await one.bus.end()
     expect([isCut, one.bus.ended]).toEqual([true, true])
     await until(() => other.bus.ended)

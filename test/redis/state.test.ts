@@ -5,11 +5,11 @@ import { createProjection, type Snapshot } from '../../src/state/index.ts'
 import type { SseStreamOptions } from '../../src/web/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
-import { Watched } from '../support/garbage.ts'
 import type { Stream } from '../support/http-client.ts'
 import { web } from '../support/http-surfaces.ts'
-import { KEY, lagging, node, pair, publish, publishTogether } from '../support/redis-bus.ts'
+import { KEY, lagging, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
+import { publish, publishTogether } from '../support/shared-bus.ts'
 import { pause, until } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
@@ -129,36 +129,6 @@ describeOnRedis('a projection on Redis', () => {
     expect(projection.value).toEqual(range(1, head))
   })
 
-  it('has its state stored when the bus is closed, however short the life of the process is', async () => {
-    const server = shared()
-    for (let run = 1; run <= 3; run++) {
-      const { bus } = await node(server.url, { ringSize: 5 })
-      const projection = createProjection(bus, { ...ids, storeAs: 'ids' })
-      await projection.ready
-      await publishTogether(bus, 1100)
-      expect(projection.value).toEqual(range(1, run * 1100))
-      await bus.close()
-    }
-  })
-
-  it.each(['the bus', 'the projection and then the bus'])('calls `save` when %s is closed', async (what) => {
-    const { bus } = await node(shared().url)
-    const save = vi.fn()
-    const projection = createProjection(bus, { ...ids, load: () => null, save })
-    await projection.ready
-    await publish(bus, 2)
-    if (what !== 'the bus') projection.close()
-    await bus.close()
-    expect(save).toHaveBeenLastCalledWith({ data: [1, 2], lastEventId: 2, epoch: bus.epoch })
-  })
-
-  it('does not keep a bus from closing while `save` hangs', async () => {
-    const { bus } = await node(shared().url, { timeoutMs: 1000 })
-    const load = () => ({ data: [0], lastEventId: 0 })
-    await createProjection(bus, { ...ids, load, save: () => new Promise(() => {}) }).ready
-    await expect(bus.close()).resolves.toBeUndefined()
-  })
-
   it('does not keep a bus from closing while Redis hangs', async () => {
     const server = await RedisServer.start()
     const { bus } = await node(server.url, { timeoutMs: 100 })
@@ -168,27 +138,6 @@ describeOnRedis('a projection on Redis', () => {
     server.pause()
     // Long before the connection is taken for dead.
     await expect(Promise.race([bus.close(), pause(10_000).then(() => 'late')])).resolves.toBeUndefined()
-  })
-
-  it('stores no initial state, since the next version may have another one', async () => {
-    const server = shared()
-    for (const initial of [[], [7]]) {
-      const { bus } = await node(server.url)
-      const projection = createProjection(bus, { ...ids, initial, storeAs: 'ids' })
-      await projection.ready
-      expect(projection.value).toEqual(initial)
-      await bus.close()
-    }
-  })
-
-  it('asks `load` if the stored state is too old', async () => {
-    const { bus } = await node(shared().url, { ringSize: 5 })
-    await bus.saveState('ids', { data: [], lastEventId: 0, epoch: bus.epoch })
-    const head = last(await publishTogether(bus, 1200))
-    const load = () => ({ data: range(1, head), lastEventId: head })
-    const projection = createProjection(bus, { ...ids, storeAs: 'ids', load })
-    await projection.ready
-    expect(projection.value).toEqual(range(1, head))
   })
 
   it('asks `load` if the stream has begun anew', async () => {
@@ -238,15 +187,24 @@ describeOnRedis('a projection on Redis', () => {
     expect(projection.value).toEqual([0, 1, 2, 3])
   })
 
-  it('says which key it cannot read, and goes on when that is gone', async () => {
-    const server = shared()
-    const { bus } = await node(server.url)
-    await server.call('SET', STATES, 'x')
-    const projection = createProjection(bus, { ...ids, storeAs: 'ids' })
-    await expect(projection.ready).rejects.toThrow(STATES)
-    await server.call('DEL', STATES)
-    await projection.ready
-  })
+  it.each(['before', 'after'])(
+    'shares nothing with a bus that is named like its hash, and opened %s it',
+    async (when) => {
+      const server = shared()
+      const options = { ttlMs: 3000, ringSize: 5 }
+      const odd = when === 'before' ? await node(server.url, { key: STATES }) : undefined
+      for (let run = 1; run <= 2; run++) {
+        const { bus } = await node(server.url, options)
+        const projection = createProjection(bus, { ...ids, storeAs: 'ids' })
+        await projection.ready
+        await publishTogether(bus, 1100)
+        expect(projection.value).toEqual(range(1, run * 1100))
+        await bus.close()
+      }
+      if (odd) expect([last(await publish(odd.bus, 1)), await server.call('PTTL', STATES)]).toEqual([1, -1])
+      else await expect(node(server.url, { key: STATES })).rejects.toMatchObject({ code: 'key_conflict' })
+    },
+  )
 
   it('goes on from its saved state after a failover that has lost events', async () => {
     const primary = await RedisServer.start()
@@ -271,14 +229,6 @@ describeOnRedis('a projection on Redis', () => {
     await until(() => projection.epoch !== epoch && projection.lastEventId === head + 2)
     expect(projection.value).toEqual(range(1, head + 2))
     await shows(await open(bus, projection), range(1, head + 2))
-  })
-
-  it('without `load` is told at once that it will need it', async () => {
-    const { bus, reports } = await node(shared().url)
-    createProjection(bus, { ...ids, load: () => null })
-    expect(reports).toEqual([])
-    createProjection(bus, ids)
-    expect(reports).toMatchObject([{ type: 'callback_error', error: { code: 'state_not_stored' } }])
   })
 
   it('loads its state again after a gap, or ends', async () => {
@@ -306,30 +256,15 @@ describeOnRedis('a projection on Redis', () => {
 })
 
 describeOnRedis('a stored state', () => {
-  it('leaves nothing in the bus of how its saving went', async () => {
-    const { bus } = await node(shared().url)
-    const watched = new Watched()
-    const toJSON = () => {
-      throw watched.payload()
-    }
-    await bus.saveState('ids', { data: { toJSON }, lastEventId: 0, epoch: bus.epoch }).catch(() => {})
-    expect(await watched.alive()).toEqual([])
-  })
-
-  it('is never replaced by an older one, nor by one of another epoch', async () => {
+  it('is not replaced by one of a stream that is gone', async () => {
     const server = shared()
-    const [a, b] = await pair(server.url)
-    await publish(a.bus, 3)
-    await b.bus.catchUp()
-    const { epoch } = a.bus
-    const newer = { data: 'newer', lastEventId: 3, epoch }
-    await a.bus.saveState('odd :\n{name}', newer)
-    await b.bus.saveState('odd :\n{name}', { data: 'older', lastEventId: 2, epoch })
-    await b.bus.saveState('odd :\n{name}', { data: 'foreign', lastEventId: 9, epoch: 'e0' })
-    expect(await b.bus.loadState('odd :\n{name}')).toEqual(newer)
+    const { bus } = await node(server.url)
+    await publish(bus, 4)
+    const stored = { data: 'stored', lastEventId: 3, epoch: bus.epoch }
+    await bus.saveState('ids', stored)
     await server.call('DEL', KEY)
-    // No node has noticed yet.
-    await b.bus.saveState('odd :\n{name}', { data: 'gone', lastEventId: 4, epoch })
-    expect(await b.bus.loadState('odd :\n{name}')).toEqual(newer)
+    // The bus has not noticed yet.
+    await bus.saveState('ids', { ...stored, data: 'gone', lastEventId: 4 })
+    expect(await bus.loadState('ids')).toEqual(stored)
   })
 })

@@ -4,9 +4,10 @@ import { AwaitService, handleEvents } from '../../src/router/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { read, rest } from '../conformance/world.ts'
 import { complete, DONE, range, resync } from '../support/frames.ts'
-import { Follower, KEY, lagging, node, publish, publishTogether } from '../support/redis-bus.ts'
+import { KEY, lagging, node } from '../support/redis-bus.ts'
 import { meddled } from '../support/redis-client.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
+import { Follower, publish, publishTogether } from '../support/shared-bus.ts'
 import { until, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

@@ -1,32 +1,13 @@
-/** Nodes of one bus on a test's own Redis, and readers that keep books of what they are given. */
+/** Buses on a test's own Redis. */
 
 import { Redis, type RedisOptions } from 'ioredis'
 import { createClient } from 'redis'
-import { onTestFinished } from 'vitest'
-import type { BusEvent, Frame, StateResyncRequired, SubscribeOptions } from '../../src/index.ts'
-import {
-  createRedisBus,
-  type RedisBus,
-  type RedisBusOptions,
-  type RedisClient,
-  type RedisDiagnostic,
-} from '../../src/redis/index.ts'
-import { Ledger } from './ledger.ts'
+import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../src/redis/index.ts'
 import { meddled } from './redis-client.ts'
 import type { RedisServer } from './redis-server.ts'
-import { until } from './until.ts'
+import { type Node, openNode } from './shared-bus.ts'
 
 export const KEY = 'bus'
-
-/** Milliseconds a test waits for what must come; nothing is asserted of how long it takes. */
-const PATIENCE = 20_000
-
-export interface Node {
-  readonly bus: RedisBus
-  readonly reports: RedisDiagnostic[]
-  /** Types of what was reported of the backend, in order. */
-  readonly changes: string[]
-}
 
 /** A client of `redis` that shares its connections with no other, as if it were of another process. */
 export function separateClient(url: string): RedisClient {
@@ -51,26 +32,12 @@ let clients = 0
 
 /** A node with connections of its own, as if it were a process. Closed after the test. */
 export async function node(url: string, options: Partial<RedisBusOptions> = {}): Promise<Node> {
-  const reports: RedisDiagnostic[] = []
-  const client = options.client ?? separateClient(url)
-  const all = {
-    key: KEY,
-    onDiagnostic: (report: RedisDiagnostic) => reports.push(report),
-    ...options,
-    client,
-  }
-  // Connects first, so that a short time-out is not spent on that.
-  const first = options.timeoutMs ? await createRedisBus({ client, key: all.key }) : undefined
-  const bus = await createRedisBus(all)
+  const { client = separateClient(url), key = KEY } = options
+  // Connects first, so that a short timeout is not spent on that.
+  const first = options.timeoutMs ? await createRedisBus({ client, key }) : undefined
+  const opened = await openNode((all) => createRedisBus({ ...all, client, key }), options)
   await first?.close()
-  onTestFinished(() => bus.close({ drain: false }))
-  return {
-    bus,
-    reports,
-    get changes() {
-      return reports.map(({ type }) => type).filter((type) => type.startsWith('backend_'))
-    },
-  }
+  return opened
 }
 
 /** Two of them on the same stream, one with each client library. */
@@ -79,7 +46,7 @@ export async function pair(url: string, options: Partial<RedisBusOptions> = {}):
 }
 
 export interface LaggingNode extends Node {
-  /** Hears of nothing that is published from now on, though what it asks is answered at once. */
+  /** Gets no event that is published from now on, though its other requests succeed. */
   hold(): void
   release(): void
 }
@@ -89,147 +56,26 @@ export async function lagging(
   server: RedisServer,
   options: Partial<RedisBusOptions> = {},
 ): Promise<LaggingNode> {
-  let release = () => {}
-  let released = Promise.resolve()
-  const hold = () => {
-    released = new Promise((resolve) => {
-      release = resolve
-    })
-  }
-  hold()
-  const client = meddled(server.url, async (args, send) => {
-    const answer = await send(args)
-    if (args[0] === 'XREAD') await released
-    return answer
+  let isHeld = true
+  let opened: Node | undefined
+  const client = meddled(
+    server.url,
+    async (args, send) => {
+      const isAhead = args[0] === 'XRANGE' && Number(args[2]?.slice(2)) > (opened?.bus.lastEventId ?? 0)
+      if (isHeld && isAhead) throw new Error('TRYAGAIN later')
+      return send(args)
+    },
+    () => !isHeld,
+  )
+  opened = await node(server.url, { client, ...options })
+  const { bus } = opened
+  return Object.assign(opened, {
+    hold() {
+      isHeld = true
+    },
+    release() {
+      isHeld = false
+      bus.catchUp().catch(() => {})
+    },
   })
-  return Object.assign(await node(server.url, { client, ...options }), { hold, release: () => release() })
-}
-
-/** Publishes one after the other, and returns the events. */
-export async function publish(bus: RedisBus, count: number): Promise<BusEvent[]> {
-  const events: BusEvent[] = []
-  for (let n = 0; n < count; n++) {
-    const event = await bus.publish({ type: 'tick', data: n })
-    if (event === undefined) throw new Error('the bus refused a plain event')
-    events.push(event)
-  }
-  return events
-}
-
-/** Publishes without waiting in between, and returns the events. */
-export async function publishTogether(bus: RedisBus, count: number): Promise<BusEvent[]> {
-  const publishes = Array.from({ length: count }, (_, n) => bus.publish({ type: 'tick', data: n + 1 }))
-  return (await Promise.all(publishes)) as BusEvent[]
-}
-
-/** Reads one subscription to its end. Whatever contradicts the books is kept, and thrown at whoever asks. */
-export class Follower {
-  readonly events: BusEvent[] = []
-  readonly resyncs: StateResyncRequired['data'][] = []
-  isOver = false
-  /** Resolves when the subscription has ended. */
-  readonly over: Promise<void>
-  readonly #bus: RedisBus
-  readonly #ledger: Ledger
-  #fault: unknown
-
-  constructor(bus: RedisBus, options: SubscribeOptions = {}) {
-    const { lastEventId = bus.lastEventId, epoch = bus.epoch } = options
-    this.#bus = bus
-    this.#ledger = new Ledger(epoch, lastEventId + 1, { resyncAnywhere: true })
-    this.#ledger.opened({ replay: options.lastEventId !== undefined })
-    this.over = this.#read(bus.subscribe({ maxQueued: Infinity, ...options }))
-  }
-
-  get cursor() {
-    return this.#ledger.cursor
-  }
-
-  /** Reasons of the resyncs. */
-  get reasons(): string[] {
-    return this.resyncs.map(({ reason }) => reason)
-  }
-
-  /** Settles when it has, or was told that it lacks, everything up to this event of the epoch that its node is in. */
-  async upTo(event: BusEvent): Promise<this> {
-    const isThere = () => {
-      if (this.#fault !== undefined) throw this.#fault
-      return this.cursor.epoch === this.#bus.epoch && this.cursor.lastEventId >= event.id
-    }
-    await until(isThere, `event ${event.id}, after ${JSON.stringify(this.cursor)}`, PATIENCE).catch(
-      (error) => {
-        error.message += ` now ${JSON.stringify(this.cursor)}`
-        throw error
-      },
-    )
-    return this
-  }
-
-  async #read(frames: AsyncIterable<Frame>): Promise<void> {
-    try {
-      for await (const frame of frames) {
-        this.#ledger.enter(frame)
-        if (frame.type === 'state_resync_required') this.resyncs.push((frame as StateResyncRequired).data)
-        else if (frame.id !== undefined) this.events.push(frame as BusEvent)
-      }
-    } catch (fault) {
-      this.#fault = fault
-    }
-    this.isOver = true
-  }
-}
-
-/** Publishes a hundred at a time, without a pause, until it is told to stop; says what was acknowledged. */
-export class Publisher {
-  readonly acknowledged: BusEvent[] = []
-  readonly errors: unknown[] = []
-  published = 0
-  readonly #bus: RedisBus
-  readonly #name: string
-  readonly #burst: number
-  #isStopped = false
-  readonly #run: Promise<void>
-
-  constructor({ bus }: Node, name: string, burst = 100) {
-    this.#bus = bus
-    this.#name = name
-    this.#burst = burst
-    this.#run = this.#publish()
-    onTestFinished(() => this.stop())
-  }
-
-  /** Settles when so many more were acknowledged. */
-  async more(count: number): Promise<void> {
-    const goal = this.acknowledged.length + count
-    await until(() => this.acknowledged.length >= goal, `${goal} of ${this.#name} to be stored`, PATIENCE)
-  }
-
-  /** Settles when what is on its way was acknowledged or refused. */
-  async stop(): Promise<void> {
-    this.#isStopped = true
-    await this.#run
-  }
-
-  async #publish(): Promise<void> {
-    while (!this.#isStopped) {
-      const burst = Array.from({ length: this.#burst }, () =>
-        this.#bus.publish({ type: 'said', data: { by: this.#name, n: ++this.published } }).then(
-          (event) => {
-            if (event !== undefined) this.acknowledged.push(event)
-          },
-          (error) => {
-            this.errors.push(error)
-          },
-        ),
-      )
-      await Promise.all(burst)
-    }
-  }
-}
-
-/** What one publisher said, as somebody was given it. */
-export function saidBy(name: string, events: readonly BusEvent[]): number[] {
-  return events
-    .map(({ data }) => data as { by?: string; n?: number } | null)
-    .flatMap((data) => (data?.by === name && data.n !== undefined ? [data.n] : []))
 }

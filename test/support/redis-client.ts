@@ -10,7 +10,8 @@ type Meddle = (args: readonly string[], send: Send, cut: () => void) => Promise<
 
 let clients = 0
 
-export function meddled(url: string, meddle: Meddle): RedisClient {
+/** Announcements are lost while `hears` returns false. */
+export function meddled(url: string, meddle: Meddle, hears = () => true): RedisClient {
   const model = createClient({ url: `${url}?meddled=${++clients}` })
   return {
     options: model.options,
@@ -21,12 +22,15 @@ export function meddled(url: string, meddle: Meddle): RedisClient {
     duplicate(overrides): RedisClient {
       const client = model.duplicate(overrides)
       const send = client.sendCommand.bind(client)
+      const subscribe = client.sSubscribe.bind(client)
       let cut = () => {}
       void client.on('connect', () => {
         // Whatever the client calls its socket, the server knows the connection.
         cut = () => void send(['CLIENT', 'KILL', 'TYPE', 'normal', 'SKIPME', 'no']).catch(() => {})
       })
       return Object.assign(client, {
+        sSubscribe: (key: string, listener: (message: string, channel: string) => void) =>
+          subscribe(key, (message, channel) => hears() && listener(message, channel)),
         sendCommand: (args: readonly string[], options?: object) =>
           meddle(args, (changed) => send([...changed], options as never), cut),
       }) as unknown as RedisClient

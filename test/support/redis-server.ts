@@ -4,7 +4,7 @@
  */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -148,8 +148,15 @@ export class RedisServer {
     this.#process?.kill('SIGCONT')
   }
 
-  forget(): void {
-    for (const name of readdirSync(this.#directory)) rmSync(join(this.#directory, name), { recursive: true })
+  /** Copies its files. The returned function puts them back, and is called while the server is down. */
+  backup(): () => void {
+    const copy = mkdtempSync(join(tmpdir(), 'resumable-bus-redis-'))
+    onTestFinished(() => rmSync(copy, { recursive: true }))
+    cpSync(this.#directory, copy, { recursive: true })
+    return () => {
+      rmSync(this.#directory, { recursive: true })
+      cpSync(copy, this.#directory, { recursive: true })
+    }
   }
 
   async end(): Promise<void> {

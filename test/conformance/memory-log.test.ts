@@ -1,0 +1,39 @@
+import { createLogBus, type LogBus, type LogBusOptions } from '../../src/log/index.ts'
+import { MemoryServer } from '../support/memory-log.ts'
+import { openNode } from '../support/shared-bus.ts'
+import { describeBus, describeSharedLog } from './suite.ts'
+
+const busOn = (server: MemoryServer, options: LogBusOptions) =>
+  createLogBus(server.log(options.maxRingBytes), options)
+
+for (const hint of ['entries', 'change'] as const) {
+  describeBus(`a bus on a log in memory, with hints of ${hint}`, {
+    supports: ['ring figures', 'several nodes'],
+    async open(options) {
+      const server = new MemoryServer({ hint: () => hint })
+      const buses: LogBus[] = []
+      const another = async () => {
+        const bus = await busOn(server, options)
+        buses.push(bus)
+        return bus
+      }
+      const close = async () => void (await Promise.all(buses.map((bus) => bus.close({ drain: false }))))
+      return { bus: await another(), another, close }
+    },
+  })
+}
+
+describeSharedLog('a log in memory', async () => {
+  const server = new MemoryServer()
+  return {
+    node: (options) => openNode((all) => busOn(server, all), options),
+    kill: async () => server.kill(),
+    up: async () => server.up(),
+    backup() {
+      const copy = structuredClone(server.stored)
+      return () => {
+        server.stored = copy
+      }
+    },
+  }
+})

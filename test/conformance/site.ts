@@ -1,0 +1,18 @@
+import type { LogBusOptions } from '../../src/log/index.ts'
+import type { Node } from '../support/shared-bus.ts'
+
+/** A backend of one test's own, with one log. It keeps what it has confirmed, unless a backup is restored. */
+export interface Site {
+  /** A bus on the log with connections of its own, as if in another process. Closed after the test. */
+  node(options?: LogBusOptions): Promise<Node>
+  kill(): Promise<void>
+  up(): Promise<void>
+  /** Copies what is stored now. The returned function restores the copy, and is called between `kill` and `up`. */
+  backup(): () => void
+}
+
+export type StartSite = () => Promise<Site>
+
+export async function pairOn(site: Site, options?: LogBusOptions): Promise<[Node, Node]> {
+  return [await site.node(options), await site.node(options)]
+}
