@@ -71,6 +71,7 @@ function discover(client: RedisClient): PlainClient | Promise<PlainClient> {
       ) as IoRedisCluster
       const anyPrimary = () => {
         const primaries = cluster.nodes('master')
+        if (primaries.length === 0) throw new Error('the Redis Cluster announces no primary with an address')
         return primaries[Math.floor(Math.random() * primaries.length)]
       }
       return briefly(cluster, anyPrimary, () => cluster.disconnect())

@@ -127,10 +127,10 @@ function operations.sync(fresh, known, head, mark, ttl, cap)
       epoch = nil
     end
   end
-  stream = stream or { first = 1, last = 0 }
   if not epoch then
-    epoch, inherited = fresh, stream.last
+    epoch, inherited = fresh, stream and stream.last or 0
     redis.call('XGROUP', 'CREATE', key, 'epoch:' .. epoch, entry_id(inherited), 'MKSTREAM')
+    stream = describe()
   end
   if ttl ~= '0' then redis.call('PEXPIRE', key, ttl) end
   local within = cap == '0' and stream.first or first_within(stream, tonumber(cap))

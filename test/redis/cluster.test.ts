@@ -1,0 +1,138 @@
+import { createClient } from 'redis'
+import { expect, it, vi } from 'vitest'
+import { createRedisBus, type RedisClient } from '../../src/redis/index.ts'
+import { createProjection } from '../../src/state/index.ts'
+import { checkBus } from '../../src/testing/index.ts'
+import { range } from '../support/frames.ts'
+import { node, withoutSweep } from '../support/redis-bus.ts'
+import { RedisCluster } from '../support/redis-cluster.ts'
+import { RoomLoad } from '../support/redis-rooms.ts'
+import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
+import { Follower, last, publish } from '../support/shared-bus.ts'
+
+vi.setConfig({ testTimeout: 120_000 })
+
+const keys = range(1, 12).map((n) => `room:${n}`)
+const count = { initial: 0, reduce: (state: number) => state + 1, storeAs: 'count' }
+
+function clientsOf(cluster: RedisCluster, auth = {}): RedisClient[] {
+  const url = (cluster.nodes[0] as RedisServer).url
+  return [
+    cluster.nodeRedis({ defaults: auth }),
+    cluster.ioRedis({ redisOptions: auth }),
+    createClient({ url, ...auth }),
+  ]
+}
+
+async function anotherPrimary(cluster: RedisCluster, key: string): Promise<RedisServer> {
+  const owner = await cluster.primaryOf(key)
+  return (await cluster.primaries()).find((primary) => primary !== owner) as RedisServer
+}
+
+describeOnRedis('Redis Cluster', () => {
+  it('carries rooms on every node, with a cluster client of either library and with an ordinary one', async () => {
+    const cluster = await RedisCluster.start()
+    const clients = clientsOf(cluster)
+    for (const key of [...keys, '{user:1}:inbox', 'odd{', '🙂']) {
+      const nodes = await Promise.all(clients.map((client) => node('', { client, key })))
+      const followers = nodes.map(({ bus }) => new Follower(bus))
+      const events = []
+      for (const { bus } of nodes) events.push(...(await publish(bus, 2)))
+      for (const follower of followers) expect((await follower.upTo(last(events))).events).toEqual(events)
+      expect(nodes.flatMap(({ reports }) => reports)).toEqual([])
+    }
+    for (const primary of await cluster.primaries()) expect(await primary.call('DBSIZE')).toBeGreaterThan(0)
+    let logs = 0
+    const open = (options: object) =>
+      createRedisBus({ ...options, client: clients[logs % 3] as RedisClient, key: `check:${logs++}` })
+    await checkBus(open, { numRuns: 30, seed: 1, timeout: 10_000 })
+  })
+
+  it.each([1, 3])('stores states in the slot of their stream, with %d primaries', async (primaries) => {
+    const clients = clientsOf(
+      await RedisCluster.start({ primaries, options: ['--cluster-announce-ip', '127.0.0.1'] }),
+    )
+    for (const key of ['room', '{tag}room']) {
+      for (const [run, client] of clients.entries()) {
+        const { bus } = await node('', { client, key, ringSize: 1, ttlMs: 60_000 })
+        const projection = createProjection(bus, count)
+        await projection.ready
+        await publish(bus, 3)
+        expect(projection.value).toBe(3 * (run + 1))
+        await bus.close()
+      }
+    }
+    const { bus } = await node('', { client: clients[0] as RedisClient, key: 'odd}' })
+    await expect(bus.loadState('count')).rejects.toMatchObject({ code: 'key_conflict' })
+  })
+
+  it('follows a room that only listens to its new node', async () => {
+    withoutSweep()
+    const cluster = await RedisCluster.start()
+    const [key = ''] = keys
+    const listeners = await Promise.all(clientsOf(cluster).map((client) => node('', { client, key })))
+    const followers = listeners.map(({ bus }) => new Follower(bus))
+    const { bus } = await node('', { client: cluster.nodeRedis(), key })
+    for (let move = 0; move < 3; move++) {
+      await cluster.moveSlot(key, await anotherPrimary(cluster, key), {
+        whileMigrating: () => publish(bus, 1),
+      })
+      const event = last(await publish(bus, 1))
+      for (const follower of followers) expect((await follower.upTo(event)).resyncs).toEqual([])
+    }
+    expect(listeners.flatMap(({ reports }) => reports)).toEqual([])
+  })
+
+  it('names the missing permission for channels, without which a cluster cannot work', async () => {
+    const cluster = await RedisCluster.start({ options: ['--user', 'app', 'on', '>word', '~*', '+@all'] })
+    for (const client of clientsOf(cluster, { username: 'app', password: 'word' }).slice(0, 2)) {
+      await expect(node('', { client })).rejects.toMatchObject({
+        code: 'permission_denied',
+        message: expect.stringContaining('channel'),
+      })
+    }
+  })
+
+  it('applies the address map and the key prefix of the client', async () => {
+    const cluster = await RedisCluster.start({ primaries: 1 })
+    const server = cluster.nodes[0] as RedisServer
+    await server.call('CONFIG', 'SET', 'cluster-announce-port', '1')
+    const map = { '127.0.0.1:1': { host: '127.0.0.1', port: server.port } }
+    await server.call('CONFIG', 'SET', 'cluster-announce-ip', '127.0.0.1')
+    const clients = [
+      cluster.nodeRedis({ nodeAddressMap: map, keyPrefix: 'app:' }),
+      cluster.ioRedis({ natMap: map, keyPrefix: 'app:' }),
+    ]
+    for (const client of clients) await publish((await node('', { client })).bus, 1)
+    expect(await server.call('XLEN', 'app:bus')).toBe(2)
+  })
+
+  it('loses nothing under load while slots move and subscriber connections drop', async () => {
+    const cluster = await RedisCluster.start({ replicas: 1, nodeTimeoutMs: 5000 })
+    const load = await RoomLoad.start('cluster', { ports: [(cluster.nodes[0] as RedisServer).port], keys })
+    for (const key of keys.slice(0, 4)) {
+      await cluster.moveSlot(key, await anotherPrimary(cluster, key), {
+        whileMigrating: () => load.progress(),
+      })
+      await load.progress()
+    }
+    for (const primary of await cluster.primaries()) {
+      await primary.call('CLIENT', 'KILL', 'TYPE', 'pubsub')
+      await load.progress()
+    }
+    expect(await load.check((key) => cluster.primaryOf(key))).toEqual([])
+  })
+
+  it('has no duplicate and no silent gap under load when a primary dies, even the only one that the client names', async () => {
+    const cluster = await RedisCluster.start({ replicas: 1 })
+    const [key = ''] = keys
+    const primary = await cluster.primaryOf(key)
+    const load = await RoomLoad.start('cluster', { ports: [primary.port], keys })
+    // The replica falls behind, so that acknowledged events are lost with the primary.
+    await primary.call('ACL', 'SETUSER', 'default', '-psync', '-sync')
+    await primary.call('CLIENT', 'KILL', 'TYPE', 'replica')
+    await load.progress()
+    await cluster.killPrimary(key)
+    expect(await load.check((one) => cluster.primaryOf(one))).toContain(key)
+  })
+})
