@@ -2,8 +2,7 @@
 
 import { checkSignal, option } from '../util/check.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
-import type { SseHttpError } from './errors.ts'
-import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS } from './retry-policy.ts'
+import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type SseRetry } from './retry-policy.ts'
 
 /** One SSE block, as `EventSource` would dispatch it. */
 export interface SseBlock {
@@ -23,19 +22,6 @@ export interface SseOpen {
   readonly headers: Headers
   /** The last event ID that was sent with the request. */
   readonly cursor: string | undefined
-}
-
-/** Describes the retry after a lost or failed connection. */
-export interface SseRetry {
-  /** The attempt number since the last successful connection, starting at 1. */
-  readonly attempt: number
-  /** Milliseconds until the next request. */
-  readonly delayMs: number
-  /**
-   * An {@link SseHttpError} for an error response, an error with the server's `code` for a `stream_error`, or the error
-   * from `fetch` or the body. Undefined if the body ended normally, which is how some runtimes report a disconnect.
-   */
-  readonly error: unknown
 }
 
 export interface SseOptions {

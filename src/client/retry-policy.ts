@@ -9,7 +9,6 @@ import { onAbort } from '../util/on-abort.ts'
 import { after, now } from '../util/timer.ts'
 import { onBrowserWake } from './browser-wake.ts'
 import { callSafely } from './call-safely.ts'
-import type { SseRetry } from './options.ts'
 import { isFinalStatus } from './refusal.ts'
 import { type ConnectionResult, type RetryOptions, RetrySchedule } from './retry-schedule.ts'
 
@@ -18,6 +17,19 @@ export const NOT_FOUND_GRACE_MS = 10_000
 
 /** An attempt counts for at most this long towards `giveUpMs`. A device that slept may need a moment to find its network. */
 const MAX_ATTEMPT_MS = 30_000
+
+/** Describes the retry after a lost or failed connection. */
+export interface SseRetry {
+  /** The attempt number since the last successful connection, starting at 1. */
+  readonly attempt: number
+  /** Milliseconds until the next request. */
+  readonly delayMs: number
+  /**
+   * An `SseHttpError` for an error response, an error with the server's `code` for a `stream_error`, or the error
+   * from `fetch` or the body. Undefined if the body ended normally, which is how some runtimes report a disconnect.
+   */
+  readonly error: unknown
+}
 
 export interface RetryPolicyOptions extends RetryOptions {
   /** How long attempts may fail in a row. Default: no limit. */

@@ -7,13 +7,21 @@
  */
 
 import type { BusHooks } from './bus-hooks.ts'
-import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
+import type { CloseOptions } from './bus-like.ts'
+import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
 import { type Kept, keptOf } from './encoding-cache.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
 import type { BusEvent, ControlFrame, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
 import type { EventRing } from './ring.ts'
-import type { BusSubscription } from './subscription.ts'
+
+/** A subscription, as far as its bus needs it. */
+export interface Subscriber {
+  readonly stats: SubscriberStats
+  /** Called with each live event that may concern it. */
+  offer(event: BusEvent, bytes: number): void
+  close(options: CloseOptions): void
+}
 
 export interface CoreOptions {
   readonly maxSubscribers: number
@@ -25,16 +33,16 @@ export class BusCore implements BusHooks {
   flush: () => void = nothingToFlush
   /** The events in memory. A bus on a shared log replaces it after a gap. */
   ring: EventRing
-  readonly subscribers = new Set<BusSubscription>()
+  readonly subscribers = new Set<Subscriber>()
   readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */
   fannedOutId = 0
   /** The bus was closed with `drain: false`: no subscription, also none that was evicted before, hands out what it buffers. */
   isDiscarded = false
   /** Subscribers whose filter carries no index. They are offered every event. */
-  readonly #unindexed = new Set<BusSubscription>()
+  readonly #unindexed = new Set<Subscriber>()
   /** `#unindexed` as an array, since a walk over the set takes twice as long. Made anew after somebody joined or left. */
-  #unindexedList: readonly BusSubscription[] | undefined
+  #unindexedList: readonly Subscriber[] | undefined
   /** The indexes of the other subscribers, by the factory that their filters share. */
   readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
   readonly #closeListeners = new Set<(hadEnded: boolean) => void>()
@@ -82,7 +90,7 @@ export class BusCore implements BusHooks {
     this.report(rejection)
   }
 
-  add(subscriber: BusSubscription, filter: Filter | undefined): void {
+  add(subscriber: Subscriber, filter: Filter | undefined): void {
     this.subscribers.add(subscriber)
     if (this.subscribers.size === 1) this.#noteUse()
     const createIndex = filter?.busIndex
@@ -97,7 +105,7 @@ export class BusCore implements BusHooks {
   }
 
   /** Does nothing for a subscriber that was removed before. */
-  remove(subscriber: BusSubscription, filter: Filter | undefined): void {
+  remove(subscriber: Subscriber, filter: Filter | undefined): void {
     if (!this.subscribers.delete(subscriber)) return
     if (filter?.busIndex) this.#indexes.get(filter.busIndex)?.delete(subscriber, filter)
     else {
@@ -182,8 +190,7 @@ export class BusCore implements BusHooks {
     for (const subscriber of this.#unindexedList) subscriber.offer(event, bytes)
     if (this.#indexes.size > 0) {
       for (const index of this.#indexes.values()) {
-        for (const subscriber of index.find(event) as readonly BusSubscription[])
-          subscriber.offer(event, bytes)
+        for (const subscriber of index.find(event) as readonly Subscriber[]) subscriber.offer(event, bytes)
       }
     }
     this.fannedOutId = event.id

@@ -16,7 +16,13 @@ import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-op
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { now } from '../util/timer.ts'
-import { FIRST_TICKET, HandlerCall, type HandlerContext, HandlerGroup } from './handler-group.ts'
+import {
+  FIRST_TICKET,
+  type GroupMember,
+  HandlerCall,
+  type HandlerContext,
+  HandlerGroup,
+} from './handler-group.ts'
 import { type EventPattern, parseEventPattern, patternFilter } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
 
@@ -145,7 +151,7 @@ type SubscriberOptions = Omit<HandleEventsOptions, keyof EventPattern>
 const CALLS_BETWEEN_PAUSES = 64
 const MS_BETWEEN_TURNS = 10
 
-export class Subscriber {
+export class Subscriber implements GroupMember {
   /** Calls that have not finished, oldest first. */
   readonly #calls = new Set<HandlerCall>()
   readonly #bus: BusLike

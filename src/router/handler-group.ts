@@ -1,7 +1,13 @@
 /** The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
 
 import type { BusEvent } from '../index.ts'
-import type { Subscriber } from './handle-events.ts'
+
+/** A subscriber, as far as its calls and its group need it. */
+export interface GroupMember {
+  readonly signal: AbortSignal
+  close(caller?: HandlerCall): Promise<void>
+  end(): void
+}
 
 /** The second argument of a handler. */
 export interface HandlerContext {
@@ -19,7 +25,7 @@ export const FIRST_TICKET = 0
 
 /** One call of a handler, for one event. */
 export class HandlerCall implements HandlerContext {
-  readonly subscriber: Subscriber
+  readonly subscriber: GroupMember
   readonly event: BusEvent
   // Most calls are over when the handler returns. With these two from the start, they would be half again as large.
   /** Resolves when the call has finished. There once the handler has returned a promise. */
@@ -27,7 +33,7 @@ export class HandlerCall implements HandlerContext {
   /** Its place among the calls that wait for others. */
   declare ticket?: number
 
-  constructor(subscriber: Subscriber, event: BusEvent) {
+  constructor(subscriber: GroupMember, event: BusEvent) {
     this.subscriber = subscriber
     this.event = event
   }
@@ -48,7 +54,7 @@ export class HandlerCall implements HandlerContext {
 /** The handlers of a router, or a single one. */
 export class HandlerGroup {
   /** Subscribers that have not been closed. */
-  readonly subscribers = new Set<Subscriber>()
+  readonly subscribers = new Set<GroupMember>()
   /** Calls whose handler has returned a promise that is pending, also of subscribers that were closed. */
   readonly calls = new Set<HandlerCall>()
   /** The handler that has not returned yet waits for the other calls of its subscriber. */

@@ -1,3 +1,4 @@
 export type { Snapshot } from '../core/snapshot.ts'
-export { createProjection, type Projection, type ProjectionOptions } from './projection.ts'
+export { createProjection, type Projection } from './projection.ts'
+export type { ProjectionOptions } from './projection-options.ts'
 export { createStore, type StateStore, type StoreOptions, type StoreStatus } from './store.ts'

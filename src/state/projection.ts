@@ -21,7 +21,6 @@ import {
   checkSnapshot,
   type PlacedSnapshot,
   type ProjectedState,
-  type Snapshot,
   type StateKeeper,
   type StateText,
   snapshotTooOld,
@@ -30,53 +29,19 @@ import {
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import { check, checkBus, checkName, option } from '../util/check.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState } from './next-state.ts'
+import { type LoadedSnapshot, PROJECTION_OPTIONS, type ProjectionOptions } from './projection-options.ts'
 import { StateSaver } from './state-saver.ts'
 import { carriedOver, inheritedFrom, jsonLossReporter, storedOn, takeName } from './storage.ts'
 
 /** How long it takes until `load` is called again: about a second at first, then longer. */
 const MIN_RETRY_MS = 1000
 const MAX_RETRY_MS = 30_000
-
-export interface ProjectionOptions<State, Event = BusEvent> {
-  /** The state before the first event. It is deeply frozen. */
-  initial: State
-  /**
-   * Returns the next state without mutating the current one. Receives events as clients do, after a JSON round trip.
-   */
-  reduce: (state: State, event: Event) => State
-  /**
-   * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and
-   * whenever the bus loses events. Retried after a delay if it fails or takes longer than a minute.
-   */
-  load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
-  /**
-   * Persists the state for `load`. Called one second after an event with the latest state, and on close if there are
-   * unsaved changes. Calls never overlap, and failures are retried. Requires `load`.
-   */
-  save?: ((snapshot: PlacedSnapshot<State>) => unknown) | undefined
-  /**
-   * Persists the state under this name on a SQLite or Redis bus, so that it survives restarts. The name must be unique
-   * per bus; change it when the behavior of `reduce` changes. `load` is then called only if the stored state is missing
-   * or too old.
-   */
-  storeAs?: string | undefined
-}
-
-const PROJECTION_OPTIONS: OptionNames<ProjectionOptions<unknown>> = {
-  initial: true,
-  reduce: true,
-  load: true,
-  save: true,
-  storeAs: true,
-}
-
-type LoadedSnapshot<State> = Snapshot<State> | null | undefined
 
 /** State derived from a bus. `value` and `lastEventId` are always consistent with each other. */
 export interface Projection<State> extends ProjectedState<State> {

@@ -5,7 +5,7 @@ import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { PlacedSnapshot, RemoteStateKeeper, StateKeeper } from '../core/snapshot.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
-import type { ProjectionOptions } from './projection.ts'
+import type { ProjectionOptions } from './projection-options.ts'
 
 /** `load` and `save` for a bus on Redis, where a failover may take back events that are in the state already. */
 export function storedOn<State>(
