@@ -9,7 +9,7 @@
 import type { BusHooks } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
-import { type Kept, keptOf } from './encoding-cache.ts'
+import { cacheOf, type EncodingCache } from './encoding-cache.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
 import type { BusEvent, ControlFrame, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
@@ -73,8 +73,8 @@ export class BusCore implements BusHooks {
     return () => this.#eventListeners.delete(callback)
   }
 
-  cacheOf(frame: Frame): Kept {
-    return keptOf(frame)
+  cacheOf(frame: Frame): EncodingCache {
+    return cacheOf(frame)
   }
 
   checkLimit(count: number = this.subscribers.size): void {

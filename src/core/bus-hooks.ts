@@ -2,7 +2,7 @@
 
 import type { BusLike, SubscribeOptions, Subscription } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
-import type { Kept } from './encoding-cache.ts'
+import type { EncodingCache } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
 
 export interface BusHooks {
@@ -30,7 +30,7 @@ export interface BusHooks {
   /** Delivers events that a bus holds back until the end of the event loop turn. */
   flush(): void
   /** A frame's encoding cache. Only the bundle that created the frame can read its private field. */
-  cacheOf(frame: Frame): Kept
+  cacheOf(frame: Frame): EncodingCache
 }
 
 /** In the global registry, so that a bus and an adapter may come from different bundles. */

@@ -1,7 +1,7 @@
 /** The types between a bus and its adapters. Whatever has this shape serves every adapter, on any backend. */
 
 import type { Diagnostic } from './diagnostics.ts'
-import type { Kept } from './encoding-cache.ts'
+import type { EncodingCache } from './encoding-cache.ts'
 import type { BusEvent, Frame, PublishInput, StateResyncRequired } from './event.ts'
 
 export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
@@ -87,7 +87,7 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
    */
   receive(resolve: (result: IteratorResult<F, undefined>) => void, reject: (error: unknown) => void): void
   /** @deprecated Internal. Returns a frame's encoding cache. */
-  keptOf(frame: F): Kept
+  keptOf(frame: F): EncodingCache
   /** @deprecated Internal. Calls back when the bus closes, and returns a function that removes the callback. */
   onBusClose(callback: (hadEnded: boolean) => void): () => void
   /** @deprecated Internal. Use the bus's `subscriberCount`. */

@@ -18,7 +18,7 @@ interface Envelope {
 }
 
 /** The record that is kept with one event: its JSON in two pieces, and the bytes that adapters made of it. */
-export interface Kept {
+export interface EncodingCache {
   /** JSON of `data`; `null` where JSON gives nothing. */
   data?: string
   /** JSON of the keys that follow `data`, with the closing brace. */
@@ -40,12 +40,12 @@ const Adopt = function (object: object) {
 ) => object
 
 class Slot extends Adopt {
-  #kept: Kept | undefined
+  #cache: EncodingCache | undefined
 
-  static of(object: object): Kept {
-    if (!(#kept in object)) return {}
-    object.#kept ??= {}
-    return object.#kept
+  static of(object: object): EncodingCache {
+    if (!(#cache in object)) return {}
+    object.#cache ??= {}
+    return object.#cache
   }
 }
 
@@ -58,40 +58,40 @@ export function stamp<T extends object>(event: T): T {
 }
 
 /** The record that is kept with a frame. A frame that no bus made has no field, and gets an empty record each time. */
-export function keptOf(frame: object): Kept {
+export function cacheOf(frame: object): EncodingCache {
   return Slot.of(frame)
 }
 
 /** JSON of `data` alone. Throws what `toJson` throws. */
-export function payloadJson(frame: Envelope, kept: Kept = keptOf(frame)): string {
-  kept.data ??= toJson(frame.data, frame.type === 'snapshot' ? MAX_STATE_DEPTH : MAX_JSON_DEPTH)
-  return kept.data
+export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
+  cache.data ??= toJson(frame.data, frame.type === 'snapshot' ? MAX_STATE_DEPTH : MAX_JSON_DEPTH)
+  return cache.data
 }
 
 /**
  * JSON of the whole frame, keys in the order of the envelope. It is built around the JSON of `data`, which `payloadJson`
  * uses too, so that a payload's `toJSON` is called once for both. Throws what `toJson` throws.
  */
-export function envelopeJson(frame: Envelope, kept: Kept = keptOf(frame)): string {
+export function envelopeJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
   const { id, v, type, data } = frame
   // Four keys at the most, and the leading four are there: nothing follows `data`. The common case, which saves 100 ns.
-  kept.tail ??=
+  cache.tail ??=
     id !== undefined && v && data !== undefined && Object.keys(frame).length < 5 ? '}' : tailJson(frame)
   // Both are written as they are, so they must be a number and 1, whatever a frame written by hand has there.
   const head = id === undefined ? '{' : `{"id":${+(id as number)},`
-  return `${head}"v":1,"type":${JSON.stringify(type)},"data":${payloadJson(frame, kept)}${kept.tail}`
+  return `${head}"v":1,"type":${JSON.stringify(type)},"data":${payloadJson(frame, cache)}${cache.tail}`
 }
 
 /** UTF-8 bytes of an event's JSON; 0 if it has none. */
 export function sizeOf(event: Envelope): number {
-  const kept = keptOf(event)
+  const cache = cacheOf(event)
   try {
-    kept.bytes ??= utf8Length(envelopeJson(event, kept))
+    cache.bytes ??= utf8Length(envelopeJson(event, cache))
   } catch {
     // A stored event may exceed the nesting limit, and must not keep its log from opening.
-    kept.bytes = 0
+    cache.bytes = 0
   }
-  return kept.bytes
+  return cache.bytes
 }
 
 // JSON escapes what is below the blank. For text within ASCII, this test takes a quarter of an encoding: 130 ns for 270

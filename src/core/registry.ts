@@ -6,9 +6,9 @@
  * the next `get` made another bus of that name, the job would publish to one and the page listen to the other. So a bus has
  * three states here:
  *
- * - *Kept*: it has subscribers, or its last use was less than `idleMs` ago.
+ * - *Active*: it has subscribers, or its last use was less than `idleMs` ago.
  * - *Released*: an `EventBus` that became idle. It stays open, but the registry no longer keeps it alive. As long as a job or
- *   a request does, `get` finds it. Its next event or subscriber makes it kept again.
+ *   a request does, `get` finds it. Its next event or subscriber makes it active again.
  * - *Gone*: released and held by nobody, or closed.
  */
 
@@ -48,7 +48,7 @@ interface NamedBus<Made> {
 }
 
 /** Idle buses are looked for at most so many times per `idleMs`. */
-const LOOKS_PER_IDLE_TIME = 1000
+const SWEEPS_PER_IDLE_TIME = 1000
 
 /**
  * Manages buses by name. `get` returns the result of `create`: a bus or a promise of one.
@@ -64,9 +64,9 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   readonly #create: (name: string) => Made
   readonly #idleMs: number
   readonly #maxBuses: number
-  readonly #kept = new Map<string, NamedBus<Made>>()
+  readonly #active = new Map<string, NamedBus<Made>>()
   readonly #released = new Map<string, WeakRef<NamedBus<Made>>>()
-  #cancelLook: (() => void) | undefined
+  #cancelSweep: (() => void) | undefined
   #isClosed = false
 
   /** Throws `TypeError` or `RangeError` for an invalid option. */
@@ -79,7 +79,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
 
   /** Number of buses, including those being created. */
   get size(): number {
-    return this.#kept.size
+    return this.#active.size
   }
 
   /**
@@ -90,11 +90,11 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * A closed registry returns a closed bus.
    */
   get(name: string): Made {
-    const kept = this.#kept.get(check('name', name, 'string'))
-    if (kept) {
+    const active = this.#active.get(check('name', name, 'string'))
+    if (active) {
       // It will be closed when it is idle, so it must not be idle for somebody who is about to use it.
-      if (kept.bus && !canBeReleased(kept.bus)) kept.lastUsedAt = Math.max(kept.lastUsedAt, now())
-      return kept.made
+      if (active.bus && !canBeReleased(active.bus)) active.lastUsedAt = Math.max(active.lastUsedAt, now())
+      return active.made
     }
     this.#checkLimit()
     const released = this.#released.get(name)?.deref()
@@ -104,16 +104,16 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
 
   /** Like `get`, but never creates a bus and does not count as activity. */
   peek(name: string): Made | undefined {
-    return this.#kept.get(name)?.made
+    return this.#active.get(name)?.made
   }
 
   /** Closes the named bus. Its subscribers can still read queued frames. Returns false if there is no such bus. */
   delete(name: string): boolean {
-    const named = this.#kept.get(name) ?? this.#released.get(name)?.deref()
-    const wasKept = this.#kept.delete(name)
+    const named = this.#active.get(name) ?? this.#released.get(name)?.deref()
+    const wasActive = this.#active.delete(name)
     this.#released.delete(name)
     if (named) void closeBus(named)
-    return wasKept
+    return wasActive
   }
 
   /**
@@ -123,10 +123,10 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   close(options: CloseOptions = {}): Promise<void> {
     checkCloseOptions(options)
     this.#isClosed = true
-    this.#cancelLook?.()
+    this.#cancelSweep?.()
     const released = Array.from(this.#released.values(), (reference) => reference.deref())
-    const closing = [...this.#kept.values(), ...released].map((named) => named && closeBus(named, options))
-    this.#kept.clear()
+    const closing = [...this.#active.values(), ...released].map((named) => named && closeBus(named, options))
+    this.#active.clear()
     this.#released.clear()
     return Promise.all(closing).then(() => {})
   }
@@ -156,7 +156,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     const named: NamedBus<Made> = { name, made, bus, lastUsedAt: Infinity }
     if (this.#isClosed) void closeBus(named)
     else {
-      this.#kept.set(name, named)
+      this.#active.set(name, named)
       if (bus) this.#watch(named, bus)
       else this.#awaitBus(named, made as PromiseLike<BusLike>)
     }
@@ -181,28 +181,28 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     named.lastUsedAt = isSubscribed ? Infinity : now()
     if (this.#released.get(named.name)?.deref() === named) {
       this.#released.delete(named.name)
-      this.#kept.set(named.name, named)
+      this.#active.set(named.name, named)
     }
-    if (!isSubscribed) this.#lookIn(this.#idleMs)
+    if (!isSubscribed) this.#sweepIn(this.#idleMs)
   }
 
   #forget(named: NamedBus<Made>): void {
-    if (this.#kept.get(named.name) === named) this.#kept.delete(named.name)
+    if (this.#active.get(named.name) === named) this.#active.delete(named.name)
     if (this.#released.get(named.name)?.deref() === named) this.#released.delete(named.name)
   }
 
   /** One timer serves all buses. It is due no later than the first of them can be idle. */
-  #lookIn(ms: number): void {
+  #sweepIn(ms: number): void {
     if (this.#isClosed) return
-    this.#cancelLook ??= after(ms, () => {
-      this.#cancelLook = undefined
+    this.#cancelSweep ??= after(ms, () => {
+      this.#cancelSweep = undefined
       this.#releaseIdle()
     })
   }
 
   #releaseIdle(): void {
     let idleSince = Infinity
-    for (const named of this.#kept.values()) {
+    for (const named of this.#active.values()) {
       // A timer may fire a fraction of a millisecond early.
       if (now() - named.lastUsedAt > this.#idleMs - 1) this.#release(named)
       else idleSince = Math.min(idleSince, named.lastUsedAt)
@@ -212,11 +212,11 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
       else this.#released.delete(name)
     }
     const left = idleSince + this.#idleMs - now()
-    if (left < Infinity) this.#lookIn(Math.max(left, this.#idleMs / LOOKS_PER_IDLE_TIME))
+    if (left < Infinity) this.#sweepIn(Math.max(left, this.#idleMs / SWEEPS_PER_IDLE_TIME))
   }
 
   #release(named: NamedBus<Made>): void {
-    this.#kept.delete(named.name)
+    this.#active.delete(named.name)
     if (canBeReleased(named.bus as BusLike)) this.#released.set(named.name, new WeakRef(named))
     else void closeBus(named)
   }

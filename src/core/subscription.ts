@@ -24,7 +24,7 @@ import { onAbort } from '../util/on-abort.ts'
 import type { BusCore } from './bus-core.ts'
 import type { CloseOptions, FrameBatches, Subscription } from './bus-like.ts'
 import type { Diagnostic, SubscriberStats } from './diagnostics.ts'
-import { type Kept, keptOf } from './encoding-cache.ts'
+import { cacheOf, type EncodingCache } from './encoding-cache.ts'
 import {
   type BacklogFigures,
   type BusEvent,
@@ -173,8 +173,8 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     return batches
   }
 
-  keptOf(frame: Frame): Kept {
-    return keptOf(frame)
+  keptOf(frame: Frame): EncodingCache {
+    return cacheOf(frame)
   }
 
   onBusClose(callback: (hadEnded: boolean) => void): () => void {

@@ -1,6 +1,6 @@
 /** The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
 
-import { envelopeJson, type Kept, payloadJson } from '../core/encoding-cache.ts'
+import { type EncodingCache, envelopeJson, payloadJson } from '../core/encoding-cache.ts'
 import type { Frame } from '../core/event.ts'
 import { CONTROL_TYPES } from '../protocol/control-types.ts'
 import { cursorText } from '../protocol/cursor.ts'
@@ -14,12 +14,16 @@ export interface BlockOptions {
 }
 
 /** A control frame always has an `event:` line and never an id, so that it moves no client's cursor. */
-export function frameBlock(frame: Frame, kept: Kept, { epoch, data, event, omitsId }: BlockOptions): string {
+export function frameBlock(
+  frame: Frame,
+  cache: EncodingCache,
+  { epoch, data, event, omitsId }: BlockOptions,
+): string {
   const { id, type } = frame
   const isControl = CONTROL_TYPES.has(type)
   const idLine = isControl || omitsId || id === undefined ? '' : `id: ${cursorText(id, epoch)}\n`
   const eventLine = isControl || (event && canBeNamed(type)) ? `event: ${type}\n` : ''
-  const json = (data === 'envelope' ? envelopeJson : payloadJson)(frame as never, kept)
+  const json = (data === 'envelope' ? envelopeJson : payloadJson)(frame as never, cache)
   return `${idLine}${eventLine}data: ${json}\n\n`
 }
 

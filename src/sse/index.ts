@@ -9,7 +9,7 @@
  * is the converted string that is checked and written.
  */
 
-import { keptOf } from '../core/encoding-cache.ts'
+import { cacheOf } from '../core/encoding-cache.ts'
 import type { Frame } from '../core/event.ts'
 import type { Cursor, CursorInput } from '../protocol/cursor.ts'
 import { check } from '../util/check.ts'
@@ -74,7 +74,7 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
   const type = checkText('type', frame.type, ONE_LINE)
   if (frame.id !== undefined) checkCursor(frame.id, epoch)
   const checked = type === frame.type ? frame : ({ ...frame, type } as Frame)
-  return frameBlock(checked, keptOf(frame), { epoch, data, event })
+  return frameBlock(checked, cacheOf(frame), { epoch, data, event })
 }
 
 /**

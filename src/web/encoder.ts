@@ -4,7 +4,7 @@
  */
 
 import type { BusHooks } from '../core/bus-hooks.ts'
-import type { Kept } from '../core/encoding-cache.ts'
+import type { EncodingCache } from '../core/encoding-cache.ts'
 import {
   type BusEvent,
   controlFrame,
@@ -63,23 +63,23 @@ export class FrameEncoder {
 
   /** An event, or null if the format leaves it out. */
   event(frame: BusEvent, epoch: string): EncodedFrame | null {
-    const kept = this.#hooks.cacheOf(frame)
-    const encodings = this.#encodingsOf(kept)
+    const cache = this.#hooks.cacheOf(frame)
+    const encodings = this.#encodingsOf(cache)
     const key = this.#keyFor(epoch)
     const known = encodings[key]
     if (known !== undefined) return known
-    const encoded = this.#encodeEvent(frame, kept, epoch)
+    const encoded = this.#encodeEvent(frame, cache, epoch)
     encodings[key] = encoded
     return encoded
   }
 
   /** A snapshot with the id of its last event, or null if the format leaves it out. Throws what the format throws. */
-  snapshot({ frame, kept, lastEventId, epoch }: SerialisedSnapshot): EncodedFrame | null {
-    const encodings = this.#encodingsOf(kept)
+  snapshot({ frame, cache, lastEventId, epoch }: SerialisedSnapshot): EncodedFrame | null {
+    const encodings = this.#encodingsOf(cache)
     const key = this.#keyFor(epoch)
     const known = encodings[key]
     if (known !== undefined) return known
-    const text = this.#textOf(frame, kept)
+    const text = this.#textOf(frame, cache)
     const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId(epoch))}\n` : ''
     const encoded = text ? { bytes: this.#encode(id + text), lastId: id ? lastEventId : undefined } : null
     encodings[key] = encoded
@@ -111,14 +111,14 @@ export class FrameEncoder {
     return this.#key
   }
 
-  #encodeEvent(event: BusEvent, kept: Kept, epoch: string): EncodedFrame | null {
+  #encodeEvent(event: BusEvent, cache: EncodingCache, epoch: string): EncodedFrame | null {
     let text: string | undefined
     let isLost = false
     try {
-      text = this.#textOf(event, kept, this.#epochInId(epoch))
+      text = this.#textOf(event, cache, this.#epochInId(epoch))
     } catch (error) {
       isLost = true
-      this.#reportFailure(event, kept, error)
+      this.#reportFailure(event, cache, error)
       // The client is told that the event is lost, and its cursor moves past it.
       text = this.control(controlFrame('state_resync_required', lostEventData(event, epoch)))
       text += this.cursor(event.id, epoch)
@@ -127,24 +127,24 @@ export class FrameEncoder {
     return { bytes: this.#encode(text), lastId: /^id:/m.test(text) ? event.id : undefined, isLost }
   }
 
-  #reportFailure({ id, type }: BusEvent, kept: Kept, error: unknown): void {
+  #reportFailure({ id, type }: BusEvent, cache: EncodingCache, error: unknown): void {
     if (this.#settings.format) this.#hooks.report({ type: 'callback_error', error })
-    else if (!kept.failed) {
-      kept.failed = true
+    else if (!cache.failed) {
+      cache.failed = true
       this.#hooks.report({ type: 'event_not_serialisable', id, eventType: type })
     }
   }
 
-  #textOf(frame: Frame, kept: Kept, epoch?: string): string | undefined {
+  #textOf(frame: Frame, cache: EncodingCache, epoch?: string): string | undefined {
     const { format, data, event, cursor } = this.#settings
-    return format ? format(frame) : frameBlock(frame, kept, { epoch, data, event, omitsId: !cursor })
+    return format ? format(frame) : frameBlock(frame, cache, { epoch, data, event, omitsId: !cursor })
   }
 
-  #encodingsOf(kept: Kept): Encodings {
+  #encodingsOf(cache: EncodingCache): Encodings {
     // There may be a view per user, and the ring would retain a copy of each event for each one. The JSON is still shared.
     if (this.#settings.view !== undefined) return {}
-    kept.wire ??= { own: {} }
-    const wire = kept.wire as KeptEncodings
+    cache.wire ??= { own: {} }
+    const wire = cache.wire as KeptEncodings
     const { format } = this.#settings
     if (!format) return wire.own
     wire.custom ??= new WeakMap()

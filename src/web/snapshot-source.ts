@@ -1,7 +1,7 @@
 /** The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
 
 import { reportOnce } from '../core/bus-hooks.ts'
-import type { Kept } from '../core/encoding-cache.ts'
+import type { EncodingCache } from '../core/encoding-cache.ts'
 import { controlFrame, type SnapshotFrame } from '../core/event.ts'
 import { checkSnapshot, type PlacedSnapshot, type ProjectedState, type Snapshot } from '../core/snapshot.ts'
 import type { BusLike } from '../index.ts'
@@ -14,7 +14,7 @@ export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snap
 /** A snapshot whose JSON is made. */
 export interface SerialisedSnapshot {
   readonly frame: SnapshotFrame
-  readonly kept: Kept
+  readonly cache: EncodingCache
   readonly lastEventId: number
   readonly epoch: string
 }
@@ -69,7 +69,7 @@ async function serialise(
   { data, lastEventId, epoch }: PlacedSnapshot,
 ): Promise<SerialisedSnapshot> {
   const frame = controlFrame('snapshot', data)
-  const kept: Kept = { data: toJson(data, MAX_STATE_DEPTH) }
+  const cache: EncodingCache = { data: toJson(data, MAX_STATE_DEPTH) }
   reportJsonLoss(bus, data)
-  return { frame, kept, lastEventId, epoch }
+  return { frame, cache, lastEventId, epoch }
 }

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
-import { envelopeJson, keptOf, payloadJson, stamp } from '../../src/core/encoding-cache.ts'
+import { cacheOf, envelopeJson, payloadJson, stamp } from '../../src/core/encoding-cache.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 const stamped = <E extends object>(event: E): E => {
@@ -11,18 +11,18 @@ const stamped = <E extends object>(event: E): E => {
 describe('what is kept with an event', () => {
   it('stays with that object, frozen or not', () => {
     const event = stamped({ id: 1, v: 1, type: 'a', data: 1 })
-    expect(keptOf(event)).toBe(keptOf(event))
+    expect(cacheOf(event)).toBe(cacheOf(event))
   })
 
   it('is not shared with a copy, nor with another event', () => {
     const event = stamped({ id: 1, v: 1, type: 'a', data: 1 })
-    expect(keptOf({ ...event })).not.toBe(keptOf(event))
-    expect(keptOf(stamped({ ...event }))).not.toBe(keptOf(event))
+    expect(cacheOf({ ...event })).not.toBe(cacheOf(event))
+    expect(cacheOf(stamped({ ...event }))).not.toBe(cacheOf(event))
   })
 
   it('is a fresh record for an object that no bus made', () => {
     const foreign = { id: 1, v: 1, type: 'a', data: 1 }
-    expect(keptOf(foreign)).not.toBe(keptOf(foreign))
+    expect(cacheOf(foreign)).not.toBe(cacheOf(foreign))
     expect(envelopeJson(foreign)).toBe('{"id":1,"v":1,"type":"a","data":1}')
   })
 

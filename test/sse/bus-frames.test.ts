@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { keptOf } from '../../src/core/encoding-cache.ts'
+import { cacheOf } from '../../src/core/encoding-cache.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
 import { parseCursor } from '../../src/last-event-id/index.ts'
 import { cursorBlock, frameBlock } from '../../src/sse/block.ts'
@@ -107,7 +107,7 @@ describe('what the servers write without a check is what the formatter writes', 
       'replay_complete',
     ])
     for (const frame of frames)
-      expect(frameBlock(frame, keptOf(frame), form)).toBe(formatSseFrame(frame, form))
+      expect(frameBlock(frame, cacheOf(frame), form)).toBe(formatSseFrame(frame, form))
   })
 
   it('and for a cursor', () => {
