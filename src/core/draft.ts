@@ -4,7 +4,7 @@
  */
 
 import type { Diagnostic, RejectionReason } from './diagnostics.ts'
-import { envelopeJson, keysAfterData, stamp } from './encoding-cache.ts'
+import { cacheJson, keysAfterData, stamp } from './encoding-cache.ts'
 import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from './event.ts'
 
 /** An event whose id is still 0, and which is not frozen. */
@@ -28,7 +28,7 @@ export function draftOf(input: unknown, measured: boolean): Draft | Rejection {
   // Outside the `try`, within which the compiler does not inline `super`: publishing would take a fifth longer.
   const draft = stamp(read)
   try {
-    if (measured) envelopeJson(draft)
+    if (measured) cacheJson(draft)
     return draft
   } catch {
     return rejection('not_serialisable', draft.type)

@@ -1,7 +1,10 @@
 /**
  * The JSON of an event is made once and kept with the event, however many subscribers, formats and transports want it.
  *
- * It is kept in a private field, which is stamped onto the plain event object before that is frozen. That takes 5 ns an
+ * Once the event is encoded for an event stream, those bytes replace the JSON text, so that a retained event holds one
+ * encoding. The JSON is then decoded from them, never made again: the publisher may have changed its object since.
+ *
+ * The cache is a private field, which is stamped onto the plain event object before that is frozen. That takes 5 ns an
  * event; a hidden symbol property takes 200 ns, a WeakMap 870 ns. A copy of an event (`{...event}`) does not have the field:
  * it may differ from the event, so its JSON is made anew.
  */
@@ -17,18 +20,30 @@ interface Envelope {
   readonly [extra: string]: unknown
 }
 
-/** The record that is kept with one event: its JSON in two pieces, and the bytes that adapters made of it. */
+/** The JSON of one event in two pieces, and the bytes that adapters made of it. */
 export interface EncodingCache {
-  /** JSON of `data`; `null` where JSON gives nothing. */
-  data?: string
-  /** JSON of the keys that follow `data`, with the closing brace. */
-  tail?: string
+  /** JSON of `data`; `null` where JSON gives nothing. Undefined once `block` has it. */
+  data?: string | undefined
+  /** JSON of the keys that follow `data`, with the closing brace. Undefined once `block` has it. */
+  tail?: string | undefined
   /** UTF-8 bytes of the envelope's JSON, once somebody has asked. */
   bytes?: number
+  block?: EncodedJson
   /** JSON cannot carry the event, and that was reported. */
   failed?: boolean
-  /** Encoded frames; their type is the business of the adapter that put them there. */
-  wire?: unknown
+  /** Encoded frames in the built-in formats, and in those of users. Their type is the business of the adapter. */
+  encodings?: unknown
+  customEncodings?: unknown
+}
+
+/** UTF-8 text that contains the JSON of an event. The offsets are those of the decoded string. */
+export interface EncodedJson {
+  readonly bytes: Uint8Array
+  readonly dataStart: number
+  readonly dataEnd: number
+  /** Undefined if the text has `data` alone. */
+  readonly envelopeStart: number | undefined
+  readonly envelopeEnd: number
 }
 
 /** A base constructor that returns an object makes the derived class install its private fields on that object. */
@@ -57,13 +72,15 @@ export function stamp<T extends object>(event: T): T {
   return new Slot(event) as T
 }
 
-/** The record that is kept with a frame. A frame that no bus made has no field, and gets an empty record each time. */
+/** A frame that no bus made has no field, and gets an empty cache each time. */
 export function cacheOf(frame: object): EncodingCache {
   return Slot.of(frame)
 }
 
 /** JSON of `data` alone. Throws what `toJson` throws. */
 export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
+  const { block } = cache
+  if (block) return decoder.decode(block.bytes).slice(block.dataStart, block.dataEnd)
   cache.data ??= toJson(frame.data, frame.type === 'snapshot' ? MAX_STATE_DEPTH : MAX_JSON_DEPTH)
   return cache.data
 }
@@ -73,13 +90,51 @@ export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(fram
  * uses too, so that a payload's `toJSON` is called once for both. Throws what `toJson` throws.
  */
 export function envelopeJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
-  const { id, v, type, data } = frame
+  const { block } = cache
+  if (block?.envelopeStart !== undefined) {
+    return decoder.decode(block.bytes).slice(block.envelopeStart, block.envelopeEnd)
+  }
+  const { id, type } = frame
+  const tail = tailOf(frame, cache)
+  // Both are written as they are, so they must be a number and 1, whatever a frame written by hand has there.
+  const head = id === undefined ? '{' : `{"id":${+(id as number)},`
+  return `${head}"v":1,"type":${JSON.stringify(type)},"data":${payloadJson(frame, cache)}${tail}`
+}
+
+/** Makes the pieces of an event's JSON without joining them. Throws what `toJson` throws. */
+export function cacheJson(event: Envelope): void {
+  const cache = cacheOf(event)
+  tailOf(event, cache)
+  payloadJson(event, cache)
+}
+
+function tailOf(frame: Envelope, cache: EncodingCache): string {
+  const { id, v, data } = frame
   // Four keys at the most, and the leading four are there: nothing follows `data`. The common case, which saves 100 ns.
   cache.tail ??=
     id !== undefined && v && data !== undefined && Object.keys(frame).length < 5 ? '}' : tailJson(frame)
-  // Both are written as they are, so they must be a number and 1, whatever a frame written by hand has there.
-  const head = id === undefined ? '{' : `{"id":${+(id as number)},`
-  return `${head}"v":1,"type":${JSON.stringify(type)},"data":${payloadJson(frame, cache)}${cache.tail}`
+  return cache.tail
+}
+
+/**
+ * Drops the JSON text in favor of `bytes`, whose text has it from `start` to `end`: the result of `envelopeJson` or of
+ * `payloadJson`, as `form` says. Does nothing if other bytes have replaced the text before.
+ */
+export function replaceJson(
+  cache: EncodingCache,
+  bytes: Uint8Array,
+  form: 'envelope' | 'payload',
+  start: number,
+  end: number,
+): void {
+  const { data, tail = '' } = cache
+  if (data === undefined || cache.block) return
+  const isEnvelope = form === 'envelope'
+  const dataEnd = isEnvelope ? end - tail.length : end
+  const envelopeStart = isEnvelope ? start : undefined
+  cache.block = { bytes, dataStart: dataEnd - data.length, dataEnd, envelopeStart, envelopeEnd: end }
+  cache.data = undefined
+  if (isEnvelope) cache.tail = undefined
 }
 
 /** UTF-8 bytes of an event's JSON; 0 if it has none. */
@@ -137,6 +192,7 @@ export function keysAfterData(frame: object): string[] {
 }
 
 const encoder = /* @__PURE__ */ new TextEncoder()
+const decoder = /* @__PURE__ */ new TextDecoder()
 
 export function utf8(text: string): Uint8Array {
   return encoder.encode(text)

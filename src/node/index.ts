@@ -42,6 +42,11 @@ export {
 
 const nodeBytes: Bytes = {
   encode: (text) => Buffer.from(text),
+  encodeUnpooled(text) {
+    const bytes = Buffer.allocUnsafeSlow(Buffer.byteLength(text))
+    bytes.write(text)
+    return bytes
+  },
   join: (chunks, size) => Buffer.concat(chunks, size),
 }
 

@@ -68,7 +68,7 @@ export function answerSse(
   /** `why` is written after `retry:` if it is `{ code, error }`. */
   const withoutStream = (status: number, reason: EndReason, retry = '', why?: unknown): SseAnswer => {
     const frame = errorFrame(why)
-    const text = frame ? new FrameEncoder(hooksOf(bus), settings, bytes.encode).control(frame) : ''
+    const text = frame ? new FrameEncoder(hooksOf(bus), settings, bytes).control(frame) : ''
     const body = bytes.encode(retry + text)
     const closed = { reason, frames: text ? 1 : 0, bytes: body.length, lastId: undefined }
     callUser(bus, options.onClose, closed)

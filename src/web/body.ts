@@ -11,7 +11,7 @@ import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
 
-export const webBytes: Bytes = { encode: utf8, join: joinBytes }
+export const webBytes: Bytes = { encode: utf8, encodeUnpooled: utf8, join: joinBytes }
 
 const webLoop = /* @__PURE__ */ new LoopShare((callback) => after(0, callback, 'awaited'))
 

@@ -13,7 +13,7 @@ import {
   type StreamError,
 } from '../core/event.ts'
 import { cursorText } from '../protocol/cursor.ts'
-import { cursorBlock, frameBlock } from '../sse/block.ts'
+import { cacheBlock, cursorBlock, frameBlock } from '../sse/block.ts'
 import type { StreamSettings } from './options.ts'
 import type { SerialisedSnapshot } from './snapshot-source.ts'
 import { viewEpoch } from './view.ts'
@@ -30,60 +30,56 @@ export interface EncodedFrame {
 /** How a runtime makes bytes. */
 export interface Bytes {
   encode(text: string): Uint8Array
+  /** For bytes that are retained: a slice of a pool would keep the whole pool alive. */
+  encodeUnpooled(text: string): Uint8Array
   join(chunks: readonly Uint8Array[], size: number): Uint8Array
 }
 
-/** The encodings of one event by what they depend on; null if the format leaves the event out. */
-type Encodings = Record<string, EncodedFrame | null>
-
-/** Kept with each event. */
-interface KeptEncodings {
-  /** Encodings in the formats of this module, by settings and epoch. */
-  readonly own: Encodings
-  /** Encodings by the `format` functions of users. Held weakly: a handler may make a new `format` for each request. */
-  custom?: WeakMap<object, Encodings>
+/** The encodings of one event, as a linked list. Most events have one, and an object keyed by epoch has a shape per bus. */
+interface Encoding {
+  /** See `formOf`. */
+  readonly form: number
+  readonly epoch: string
+  /** Null if the format leaves the event out. */
+  readonly encoded: EncodedFrame | null
+  readonly next: Encoding | undefined
 }
+
+/** Encodings by the `format` functions of users. Held weakly: a handler may make a new `format` for each request. */
+type CustomEncodings = WeakMap<object, Encoding>
 
 export class FrameEncoder {
   /** For reports: what `format` throws, and which events JSON cannot carry. */
   readonly #hooks: BusHooks
   readonly #settings: StreamSettings
-  readonly #encode: Bytes['encode']
-  /** The key under which an event's encoding for this stream is kept, and the epoch that the key is for. */
-  #key = ''
-  #keyEpoch: string | undefined
+  readonly #bytes: Bytes
+  readonly #form: number
   /** The last result of `viewEpoch`. */
   #hashed: { readonly epoch: string; readonly hash: string } | undefined
 
-  constructor(hooks: BusHooks, settings: StreamSettings, encode: Bytes['encode']) {
+  constructor(hooks: BusHooks, settings: StreamSettings, bytes: Bytes) {
     this.#hooks = hooks
     this.#settings = settings
-    this.#encode = encode
+    this.#bytes = bytes
+    this.#form = formOf(settings)
   }
 
   /** An event, or null if the format leaves it out. */
   event(frame: BusEvent, epoch: string): EncodedFrame | null {
     const cache = this.#hooks.cacheOf(frame)
-    const encodings = this.#encodingsOf(cache)
-    const key = this.#keyFor(epoch)
-    const known = encodings[key]
-    if (known !== undefined) return known
-    const encoded = this.#encodeEvent(frame, cache, epoch)
-    encodings[key] = encoded
-    return encoded
+    const known = this.#find(cache, epoch)
+    return known ? known.encoded : this.#store(cache, epoch, this.#encodeEvent(frame, cache, epoch))
   }
 
   /** A snapshot with the id of its last event, or null if the format leaves it out. Throws what the format throws. */
   snapshot({ frame, cache, lastEventId, epoch }: SerialisedSnapshot): EncodedFrame | null {
-    const encodings = this.#encodingsOf(cache)
-    const key = this.#keyFor(epoch)
-    const known = encodings[key]
-    if (known !== undefined) return known
+    const known = this.#find(cache, epoch)
+    if (known) return known.encoded
     const text = this.#textOf(frame, cache)
     const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId(epoch))}\n` : ''
-    const encoded = text ? { bytes: this.#encode(id + text), lastId: id ? lastEventId : undefined } : null
-    encodings[key] = encoded
-    return encoded
+    if (!text) return this.#store(cache, epoch, null)
+    const bytes = this.#encode(id + text, cache)
+    return this.#store(cache, epoch, { bytes, lastId: id ? lastEventId : undefined })
   }
 
   /** A control frame; empty if the format leaves it out, or throws. */
@@ -102,15 +98,6 @@ export class FrameEncoder {
     return cursor && cursorBlocks ? cursorBlock(id, this.#epochInId(epoch)) : ''
   }
 
-  #keyFor(epoch: string): string {
-    if (epoch !== this.#keyEpoch) {
-      const { data, event, cursor, cursorBlocks } = this.#settings
-      this.#keyEpoch = epoch
-      this.#key = `${data} ${event} ${cursor} ${cursorBlocks} ${epoch}`
-    }
-    return this.#key
-  }
-
   #encodeEvent(event: BusEvent, cache: EncodingCache, epoch: string): EncodedFrame | null {
     let text: string | undefined
     let isLost = false
@@ -124,7 +111,8 @@ export class FrameEncoder {
       text += this.cursor(event.id, epoch)
     }
     if (!text) return null
-    return { bytes: this.#encode(text), lastId: /^id:/m.test(text) ? event.id : undefined, isLost }
+    const bytes = this.#encode(text, isLost ? undefined : cache)
+    return { bytes, lastId: /^id:/m.test(text) ? event.id : undefined, isLost }
   }
 
   #reportFailure({ id, type }: BusEvent, cache: EncodingCache, error: unknown): void {
@@ -140,17 +128,38 @@ export class FrameEncoder {
     return format ? format(frame) : frameBlock(frame, cache, { epoch, data, event, omitsId: !cursor })
   }
 
-  #encodingsOf(cache: EncodingCache): Encodings {
+  /** `cache` is that of the frame whose JSON is in the text, if there is one. */
+  #encode(text: string, cache: EncodingCache | undefined): Uint8Array {
+    const { view, format, data } = this.#settings
+    if (view !== undefined) return this.#bytes.encode(text)
+    const bytes = this.#bytes.encodeUnpooled(text)
+    if (cache && !format) cacheBlock(cache, text, bytes, data)
+    return bytes
+  }
+
+  #find(cache: EncodingCache, epoch: string): Encoding | undefined {
+    if (this.#settings.view !== undefined) return undefined
+    let encoding = this.#encodingsOf(cache)
+    while (encoding && (encoding.form !== this.#form || encoding.epoch !== epoch)) encoding = encoding.next
+    return encoding
+  }
+
+  #store(cache: EncodingCache, epoch: string, encoded: EncodedFrame | null): EncodedFrame | null {
+    const { view, format } = this.#settings
     // There may be a view per user, and the ring would retain a copy of each event for each one. The JSON is still shared.
-    if (this.#settings.view !== undefined) return {}
-    cache.wire ??= { own: {} }
-    const wire = cache.wire as KeptEncodings
+    if (view !== undefined) return encoded
+    const encoding = { form: this.#form, epoch, encoded, next: this.#encodingsOf(cache) }
+    if (format) {
+      const custom = (cache.customEncodings ?? new WeakMap()) as CustomEncodings
+      cache.customEncodings = custom.set(format, encoding)
+    } else cache.encodings = encoding
+    return encoded
+  }
+
+  #encodingsOf({ encodings, customEncodings }: EncodingCache): Encoding | undefined {
     const { format } = this.#settings
-    if (!format) return wire.own
-    wire.custom ??= new WeakMap()
-    const encodings = wire.custom.get(format) ?? {}
-    wire.custom.set(format, encodings)
-    return encodings
+    if (format) return (customEncodings as CustomEncodings | undefined)?.get(format)
+    return encodings as Encoding | undefined
   }
 
   #epochInId(epoch: string): string | undefined {
@@ -159,6 +168,12 @@ export class FrameEncoder {
     if (this.#hashed?.epoch !== epoch) this.#hashed = { epoch, hash: viewEpoch(epoch, view) }
     return this.#hashed.hash
   }
+}
+
+/** The settings that the bytes of an event depend on, as bits. */
+function formOf({ data, event, cursor, cursorBlocks }: StreamSettings): number {
+  const flags = [data === 'envelope', event, cursor === false, cursor === 'id', cursorBlocks]
+  return flags.reduce((bits, flag) => bits * 2 + Number(flag), 0)
 }
 
 /** The data of a `state_resync_required` in place of an event that JSON cannot carry. The client's cursor moves past the event. */

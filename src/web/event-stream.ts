@@ -89,7 +89,7 @@ export class EventStream implements Source {
     this.#settings = settings
     this.#client = client
     this.#bytes = bytes
-    this.#encoder = new FrameEncoder(hooks, settings, bytes.encode)
+    this.#encoder = new FrameEncoder(hooks, settings, bytes)
     this.#startId = this.#reader.subscription.lastDeliveredId
     const { heartbeatMs, stallTimeoutMs } = settings
     this.pump = new BytePump(this, this.#hasHeartbeats ? heartbeatMs : CURSOR_MS, stallTimeoutMs)
