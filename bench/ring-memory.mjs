@@ -9,7 +9,12 @@ import { createServer } from 'node:http'
 import { connectBus } from '../dist/client.js'
 import { EventBus } from '../dist/index.js'
 import { serveSse } from '../dist/node.js'
-import { forkCompanion, retainedMemory } from './harness/tools.mjs'
+import { createSqliteBus } from '../dist/sqlite.js'
+import { BYTE_LIMITS, forkCompanion, retainedMemory, temporaryDatabase } from './harness/tools.mjs'
+
+const ascii = { name: 'ASCII', prefix: 'abcd' }
+const inMegabytes = ({ bytes }) => bytes / 1e6
+const againstJson = ({ bytes, jsonBytes }) => bytes / jsonBytes
 
 export default {
   section: 'Memory',
@@ -20,21 +25,46 @@ export default {
     {
       title: 'Full ring of 8,000 ASCII events of 10 KB, served over SSE, heap and buffers',
       unit: 'MB',
-      subject: { name: 'ASCII', prefix: 'abcd' },
+      subject: ascii,
+      pick: inMegabytes,
     },
-    { title: '… with one emoji each', unit: 'MB', subject: { name: 'Emoji', prefix: '🙂' } },
+    {
+      title: '… with one emoji each',
+      unit: 'MB',
+      subject: { name: 'Emoji', prefix: '🙂' },
+      pick: inMegabytes,
+    },
+    {
+      title: 'Retained ASCII event of 10 KB with a client, against its JSON',
+      unit: '×',
+      subject: ascii,
+      pick: againstJson,
+    },
+    {
+      title: '… with byte limits',
+      unit: '×',
+      subject: { ...ascii, name: 'Byte limits', limits: BYTE_LIMITS },
+      pick: againstJson,
+    },
+    {
+      title: '… with SQLite',
+      unit: '×',
+      subject: { ...ascii, name: 'SQLite', isStored: true },
+      pick: againstJson,
+    },
   ],
 }
 
 const EVENTS = 8000
 const TEXT_BYTES = 10_000
 
-async function prepare({ prefix }) {
-  return { sample: () => sample(prefix) }
+async function prepare(options) {
+  return { sample: () => sample(options) }
 }
 
-async function sample(prefix) {
-  const bus = new EventBus({ ringSize: EVENTS })
+async function sample({ prefix, limits, isStored }) {
+  const options = { ringSize: EVENTS, ...limits }
+  const bus = isStored ? await openSqlite(options) : new EventBus(options)
   const server = createServer((req, res) => serveSse(bus, req, res)).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const client = forkCompanion({
@@ -44,17 +74,24 @@ async function sample(prefix) {
   })
   await once(client, 'message')
 
+  let jsonBytes = 0
   const before = retainedMemory()
   for (let id = 1; id <= EVENTS; id++) {
     const filler = randomBytes((TEXT_BYTES - Buffer.byteLength(prefix)) / 2).toString('hex')
     // Parsing gives each event its own flat string, like data from a network.
-    bus.publish({ type: 'chunk', data: JSON.parse(`{"text":"${prefix}${filler}"}`) })
+    const event = bus.publish({ type: 'chunk', data: JSON.parse(`{"text":"${prefix}${filler}"}`) })
+    jsonBytes += Buffer.byteLength(JSON.stringify(event))
     const [received] = await once(client, 'message')
     if (received.id !== id || received.bytes !== TEXT_BYTES)
       throw new Error(`expected event ${id}, got ${JSON.stringify(received)}`)
   }
   const after = retainedMemory()
-  return (after.heapUsed + after.arrayBuffers - before.heapUsed - before.arrayBuffers) / 1e6
+  return { bytes: after.heapUsed + after.arrayBuffers - before.heapUsed - before.arrayBuffers, jsonBytes }
+}
+
+async function openSqlite(options) {
+  const { default: Database } = await import('libsql')
+  return createSqliteBus({ database: new Database(temporaryDatabase()), key: 'bus', ...options })
 }
 
 export async function runClient({ port }) {

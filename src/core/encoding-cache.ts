@@ -80,7 +80,7 @@ export function cacheOf(frame: object): EncodingCache {
 /** JSON of `data` alone. Throws what `toJson` throws. */
 export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
   const { block } = cache
-  if (block) return decoder.decode(block.bytes).slice(block.dataStart, block.dataEnd)
+  if (block) return textOf(block).slice(block.dataStart, block.dataEnd)
   cache.data ??= toJson(frame.data, frame.type === 'snapshot' ? MAX_STATE_DEPTH : MAX_JSON_DEPTH)
   return cache.data
 }
@@ -92,7 +92,7 @@ export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(fram
 export function envelopeJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
   const { block } = cache
   if (block?.envelopeStart !== undefined) {
-    return decoder.decode(block.bytes).slice(block.envelopeStart, block.envelopeEnd)
+    return textOf(block).slice(block.envelopeStart, block.envelopeEnd)
   }
   const { id, type } = frame
   const tail = tailOf(frame, cache)
@@ -192,8 +192,15 @@ export function keysAfterData(frame: object): string[] {
 }
 
 const encoder = /* @__PURE__ */ new TextEncoder()
-const decoder = /* @__PURE__ */ new TextDecoder()
 
 export function utf8(text: string): Uint8Array {
   return encoder.encode(text)
+}
+
+/** Made on first use: some runtimes that never serve a stream have no `TextDecoder`. */
+let decoder: InstanceType<typeof TextDecoder> | undefined
+
+function textOf({ bytes }: EncodedJson): string {
+  decoder ??= new TextDecoder()
+  return decoder.decode(bytes)
 }
