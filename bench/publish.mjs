@@ -1,6 +1,6 @@
 /** `publish` on a full ring without subscribers. */
 
-import { EventBus } from '../dist/index.js'
+import { BusRegistry, EventBus } from '../dist/index.js'
 import { BYTE_LIMITS, PAYLOAD } from './harness/tools.mjs'
 
 const bareArray = { name: 'Bare array', create: createCircularArray }
@@ -22,7 +22,16 @@ export default [
         title: '… with byte limits',
         unit: 'ns',
         subject: { name: 'Ring of 8,000', limits: BYTE_LIMITS },
-        baselines: [{ name: 'Ring of 1,000', ringSize: 1000, limits: BYTE_LIMITS }],
+        baselines: [
+          { name: 'Ring of 1,000', ringSize: 1000, limits: BYTE_LIMITS },
+          { name: 'Bare `JSON.stringify`', create: createStringifier },
+        ],
+      },
+      {
+        title: '… in 10,000 rooms that have reached `maxTotalBytes`',
+        unit: 'ns',
+        subject: { name: '10,000 rooms', create: createRooms, rooms: 10_000 },
+        baselines: [{ name: '10 rooms', create: createRooms, rooms: 10 }],
       },
     ],
   },
@@ -58,7 +67,8 @@ async function prepare({ create, ringSize, count, ...options }) {
     let event
     for (let i = 0; i < events; i++) event = contender.publish({ type: 'tick', data })
     published += events
-    if (event.id !== published) throw new Error(`event ${published} has the id ${event.id}`)
+    const expected = Math.ceil(published / (options.rooms ?? 1))
+    if (event.id !== expected) throw new Error(`event ${expected} has the id ${event.id}`)
   }
 
   run(ringSize + 1)
@@ -74,6 +84,28 @@ async function prepare({ create, ringSize, count, ...options }) {
 
 function createBus({ ringSize, limits }) {
   return new EventBus({ ringSize, ...limits })
+}
+
+/** Publishes to each room in turn. The limit holds about 40,000 events, so every event drops an older one. */
+function createRooms({ rooms }) {
+  const registry = new BusRegistry({ maxTotalBytes: 32 * 2 ** 20 })
+  const buses = Array.from({ length: rooms }, (_, room) => registry.get(`${room}`))
+  let published = 0
+
+  return { publish: (input) => buses[published++ % rooms].publish(input) }
+}
+
+/** Serializes each event and retains nothing. */
+function createStringifier() {
+  let head = 0
+
+  return {
+    publish(input) {
+      const event = { id: ++head, v: 1, type: input.type, data: input.data }
+      if (JSON.stringify(event).length === 0) throw new Error('no JSON')
+      return event
+    },
+  }
 }
 
 function createCircularArray({ ringSize }) {

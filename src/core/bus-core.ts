@@ -9,10 +9,12 @@
 import type { BusHooks } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
-import { cacheOf, type EncodingCache } from './encoding-cache.ts'
+import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
 import type { BusEvent, ControlFrame, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
+import type { HistoryBudget } from './history-budget.ts'
+import { lossOf } from './lost-event.ts'
 import type { EventRing } from './ring.ts'
 
 /** A subscription, as far as its bus needs it. */
@@ -31,8 +33,6 @@ export interface CoreOptions {
 export class BusCore implements BusHooks {
   isDurable = false
   flush: () => void = nothingToFlush
-  /** The events in memory. A bus on a shared log replaces it after a gap. */
-  ring: EventRing
   readonly subscribers = new Set<Subscriber>()
   readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */
@@ -49,13 +49,46 @@ export class BusCore implements BusHooks {
   readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
   readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   readonly #options: CoreOptions
+  #ring: EventRing
+  #budget: HistoryBudget | undefined
+  #leaveBudget: (() => void) | undefined
   /** Tasks that run when the present one is over. */
   #tasks: (() => void)[] = []
   #isBusy = false
 
   constructor(options: CoreOptions, ring: EventRing) {
     this.#options = options
-    this.ring = ring
+    this.#ring = ring
+  }
+
+  /** The events in memory. A budget may drop the oldest at any time. */
+  get ring(): EventRing {
+    return this.#ring
+  }
+
+  /** A bus on a shared log replaces its ring after a gap. The new one takes the place of the old one in the budget. */
+  set ring(ring: EventRing) {
+    this.#leaveBudget?.()
+    this.#ring = ring
+    this.#leaveBudget = this.#budget?.add(ring)
+  }
+
+  joinBudget(budget: HistoryBudget): void {
+    if (this.#budget) return
+    this.#budget = budget
+    this.#leaveBudget = budget.add(this.#ring)
+  }
+
+  hasSmallReplay(afterId: number, maxBytes: number): boolean {
+    const ring = this.#ring
+    if (afterId + 1 < ring.earliestId || afterId > ring.lastId) return false
+    let bytes = 0
+    for (const event of ring.eventsAfter(afterId)) {
+      const size = lossOf(event) ? 0 : sizeOf(event)
+      bytes += size
+      if (size === 0 || bytes > maxBytes) return false
+    }
+    return true
   }
 
   onClose(callback: (hadEnded: boolean) => void): () => void {

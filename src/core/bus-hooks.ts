@@ -4,6 +4,7 @@ import type { BusLike, SubscribeOptions, Subscription } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { EncodingCache } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
+import type { HistoryBudget } from './history-budget.ts'
 
 export interface BusHooks {
   /** Whether events outlive the process. */
@@ -31,6 +32,10 @@ export interface BusHooks {
   flush(): void
   /** A frame's encoding cache. Only the bundle that created the frame can read its private field. */
   cacheOf(frame: Frame): EncodingCache
+  /** Counts the events in memory toward a budget, unless they count toward one already. Missing on a wrapper. */
+  joinBudget?(budget: HistoryBudget): void
+  /** Whether all events after this id are in memory, have JSON, and take at most `maxBytes` of it. Missing on a wrapper. */
+  hasSmallReplay?(afterId: number, maxBytes: number): boolean
 }
 
 /** In the global registry, so that a bus and an adapter may come from different bundles. */

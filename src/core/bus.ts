@@ -93,8 +93,8 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
    * Delivers an event to all subscribers and retains it for replay. Never throws or blocks.
    *
    * Returns the frozen event, or undefined if the bus has ended (no diagnostic) or the input is invalid. Invalid input
-   * consumes no ID, reaches no subscriber and is reported as `event_rejected`. If a byte limit is set, data must be
-   * JSON-serializable.
+   * consumes no ID, reaches no subscriber and is reported as `event_rejected`. If the bus or its registry has a byte
+   * limit, data must be JSON-serializable.
    *
    * When called from a bus callback, the event is assigned its ID and retained immediately, then delivered after the
    * current event.
@@ -102,7 +102,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   publish(input: PublishInput<Events>): EventOf<Events> | undefined {
     if (this.#ended) return undefined
     const { measured } = this.#options
-    const draft = draftOf(input, measured)
+    const draft = draftOf(input, measured || this.#ring.isWatched)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#ended) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)

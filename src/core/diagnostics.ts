@@ -73,7 +73,7 @@ export interface BusStats {
   readonly lastEventId: number
   readonly earliestAvailableId: number
   readonly ringEvents: number
-  /** 0 if no byte cap is set. */
+  /** UTF-8 bytes of JSON; 0 unless the bus or its registry has a byte limit. */
   readonly ringBytes: number
   readonly subscribers: readonly SubscriberStats[]
 }

@@ -19,7 +19,9 @@ import { after, now } from '../util/timer.ts'
 import { EventBus } from './bus.ts'
 import { hooksOf } from './bus-hooks.ts'
 import type { BusLike, CloseOptions } from './bus-like.ts'
+import { HistoryBudget } from './history-budget.ts'
 import { checkCloseOptions } from './options.ts'
+import { type BusRegistryStats, StatsCollector } from './registry-stats.ts'
 
 export interface BusRegistryOptions<Made> {
   /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
@@ -28,12 +30,24 @@ export interface BusRegistryOptions<Made> {
   idleMs?: number | undefined
   /** Maximum number of buses. Default: 10,000. */
   maxBuses?: number | undefined
+  /**
+   * Limits the memory of retained events across all buses, released ones included. Default: no limit.
+   *
+   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes, an estimate of its object and one encoding. Beyond the
+   * limit, the oldest events of all buses are dropped, and a subscriber that needs one gets `state_resync_required`. An event
+   * that exceeds the limit by itself is delivered live and clears only its own bus's history.
+   *
+   * With a limit, `publish` rejects data that is not JSON-serializable, and `create` must return a bus of this package, not a
+   * wrapper.
+   */
+  maxTotalBytes?: number | undefined
 }
 
 const REGISTRY_OPTIONS: OptionNames<BusRegistryOptions<unknown>> = {
   create: true,
   idleMs: true,
   maxBuses: true,
+  maxTotalBytes: true,
 }
 
 /** The listeners that the registry adds to a bus hold this, so it lives exactly as long as its bus. */
@@ -64,6 +78,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   readonly #create: (name: string) => Made
   readonly #idleMs: number
   readonly #maxBuses: number
+  readonly #budget: HistoryBudget | undefined
+  readonly #stats = new StatsCollector()
   readonly #active = new Map<string, NamedBus<Made>>()
   readonly #released = new Map<string, WeakRef<NamedBus<Made>>>()
   #cancelSweep: (() => void) | undefined
@@ -75,6 +91,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     this.#create = option(options, 'create', 'function', () => new EventBus() as BusLike as Made)
     this.#idleMs = option(options, 'idleMs', 'number', 300_000, 0) || Infinity
     this.#maxBuses = option(options, 'maxBuses', 'number', 10_000)
+    const maxTotalBytes = option(options, 'maxTotalBytes', 'number', Infinity)
+    this.#budget = maxTotalBytes < Infinity ? new HistoryBudget(maxTotalBytes) : undefined
   }
 
   /** Number of buses, including those being created. */
@@ -87,7 +105,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * Rejections are not cached, so the next call retries.
    *
    * Throws synchronously with `code: 'bus_limit_exceeded'` if `maxBuses` are in use, and rethrows errors from `create`.
-   * A closed registry returns a closed bus.
+   * Throws or rejects with a `TypeError` if `maxTotalBytes` cannot limit the bus. A closed registry returns a closed bus.
    */
   get(name: string): Made {
     const active = this.#active.get(check('name', name, 'string'))
@@ -116,6 +134,13 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     return wasActive
   }
 
+  /** Sums up the buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
+  stats(): BusRegistryStats {
+    const sums = this.#stats.sum(this.#all().map(({ bus }) => bus))
+    this.#budget?.sweep()
+    return { buses: this.size, ...sums, totalBytes: this.#budget?.bytes ?? 0 }
+  }
+
   /**
    * Closes every bus, including released ones. In-memory buses close synchronously; the promise resolves when all are
    * closed and never rejects. Invalid options throw a `TypeError` before anything is closed.
@@ -124,8 +149,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     checkCloseOptions(options)
     this.#isClosed = true
     this.#cancelSweep?.()
-    const released = Array.from(this.#released.values(), (reference) => reference.deref())
-    const closing = [...this.#active.values(), ...released].map((named) => named && closeBus(named, options))
+    const closing = this.#all().map((named) => closeBus(named, options))
     this.#active.clear()
     this.#released.clear()
     return Promise.all(closing).then(() => {})
@@ -141,6 +165,12 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     return this.close({ drain: false })
   }
 
+  /** The active buses, and the released ones that somebody still holds. */
+  #all(): NamedBus<Made>[] {
+    const released = Array.from(this.#released.values(), (reference) => reference.deref() ?? [])
+    return [...this.#active.values(), ...released.flat()]
+  }
+
   #checkLimit(): void {
     const limit = this.#maxBuses
     // The timer that releases idle ones may be late.
@@ -151,7 +181,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   #make(name: string): Made {
-    const made = this.#create(name)
+    const created = this.#create(name)
+    const made = this.#budget ? withBudget(created, this.#budget) : created
     const bus = 'then' in made ? undefined : checkBus(made as BusLike)
     const named: NamedBus<Made> = { name, made, bus, lastUsedAt: Infinity }
     if (this.#isClosed) void closeBus(named)
@@ -189,6 +220,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   #forget(named: NamedBus<Made>): void {
     if (this.#active.get(named.name) === named) this.#active.delete(named.name)
     if (this.#released.get(named.name)?.deref() === named) this.#released.delete(named.name)
+    this.#stats.collect(named.bus)
   }
 
   /** One timer serves all buses. It is due no later than the first of them can be idle. */
@@ -211,15 +243,32 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
       if (released.deref()) idleSince = Math.min(idleSince, now())
       else this.#released.delete(name)
     }
+    this.#budget?.sweep()
     const left = idleSince + this.#idleMs - now()
     if (left < Infinity) this.#sweepIn(Math.max(left, this.#idleMs / SWEEPS_PER_IDLE_TIME))
   }
 
   #release(named: NamedBus<Made>): void {
     this.#active.delete(named.name)
-    if (canBeReleased(named.bus as BusLike)) this.#released.set(named.name, new WeakRef(named))
-    else void closeBus(named)
+    if (canBeReleased(named.bus as BusLike)) {
+      this.#released.set(named.name, new WeakRef(named))
+      this.#stats.collect(named.bus)
+    } else void closeBus(named)
   }
+}
+
+/** Adds a bus to the budget, now or when it is made. A bus that cannot be limited is closed, and that is a `TypeError`. */
+function withBudget<Made extends BusLike | PromiseLike<BusLike>>(made: Made, budget: HistoryBudget): Made {
+  const join = (bus: BusLike) => {
+    const hooks = hooksOf(checkBus(bus))
+    if (hooks.joinBudget) {
+      hooks.joinBudget(budget)
+      return bus
+    }
+    void closeBus({ bus, made })
+    throw new TypeError('maxTotalBytes requires create to return a bus of this package, not a wrapper')
+  }
+  return ('then' in made ? made.then(join) : join(made)) as Made
 }
 
 /** An `EventBus` is memory and nothing else. Of any other class, subclasses included, this is not known. */
@@ -229,7 +278,7 @@ function canBeReleased(bus: BusLike): boolean {
 
 /** Closes a bus, also one that is still being made. Never rejects. */
 async function closeBus(
-  { bus, made }: NamedBus<BusLike | PromiseLike<BusLike>>,
+  { bus, made }: Pick<NamedBus<BusLike | PromiseLike<BusLike>>, 'bus' | 'made'>,
   options?: CloseOptions,
 ): Promise<void> {
   try {

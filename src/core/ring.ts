@@ -34,7 +34,8 @@ export class EventRing {
   /** log2 of a chunk's length. About the root of the ring's, which balances copying a chunk with copying the list of them. */
   readonly #shift: number
   readonly #mask: number
-  #chunks: readonly Chunk[] = []
+  /** A chunk without events is dropped, so that a ring that was emptied takes no memory for its slots. */
+  #chunks: readonly (Chunk | undefined)[] = []
   /** The slot of the next event. */
   #nextSlot = 0
   /** The chunk that is being written, and the first slot that is not to be written into it. */
@@ -43,6 +44,7 @@ export class EventRing {
   /** How many views were taken, and how many when each chunk was made: a later one holds the chunk. */
   #viewCount = 0
   readonly #chunkMadeAt: number[] = []
+  #watcher: ((appendedBytes: number) => void) | undefined
 
   constructor({ ringSize, maxRingBytes, startAfterId }: RingOptions) {
     this.#ringSize = ringSize
@@ -57,8 +59,34 @@ export class EventRing {
     return this.lastId + 1 - this.size
   }
 
-  /** Retains an event, whose id must be the next one. An event larger than the byte cap empties the ring. */
-  append(event: BusEvent, bytes: number): void {
+  /** A watched ring measures every event. */
+  get isWatched(): boolean {
+    return this.#watcher !== undefined
+  }
+
+  /**
+   * Measures the events from now on, those that are retained included, and calls back after each `append` and `clear`. There is
+   * one watcher at a time. Returns a function that removes it.
+   */
+  watch(watcher: (appendedBytes: number) => void): () => void {
+    // The first measurement calls `toJSON`, which may publish or close the bus. So the ring is read again for the sum.
+    for (const event of this.eventsAfter(0)) sizeOf(event)
+    let bytes = 0
+    for (const event of this.eventsAfter(0)) bytes += sizeOf(event)
+    this.bytes = bytes
+    this.#watcher = watcher
+    return () => {
+      this.#watcher = undefined
+    }
+  }
+
+  /**
+   * Retains an event, whose id must be the next one. `measuredBytes` is its `sizeOf`, or 0 on a bus that does not measure. An event
+   * larger than the byte cap empties the ring.
+   */
+  append(event: BusEvent, measuredBytes: number): void {
+    const watcher = this.#watcher
+    const bytes = watcher ? sizeOf(event) : measuredBytes
     this.lastId = event.id
     if (this.#ringSize === 0) return
     if (this.#nextSlot === this.#openEnd) this.#openNextChunk()
@@ -68,12 +96,34 @@ export class EventRing {
     else if (this.bytes > 0) this.bytes -= sizeOf(this.#openChunk[at] as BusEvent)
     this.#openChunk[at] = event
     this.bytes += bytes
-    while (this.bytes > this.#maxBytes) this.#evictOldest()
+    while (this.bytes > this.#maxBytes) this.dropOldest()
+    watcher?.(bytes)
+  }
+
+  /** Removes the oldest event also from its slot, so that the bus does not keep it alive. The ring must not be empty. */
+  dropOldest(): void {
+    let slot = this.#nextSlot - this.size--
+    if (slot < 0) slot += this.#ringSize
+    const chunk = this.#writableChunk(slot)
+    const at = slot & this.#mask
+    this.bytes -= sizeOf(chunk[at] as BusEvent)
+    chunk[at] = undefined
+    const isLastOfChunk = at === this.#mask || slot === this.#ringSize - 1
+    // Unless the newest events have wrapped around into it.
+    if (isLastOfChunk && this.size + at < this.#ringSize) this.#setChunk(slot >> this.#shift, undefined)
   }
 
   clear(): void {
     this.#chunks = this.#openChunk = []
     this.size = this.bytes = 0
+    this.#watcher?.(0)
+  }
+
+  /** The retained events after an id, as they are at the first `next`. */
+  *eventsAfter(id: number): Generator<BusEvent, undefined> {
+    const { earliestId, lastId } = this
+    const eventAt = this.view()
+    for (let next = Math.max(id + 1, earliestId); next <= lastId; next++) yield eventAt(next)
   }
 
   /** The events that are retained now, however far the ring moves on. */
@@ -99,25 +149,19 @@ export class EventRing {
     this.#openEnd = Math.min((this.#nextSlot | this.#mask) + 1, this.#ringSize)
   }
 
-  /** Removes the oldest event also from its slot, so that the bus does not keep it alive. */
-  #evictOldest(): void {
-    let slot = this.#nextSlot - this.size--
-    if (slot < 0) slot += this.#ringSize
-    const chunk = this.#writableChunk(slot)
-    const at = slot & this.#mask
-    this.bytes -= sizeOf(chunk[at] as BusEvent)
-    chunk[at] = undefined
-  }
-
   /** The chunk of a slot; a copy of it where a view holds the old one. */
   #writableChunk(slot: number): Chunk {
     const index = slot >> this.#shift
-    if (this.#chunkMadeAt[index] !== this.#viewCount) {
-      const chunks = this.#chunks.slice()
-      chunks[index] = this.#chunks[index]?.slice() ?? []
-      this.#chunks = chunks
-      this.#chunkMadeAt[index] = this.#viewCount
-    }
+    if (this.#chunkMadeAt[index] !== this.#viewCount)
+      this.#setChunk(index, this.#chunks[index]?.slice() ?? [])
     return this.#chunks[index] as Chunk
+  }
+
+  /** Writes into a copy of the list, which a view may hold. */
+  #setChunk(index: number, chunk: Chunk | undefined): void {
+    const chunks = this.#chunks.slice()
+    chunks[index] = chunk
+    this.#chunks = chunks
+    this.#chunkMadeAt[index] = chunk ? this.#viewCount : -1
   }
 }
