@@ -81,7 +81,11 @@ export class EventStream implements Source {
     // An event calls back within its `publish`, which is not to wait for formats and sockets.
     const wake = () => this.pump.wake()
     const onReady = () => runSoon(wake)
-    if (settings.snapshot) this.#snapshotReader = new SnapshotReader(bus, options, settings.snapshot, onReady)
+    if (settings.snapshot) {
+      // A format may leave out events, and a client whose view has changed may be past a recent snapshot.
+      const freshness = settings.format || settings.view !== undefined ? 'current' : 'recent'
+      this.#snapshotReader = new SnapshotReader(bus, options, settings.snapshot, freshness, onReady)
+    }
     this.#reader = this.#snapshotReader ?? new SubscriptionReader(bus.subscribe(options), onReady)
     this.#bus = bus
     const hooks = hooksOf(bus, this.#reader.subscription)

@@ -18,6 +18,7 @@ import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { lostEventData } from './encoder.ts'
 import {
+  type Freshness,
   isProjection,
   type SerialisedSnapshot,
   type SnapshotOption,
@@ -37,6 +38,8 @@ export class SnapshotReader {
   readonly #options: SubscribeOptions
   readonly #source: SnapshotOption
   readonly #onReady: () => void
+  /** Of the next snapshot. It is `'current'` once a snapshot was too old, or the client may be past a recent one. */
+  #freshness: Freshness
   /** Reads the events. Undefined while a snapshot is asked for. */
   #events: SubscriptionReader | undefined
   /** The snapshot that the events follow, until it is handed out and taken. */
@@ -54,12 +57,19 @@ export class SnapshotReader {
 
   /**
    * Subscribes as `options` say, and throws what `subscribe` throws. `onReady` is called as by `SubscriptionReader`, and perhaps
-   * more often.
+   * more often. `freshness` applies to the first snapshot.
    */
-  constructor(bus: BusLike, options: SubscribeOptions, source: SnapshotOption, onReady: () => void) {
+  constructor(
+    bus: BusLike,
+    options: SubscribeOptions,
+    source: SnapshotOption,
+    freshness: Freshness,
+    onReady: () => void,
+  ) {
     this.#bus = bus
     this.#options = options
     this.#source = source
+    this.#freshness = freshness
     this.#onReady = onReady
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
     if (isProjection(source) && source.epoch !== bus.epoch && !hooksOf(bus).isDurable) {
@@ -100,8 +110,10 @@ export class SnapshotReader {
     this.#first = undefined
     if (this.#isJoining) return this.#join(this.#snapshot as SerialisedSnapshot, frame)
     if (frame?.type !== 'state_resync_required') return frame
+    const { data } = frame as StateResyncRequired
+    if (data.reason === 'not_serialisable') this.#freshness = 'current'
     this.#pause()
-    return resyncBeforeSnapshot((frame as StateResyncRequired).data)
+    return resyncBeforeSnapshot(data)
   }
 
   /** The snapshot of the frame that came last, once. It is not kept, since it may be large. */
@@ -115,6 +127,7 @@ export class SnapshotReader {
   replace(event: BusEvent): StateResyncRequired {
     const { epoch } = this.subscription
     this.#lost = { id: event.id, epoch }
+    this.#freshness = 'current'
     this.#pause()
     return resyncBeforeSnapshot(lostEventData(event, epoch))
   }
@@ -148,7 +161,7 @@ export class SnapshotReader {
 
   #request(): void {
     this.#forgetRequest ??= whenSettled(
-      takeSnapshot(this.#bus, this.#source),
+      takeSnapshot(this.#bus, this.#source, this.#freshness),
       (snapshot) => this.#onSnapshot(snapshot),
       (error) => this.fail(error),
     )
@@ -157,6 +170,7 @@ export class SnapshotReader {
   #onSnapshot(snapshot: SerialisedSnapshot): void {
     const { lastEventId, epoch } = snapshot
     this.#forgetRequest = undefined
+    this.#freshness = 'current'
     if (this.#lost?.epoch === epoch && lastEventId < this.#lost.id) {
       this.#repeat(snapshot)
       return

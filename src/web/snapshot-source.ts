@@ -1,12 +1,13 @@
 /** The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
 
-import { reportOnce } from '../core/bus-hooks.ts'
+import { hooksOf, reportOnce } from '../core/bus-hooks.ts'
 import type { EncodingCache } from '../core/encoding-cache.ts'
 import { controlFrame, type SnapshotFrame } from '../core/event.ts'
 import { checkSnapshot, type PlacedSnapshot, type ProjectedState, type Snapshot } from '../core/snapshot.ts'
 import type { BusLike } from '../index.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
+import { now } from '../util/timer.ts'
 
 /** A projection, which every stream may share, or a function that makes a snapshot for one request. */
 export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snapshot>)
@@ -15,6 +16,8 @@ export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snap
 export interface SerialisedSnapshot {
   readonly frame: SnapshotFrame
   readonly cache: EncodingCache
+  /** The length of the state's JSON. */
+  readonly length: number
   readonly lastEventId: number
   readonly epoch: string
 }
@@ -23,11 +26,18 @@ export function isProjection(option: SnapshotOption): option is ProjectedState {
   return typeof option === 'object'
 }
 
-/** Asks for the state as it is now. */
-export async function takeSnapshot(bus: BusLike, option: SnapshotOption): Promise<SerialisedSnapshot> {
+/** `'recent'` allows an earlier state of a projection, for a client that will get every event after it. */
+export type Freshness = 'current' | 'recent'
+
+/** Asks for the state. Rejects if the source fails, or JSON cannot carry the state. */
+export async function takeSnapshot(
+  bus: BusLike,
+  option: SnapshotOption,
+  freshness: Freshness,
+): Promise<SerialisedSnapshot> {
   if (isProjection(option)) {
     await option.ready
-    return snapshotOf(bus, option)
+    return snapshotOf(bus, option, freshness)
   }
   const { epoch } = bus
   return serialise(bus, checkSnapshot(await option(), epoch))
@@ -48,28 +58,60 @@ function reportJsonLoss(bus: BusLike, state: unknown): void {
 interface LastSnapshot {
   readonly lastEventId: number
   readonly epoch: string
-  readonly serialised: Promise<SerialisedSnapshot>
+  /** A projection renews this promise when it loads its state again, which may then differ by more than the events. */
+  readonly ready: Promise<void>
+  readonly takenAt: number
+  readonly result: SerialisedSnapshot | { readonly error: unknown }
 }
+
+/** A client shows the snapshot before the events after it, so it must not be noticeably old. */
+const MAX_AGE_MS = 1000
+/**
+ * The events after a shared snapshot may add this share to its size. A small state is thus always current, and no event among
+ * them is too large for a client that can take the snapshot.
+ */
+const MAX_REPLAY_SHARE = 1 / 8
 
 /** Thousands of clients may ask a projection for its state at once, as after a restart. */
 const lastSnapshots = /* @__PURE__ */ new WeakMap<ProjectedState, LastSnapshot>()
 
-function snapshotOf(bus: BusLike, projection: ProjectedState): Promise<SerialisedSnapshot> {
-  const { value, lastEventId, epoch } = projection
-  const last = lastSnapshots.get(projection)
-  if (last?.lastEventId === lastEventId && last.epoch === epoch) return last.serialised
-  const serialised = serialise(bus, { data: value, lastEventId, epoch })
-  lastSnapshots.set(projection, { lastEventId, epoch, serialised })
-  return serialised
+function snapshotOf(bus: BusLike, projection: ProjectedState, freshness: Freshness): SerialisedSnapshot {
+  const { value, lastEventId, epoch, ready } = projection
+  let last = lastSnapshots.get(projection)
+  const isShared =
+    last?.epoch === epoch &&
+    (last.lastEventId === lastEventId ||
+      (freshness === 'recent' &&
+        last.lastEventId < lastEventId &&
+        last.ready === ready &&
+        isRecent(bus, last)))
+  if (!last || !isShared) {
+    const result = trySerialise(bus, { data: value, lastEventId, epoch })
+    last = { lastEventId, epoch, ready, takenAt: now(), result }
+    lastSnapshots.set(projection, last)
+  }
+  if ('error' in last.result) throw last.result.error
+  return last.result
 }
 
-/** Makes the JSON before it returns: the state may be changed in place before it is sent. */
-async function serialise(
-  bus: BusLike,
-  { data, lastEventId, epoch }: PlacedSnapshot,
-): Promise<SerialisedSnapshot> {
+/** Whether the snapshot and the events after it are as good as a new snapshot. */
+function isRecent(bus: BusLike, { lastEventId, epoch, takenAt, result }: LastSnapshot): boolean {
+  if ('error' in result || epoch !== bus.epoch || now() - takenAt > MAX_AGE_MS) return false
+  return hooksOf(bus).hasSmallReplay?.(lastEventId, result.length * MAX_REPLAY_SHARE) === true
+}
+
+function trySerialise(bus: BusLike, snapshot: PlacedSnapshot): LastSnapshot['result'] {
+  try {
+    return serialise(bus, snapshot)
+  } catch (error) {
+    return { error }
+  }
+}
+
+/** Makes the JSON at once: the state may be changed in place before it is sent. */
+function serialise(bus: BusLike, { data, lastEventId, epoch }: PlacedSnapshot): SerialisedSnapshot {
   const frame = controlFrame('snapshot', data)
-  const cache: EncodingCache = { data: toJson(data, MAX_STATE_DEPTH) }
+  const json = toJson(data, MAX_STATE_DEPTH)
   reportJsonLoss(bus, data)
-  return { frame, cache, lastEventId, epoch }
+  return { frame, cache: { data: json }, length: json.length, lastEventId, epoch }
 }
