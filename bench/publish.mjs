@@ -31,7 +31,15 @@ export default [
         title: '… in 10,000 rooms that have reached `maxTotalBytes`',
         unit: 'ns',
         subject: { name: '10,000 rooms', create: createRooms, rooms: 10_000 },
-        baselines: [{ name: '10 rooms', create: createRooms, rooms: 10 }],
+        baselines: [
+          { name: '10 rooms', create: createRooms, rooms: 10 },
+          {
+            name: '10,000 rooms with `maxRingBytes` instead',
+            create: createRooms,
+            rooms: 10_000,
+            maxRingBytes: 500,
+          },
+        ],
       },
     ],
   },
@@ -86,9 +94,11 @@ function createBus({ ringSize, limits }) {
   return new EventBus({ ringSize, ...limits })
 }
 
-/** Publishes to each room in turn. The limit holds about 40,000 events, so every event drops an older one. */
-function createRooms({ rooms }) {
-  const registry = new BusRegistry({ maxTotalBytes: 32 * 2 ** 20 })
+/** Publishes to each room in turn. Either limit holds about 40,000 events, so every event drops an older one. */
+function createRooms({ rooms, maxRingBytes }) {
+  const registry = new BusRegistry(
+    maxRingBytes ? { create: () => new EventBus({ maxRingBytes }) } : { maxTotalBytes: 32 * 2 ** 20 },
+  )
   const buses = Array.from({ length: rooms }, (_, room) => registry.get(`${room}`))
   let published = 0
 

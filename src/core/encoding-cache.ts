@@ -141,12 +141,38 @@ export function replaceJson(
 export function sizeOf(event: Envelope): number {
   const cache = cacheOf(event)
   try {
-    cache.bytes ??= utf8Length(envelopeJson(event, cache))
+    cache.bytes ??= measure(event, cache)
   } catch {
     // A stored event may exceed the nesting limit, and must not keep its log from opening.
     cache.bytes = 0
   }
   return cache.bytes
+}
+
+const ENVELOPE_BYTES = '{"id":,"v":1,"type":,"data":'.length
+
+/** The type that was measured last, and the bytes of its JSON. Most publishers use few types. */
+let lastType = ''
+let lastTypeBytes = 2
+
+/** Adds up the pieces of `envelopeJson`. Joining them takes as long as serializing a small event. */
+function measure(event: Envelope, cache: EncodingCache): number {
+  const { id, type } = event
+  if (cache.block || typeof id !== 'number') return utf8Length(envelopeJson(event, cache))
+  const tail = tailOf(event, cache)
+  const bytes =
+    ENVELOPE_BYTES + (tail.length === 1 ? 1 : utf8Length(tail)) + utf8Length(payloadJson(event, cache))
+  if (type !== lastType) {
+    lastType = type
+    lastTypeBytes = utf8Length(JSON.stringify(type))
+  }
+  return bytes + lastTypeBytes + digitsOf(id)
+}
+
+function digitsOf(id: number): number {
+  let digits = 1
+  for (let power = 10; power <= id; power *= 10) digits++
+  return digits
 }
 
 // JSON escapes what is below the blank. For text within ASCII, this test takes a quarter of an encoding: 130 ns for 270
