@@ -129,15 +129,15 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
 
   /** Returns the next entry synchronously, or undefined. Rethrows errors from an iterable passed to `forcePushAll`. */
   tryNext(): T | undefined {
-    if (this.#isPlain) return this.#takeBare()
-    const value = this.#mustWait ? NOTHING : this.#take()
+    if (this.#isPlain()) return this.#takeBare()
+    const value = this.#mustWait() ? NOTHING : this.#take()
     return value === NOTHING ? undefined : value
   }
 
   next(): Promise<Result<T>> {
-    if (this.#isPlain) return Promise.resolve({ value: this.#takeBare(), done: false })
+    if (this.#isPlain()) return Promise.resolve({ value: this.#takeBare(), done: false })
     try {
-      const value = this.#mustWait ? NOTHING : this.#take()
+      const value = this.#mustWait() ? NOTHING : this.#take()
       if (value !== NOTHING) return Promise.resolve({ value, done: false })
     } catch (error) {
       return Promise.reject(error)
@@ -147,7 +147,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
 
   /** Reads up to 256 available entries, waiting for the first if the queue is empty. */
   nextBatch(): Promise<Result<T[]>> {
-    if (this.#isPlain) return Promise.resolve({ value: this.#takeBatch() as T[], done: false })
+    if (this.#isPlain()) return Promise.resolve({ value: this.#takeBatch() as T[], done: false })
     return this.#read(true) as Promise<Result<T[]>>
   }
 
@@ -224,13 +224,15 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.#serveReads()
   }
 
+  // These two are methods because V8 in Node 20 calls into its runtime for each read of a private getter.
+
   /** A read made now has to wait: others wait before it, or it comes out of a run's own code. */
-  get #mustWait(): boolean {
+  #mustWait(): boolean {
     return this.#isPulling || !!this.#firstRead
   }
 
   /** The queue holds bare values only and nobody waits: the usual case, which saves a tenth of a delivery. */
-  get #isPlain(): boolean {
+  #isPlain(): boolean {
     return this.#size > 0 && this.#entryCount === 0 && !this.#firstRead && !this.#closed
   }
 
@@ -291,7 +293,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   }
 
   #takeBatch(): T[] | typeof NOTHING {
-    if (this.#isPlain && this.#head === 0 && this.#size <= MAX_BATCH) {
+    if (this.#isPlain() && this.#head === 0 && this.#size <= MAX_BATCH) {
       this.handedOut(this.#slots[this.#size - 1] as T)
       return this.#takeAll() as T[]
     }

@@ -252,11 +252,11 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   /** Queues an event that may reach a level, or not fit. */
   #enqueue(event: BusEvent, bytes: number): void {
     const { filter, warnings } = this.#options
-    const mayArm = this.#isArmed || this.#level <= CALM_LEVEL
+    const mayArm = this.#isArmed || this.#level() <= CALM_LEVEL
     if (this.push(event, bytes)) {
       this.#queuedId = event.id
       if (mayArm) {
-        const isHigh = this.#level >= WARNING_LEVEL
+        const isHigh = this.#level() >= WARNING_LEVEL
         if (isHigh && this.#isArmed && warnings) {
           const warning = controlFrame('slow_client_warning', { lastEventId: event.id, ...this.#figures })
           this.forcePush(warning)
@@ -338,7 +338,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   }
 
   /** The backlog as a share of its cap, by count or by bytes, whichever is higher. */
-  get #level(): number {
+  #level(): number {
     return Math.max(this.size / this.maxSize, this.bytes / this.maxBytes)
   }
 
