@@ -82,13 +82,13 @@ export class EventRing {
 
   /**
    * Retains an event, whose id must be the next one. `measuredBytes` is its `sizeOf`, or 0 on a bus that does not measure. An event
-   * larger than the byte cap empties the ring.
+   * larger than the byte cap empties the ring. Returns `earliestId` as it was before the watcher could drop more.
    */
-  append(event: BusEvent, measuredBytes: number): void {
+  append(event: BusEvent, measuredBytes: number): number {
     const watcher = this.#watcher
     const bytes = watcher ? sizeOf(event) : measuredBytes
     this.lastId = event.id
-    if (this.#ringSize === 0) return
+    if (this.#ringSize === 0) return this.earliestId
     if (this.#nextSlot === this.#openEnd) this.#openNextChunk()
     const at = this.#nextSlot++ & this.#mask
     if (this.size < this.#ringSize) this.size++
@@ -97,7 +97,9 @@ export class EventRing {
     this.#openChunk[at] = event
     this.bytes += bytes
     while (this.bytes > this.#maxBytes) this.dropOldest()
+    const { earliestId } = this
     watcher?.(bytes)
+    return earliestId
   }
 
   /** Removes the oldest event also from its slot, so that the bus does not keep it alive. The ring must not be empty. */

@@ -53,8 +53,9 @@ export class EventWindow {
   append(event: BusEvent, bytes: number, dedupKey: string): void {
     const { ring } = this
     const exceedsBytes = ring.bytes + bytes > this.#options.maxRingBytes
-    ring.append(event, bytes)
-    if (exceedsBytes) this.firstIdWithinBytes = ring.earliestId
+    // Not `ring.earliestId`: what a registry's `maxTotalBytes` drops from memory is still in the log.
+    const earliestId = ring.append(event, bytes)
+    if (exceedsBytes) this.firstIdWithinBytes = earliestId
     this.dedupKey = dedupKey
   }
 

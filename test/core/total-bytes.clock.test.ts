@@ -108,7 +108,8 @@ describe('maxTotalBytes', () => {
     core.ring = new EventRing({ ringSize: 10, maxRingBytes: Infinity, startAfterId: 0 })
     expect(rooms.stats().totalBytes).toBe(0)
     const source = fill(new EventBus(), 3).subscribe({ lastEventId: 0 })
-    for (let n = 0; n < 3; n++) core.ring.append(source.tryNext() as BusEvent, 0)
+    // `append` tells what the backend's own limits retain, which its log still has.
+    for (let n = 0; n < 3; n++) expect(core.ring.append(source.tryNext() as BusEvent, 0)).toBe(1)
     expect([core.ring.earliestId, rooms.stats().totalBytes]).toEqual([2, 2 * EVENT])
   })
 })
