@@ -21,10 +21,13 @@ export interface BoundedAsyncQueueOptions {
 
 const QUEUE_OPTIONS: OptionNames<BoundedAsyncQueueOptions> = { maxSize: true, maxBytes: true }
 
-/** A run may give this instead of a value while it has none yet. Reads then wait until the subclass calls `wake`. */
-export const WAITING = /* @__PURE__ */ Symbol()
+// These sentinels are objects, typed as symbols so that comparisons narrow. V8 compares an event with an object by pointer, but
+// with a symbol through a call, which is a twentieth of a replayed event.
 
-const NOTHING = /* @__PURE__ */ Symbol()
+/** A run may give this instead of a value while it has none yet. Reads then wait until the subclass calls `wake`. */
+export const WAITING: unique symbol = {} as never
+
+const NOTHING: unique symbol = {} as never
 const MAX_BATCH = 256
 /** How many slots that were read may stand in front of the head before the rest moves up. */
 const SPARE_SLOTS = 64
