@@ -31,7 +31,6 @@ export interface CoreOptions {
 }
 
 export class BusCore implements BusHooks {
-  isDurable = false
   flush: () => void = nothingToFlush
   readonly subscribers = new Set<Subscriber>()
   readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }

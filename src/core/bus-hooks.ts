@@ -7,8 +7,6 @@ import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
 import type { HistoryBudget } from './history-budget.ts'
 
 export interface BusHooks {
-  /** Whether events outlive the process. */
-  readonly isDurable: boolean
   /**
    * Calls back when the bus closes. `hadEnded` means that it ended first, so reading to the end yields all its events.
    * Returns a function that removes the callback.
@@ -57,7 +55,6 @@ function subscriptionHooks(
   subscription: Subscription = bus.subscribe({ signal: AbortSignal.abort() }),
 ): BusHooks {
   return {
-    isDurable: bus.inheritedId !== undefined,
     onClose: (callback) => subscription.onBusClose(callback),
     onUse: (callback) => subscription.onBusUse(callback),
     onEvent: (callback) => subscription.onBusEvent(callback),
@@ -66,6 +63,11 @@ function subscriptionHooks(
     flush: () => void bus.lastEventId,
     cacheOf: (frame) => subscription.keptOf(frame),
   }
+}
+
+/** Whether the events of a bus outlive the process. */
+export function isDurable(bus: BusLike): boolean {
+  return bus.inheritedId !== undefined
 }
 
 /** Counts a client as a subscriber while it reads no events. Throws like `subscribe`. */

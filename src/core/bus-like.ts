@@ -30,7 +30,7 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   label?: string | undefined
   /**
    * Called once per event: before a live event is queued, or when the replay reaches a retained one. Rejected events
-   * use no queue space. An exception is reported as `callback_error` and counts as false.
+   * use no queue space. Must be synchronous: an exception or a promise is reported as `callback_error` and counts as false.
    */
   filter?: ((event: Event) => boolean) | undefined
   /** `false` suppresses `slow_client_warning`. */

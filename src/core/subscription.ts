@@ -237,12 +237,17 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     super.close(options)
   }
 
-  /** Asks a user's filter. One that throws is reported and counts as false. */
+  /** Asks a user's filter. One that throws or returns a promise is reported and counts as false. */
   passes(event: BusEvent, filter = this.#options.filter): boolean {
     if (event === this.#refused) return true
     try {
       // Callers have looked whether there is a filter, which is cheaper than this call.
-      return (filter as NonNullable<typeof filter>)(event)
+      const verdict: unknown = (filter as NonNullable<typeof filter>)(event)
+      if (typeof verdict === 'boolean') return verdict
+      if (typeof (verdict as PromiseLike<unknown> | null)?.then !== 'function') return Boolean(verdict)
+      // A promise is truthy, so an async permission check would let every event through.
+      Promise.resolve(verdict).catch(() => {})
+      throw new TypeError('filter must be synchronous, but it returned a promise')
     } catch (error) {
       this.#core.report({ type: 'callback_error', error })
       return false

@@ -1,5 +1,6 @@
 /** The bus of one run, and how long it stays open. An open bus costs its backend a subscription and periodic checks. */
 
+import { isDurable } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusEvent, Frame } from '../core/event.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
@@ -50,7 +51,7 @@ export class RunLog {
 
   /** Closes the bus once the run is over and all is written. A bus in memory stays open: it is the log, and closing would erase it. */
   closeIfDone(): void {
-    if (this.#bus?.inheritedId === undefined || !this.#isRunOver()) return
+    if (!this.#bus || !isDurable(this.#bus) || !this.#isRunOver()) return
     // Deferred, since this may be called while the bus delivers an event.
     void Promise.resolve().then(() => {
       if (this.#holds > 0 || !this.#isRunOver()) return

@@ -101,7 +101,6 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
   constructor(options: CheckedLogOptions, tail: LogTail) {
     const core = new BusCore(options, tail.window.ring)
     const queue = new PublishQueue(tail, options)
-    core.isDurable = true
     attachHooks(this, core)
     this.#options = options
     this.#core = core

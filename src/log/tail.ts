@@ -128,8 +128,9 @@ export class LogTail implements LogFollower {
 
   /** Resolves after the sockets have been polled, which may bring more hints. */
   nextTurn(): Promise<void> {
-    const { setImmediate = afterTurn } = globalThis as { setImmediate?: typeof afterTurn }
-    return new Promise((resolve) => setImmediate(resolve))
+    // Where a runtime has it, it is much cheaper than a message channel.
+    const schedule = (globalThis as Record<string, unknown>).setImmediate as typeof afterTurn | undefined
+    return new Promise((resolve) => (schedule ?? afterTurn)(resolve))
   }
 
   close(): Promise<void> {

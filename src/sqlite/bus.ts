@@ -53,7 +53,6 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     super({ ...bus, epoch, startAfterId: lastId, onDiagnostic })
     const core = hooksOf(this as BusLike) as BusCore
     const { ring } = core
-    core.isDurable = true
     core.flush = () => file.queue.settle()
     this.inheritedId = lastId
     this.#file = file

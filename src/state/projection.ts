@@ -12,7 +12,7 @@
  */
 
 import { backoff } from '../client/internal.ts'
-import { type BusHooks, hooksOf, reportOnce } from '../core/bus-hooks.ts'
+import { type BusHooks, hooksOf, isDurable, reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import { envelopeJson } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
@@ -82,7 +82,7 @@ export function createProjection<State, Event = BusEvent>(
   if (options.initial === undefined) throw new TypeError('initial must be a JSON value, such as null')
   // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
   const isStored = options.load !== undefined || options.storeAs !== undefined
-  if (hooksOf(bus).isDurable && !isStored) reportOnce(bus, notStored())
+  if (isDurable(bus) && !isStored) reportOnce(bus, notStored())
   return new BusProjection(bus, storedOn(bus, options as ProjectionOptions<State>))
 }
 
@@ -206,7 +206,7 @@ class BusProjection<State> implements Projection<State> {
       (loaded) => {
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()
-        const isOfLastProcess = !this.#hooks.isDurable && snapshot.epoch !== epoch
+        const isOfLastProcess = !isDurable(this.#bus) && snapshot.epoch !== epoch
         this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot)
       },
       (error) => this.#retryAfter(error),

@@ -10,7 +10,7 @@
  * - *Failed*: `stream_error` is the last frame.
  */
 
-import { hooksOf, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
+import { isDurable, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import { snapshotTooOld, whenSettled } from '../core/snapshot.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
@@ -72,7 +72,7 @@ export class SnapshotReader {
     this.#freshness = freshness
     this.#onReady = onReady
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
-    if (isProjection(source) && source.epoch !== bus.epoch && !hooksOf(bus).isDurable) {
+    if (isProjection(source) && source.epoch !== bus.epoch && !isDurable(bus)) {
       throw new TypeError('snapshot must be a projection of this bus')
     }
     if (options.lastEventId === undefined) this.subscription = reserveSlot(this.#bus, this.#options)

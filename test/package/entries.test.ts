@@ -35,6 +35,7 @@ const SURFACE: Record<string, string[]> = {
   '/client': ['SseHttpError', 'connectBus', 'connectSse', 'createResyncGate'],
   '/session': ['ResumableSession', 'SessionRegistry', 'wsTransport'],
   '/acp': ['AcpClientError', 'createAcpBridge', 'createAcpHttpStream', 'createAcpWebSocketStream'],
+  '/log': ['BackendUnavailableError', 'createLogBus'],
   '/redis': ['BackendUnavailableError', 'createRedisBus'],
   '/sqlite': ['SqliteBusError', 'createSqliteBus'],
   '/mcp': ['EventRejectedError', 'createEventStore'],

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest'
-import { hooksOf } from '../../src/core/bus-hooks.ts'
 import type { EventBus } from '../../src/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
@@ -288,8 +287,7 @@ describe('a snapshot', () => {
   it('of a projection of another shared bus is reported once, however its state changes', async () => {
     const other = makeBus({ epoch: 'e2' })
     const snapshot = createProjection(other, count)
-    const bus = makeBus()
-    Object.assign(hooksOf(bus), { isDurable: true })
+    const bus = Object.assign(makeBus(), { inheritedId: 0 })
     for (let n = 0; n < 3; n++) {
       publishNotes(other, 1)
       const stream = await web.open(bus, { snapshot })
