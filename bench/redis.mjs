@@ -6,7 +6,8 @@ import { createRedisBus } from '../dist/redis.js'
 import { forkCompanion } from './harness/tools.mjs'
 
 const bus = { name: 'Redis bus', open: openBus }
-const bare = { name: 'Bare commands', open: openCommands }
+const bare = { name: 'Bare `XADD` and `XREAD`', open: openCommands }
+const bareScript = { name: 'Bare `XADD` + `SPUBLISH`', open: openScript }
 
 export default [
   {
@@ -31,7 +32,7 @@ export default [
     needsRedis: true,
     options: { measure: remoteLatency, needsEcho: true, count: 1000 },
     prepare,
-    rows: [{ title: '… between processes', unit: 'µs', subject: bus, baselines: [bare] }],
+    rows: [{ title: '… between processes', unit: 'µs', subject: bus, baselines: [bare, bareScript] }],
   },
   {
     section: 'Redis',
@@ -217,6 +218,39 @@ export async function echoCommands({ url, key }) {
     await read()
     void write()
   }
+}
+
+const APPEND_AND_ANNOUNCE = `redis.call('XADD', KEYS[1], 'MAXLEN', ${RING}, '0-*', 'event', ARGV[1])
+redis.call('PEXPIRE', KEYS[1], ${TTL_MS})
+redis.call('SPUBLISH', KEYS[1], ARGV[1])`
+
+/** Both processes write to one key and hear everything, as in a room. Returns the function that publishes. */
+async function announcing({ url, key }, onEvent) {
+  const writer = await createClient({ url }).connect()
+  const listener = await writer.duplicate().connect()
+  const sha = await writer.scriptLoad(APPEND_AND_ANNOUNCE)
+  await listener.sSubscribe(key, (json) => onEvent(JSON.parse(json)))
+  return (input) => writer.sendCommand(['EVALSHA', sha, '1', key, JSON.stringify(input)])
+}
+
+async function openScript(options) {
+  let answered = () => {}
+  const publish = await announcing(options, ({ type }) => type === 'answer' && answered())
+  return {
+    echo: echoScript,
+    roundTrip: () =>
+      new Promise((resolve) => {
+        answered = resolve
+        void publish(INPUT)
+      }),
+  }
+}
+
+export async function echoScript(options) {
+  const publish = await announcing(options, ({ type }) => {
+    if (type === INPUT.type) void publish({ ...INPUT, type: 'answer' })
+  })
+  process.send('ready')
 }
 
 async function openResumableStream({ url, key }) {

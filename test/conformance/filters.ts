@@ -84,6 +84,21 @@ export function filters({ open, busWith }: World): void {
     expect(errors).toEqual([new Error('broken filter'), new Error('broken filter')])
   })
 
+  it.each([async () => false, async () => true, async () => broken()])(
+    'that are async let nothing through: %s',
+    async (filter) => {
+      const reports = new Reports()
+      const { bus } = await open(reports)
+      await publish(bus, 1)
+      const resumed = bus.subscribe({ lastEventId: 0, filter: filter as never })
+      expect(await read(resumed, 1)).toEqual([complete(0)])
+      await publish(bus, 1)
+      expect(resumed.queued).toBe(0)
+      for (const { error } of await reports.first('callback_error', 2))
+        expect(`${error}`).toContain('must be synchronous')
+    },
+  )
+
   it('that throw take nothing from anybody else', async () => {
     const { bus } = await open()
     const before = bus.subscribe()
