@@ -86,7 +86,7 @@ const PLAIN = { timeout: undefined, typeMapping: undefined }
 
 interface NodeRedisSubscriber extends NodeRedisClient {
   sSubscribe(channel: string, listener: (message: string, channel: string) => void): Promise<void>
-  sUnsubscribe(channel: string): Promise<void>
+  sUnsubscribe(channel: string, listener: (message: string, channel: string) => void): Promise<void>
 }
 
 function nodeRedisSocket({ model, address }: Target, events: LibraryEvents): LibrarySocket {
@@ -104,11 +104,18 @@ function nodeRedisSocket({ model, address }: Target, events: LibraryEvents): Lib
   client.on('end', () => events.onLost(closedError()))
   client.on('sharded-channel-moved', events.onUnsubscribed)
   const listener = (message: string, channel: string) => events.onMessage(channel, message)
+  // The client sends nothing for a channel that it believes subscribed, even while it is unsubscribing from it.
+  const changing = new Map<string, Promise<void>>()
+  const inTurn = (channel: string, change: () => Promise<void>) => {
+    const changed = changing.get(channel)?.then(change, change) ?? change()
+    changing.set(channel, changed)
+    return changed.finally(() => changing.get(channel) === changed && changing.delete(channel))
+  }
   return {
     connect: () => client.connect(),
     send: (args) => client.sendCommand(args, PLAIN),
-    subscribe: (channel) => client.sSubscribe(channel, listener),
-    unsubscribe: (channel) => client.sUnsubscribe(channel),
+    subscribe: (channel) => inTurn(channel, () => client.sSubscribe(channel, listener)),
+    unsubscribe: (channel) => inTurn(channel, () => client.sUnsubscribe(channel, listener)),
     close() {
       try {
         client.destroy()

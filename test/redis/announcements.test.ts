@@ -2,7 +2,7 @@ import { createClient } from 'redis'
 import { expect, it, vi } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
 import { range } from '../support/frames.ts'
-import { KEY, node, pair, separateClient, withoutSweep } from '../support/redis-bus.ts'
+import { KEY, node, pair, separateClient, separateIoRedis, withoutSweep } from '../support/redis-bus.ts'
 import { meddled, operationOf } from '../support/redis-client.ts'
 import { describeOnRedis, type RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { Follower, last, type Node, publish } from '../support/shared-bus.ts'
@@ -52,6 +52,24 @@ describeOnRedis('announcements', () => {
     await reader.follower.over
     expect(reader.follower.events).toEqual(events)
   })
+
+  it.each([separateClient, separateIoRedis])(
+    'reach a room that is reopened while it is being closed',
+    async (clientFor) => {
+      withoutSweep()
+      const { url } = shared()
+      const client = clientFor(url)
+      await node('', { client, key: 'keeps the connections open' })
+      const writer = await node(url)
+      let reader = await node('', { client })
+      for (let round = 0; round < 3; round++) {
+        await reader.bus.close()
+        reader = await node('', { client })
+        await new Follower(reader.bus).upTo(last(await publish(writer.bus, 1)))
+      }
+      expect(await shared().call('PUBSUB', 'SHARDNUMSUB', KEY)).toEqual([KEY, 2])
+    },
+  )
 
   it('leave out large events, which are read from the stream', async () => {
     withoutSweep()
