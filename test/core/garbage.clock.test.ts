@@ -221,8 +221,10 @@ describe('a registry', () => {
     }
     expect(() => rooms.get('one more')).toThrow(expect.objectContaining({ code: 'bus_limit_exceeded' }))
     vi.advanceTimersByTime(1000)
-    await collect()
-    expect(references.filter((reference) => reference.deref() !== undefined)).toHaveLength(100)
+    const alive = () => references.filter((reference) => reference.deref() !== undefined).length
+    // A function that V8 is still optimizing in the background may keep the room that it last saw.
+    for (let round = 0; round < 10 && alive() > 100; round++) await collect()
+    expect(alive()).toBe(100)
     expect([rooms.size, subscriptions.length]).toEqual([100, 100])
   })
 
