@@ -31,7 +31,10 @@ export interface LogBounds {
   /** The last ID assigned, even if that entry was trimmed; 0 for a new log. */
   readonly lastId: number
   readonly ended: boolean
-  /** The oldest ID within `maxBytes`, if older entries are still stored. Default: `firstId`. */
+  /**
+   * The oldest ID such that the entries from there on fit into `maxBytes`. An entry counts as the UTF-8 bytes of its JSON with
+   * `"id":<id>,` added. Default: `firstId`, so that a replay may exceed the limit.
+   */
   readonly firstIdWithinBytes?: number | undefined
   /** The `dedupKey` of entry `lastId`. Lets a bus detect a restored backup before it has read an event. */
   readonly lastDedupKey?: string | undefined
@@ -47,7 +50,7 @@ export interface LogBatch {
   readonly afterId: number
   /** One line of JSON for each event; at most 500. */
   readonly events: readonly string[]
-  /** Entries older than the last `maxEntries` may be trimmed. */
+  /** Entries older than the last `maxEntries` may be trimmed. Always more than a batch. */
   readonly maxEntries: number
   /** So may those beyond this many bytes, except for the entries of this batch. `Infinity` if there is no limit. */
   readonly maxBytes: number
@@ -89,27 +92,28 @@ export type LogErrorKind = 'fatal' | 'rejected' | 'unknown'
 export interface SharedLog {
   /**
    * Returns the bounds. Atomically starts `freshEpoch` first if the log does not exist, or if it has `seen.epoch` but has lost
-   * events: its last ID is below `seen.lastId`, or that entry has another `dedupKey`. Remaining entries are inherited.
+   * events: its last ID is below `seen.lastId`, or that entry has another `dedupKey`. A trimmed entry is no loss.
+   * The new epoch keeps the remaining entries, and the end if there is one. `maxBytes` is for `firstIdWithinBytes`.
    */
-  sync(seen: LogPosition, freshEpoch: string): Promise<LogBounds>
+  sync(seen: LogPosition, freshEpoch: string, maxBytes: number): Promise<LogBounds>
   /**
    * Appends all events or none, with consecutive IDs, and returns the last ID. If the batch is already stored, returns its
-   * last ID and appends nothing. Returns `'epoch'` if the log has another epoch, and `'ended'` if it has ended.
+   * last ID and appends nothing. Returns `'epoch'` if the log is gone or has another epoch, and `'ended'` if it has ended.
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
   /** Returns the oldest stored entries with `afterId < id <= toId`, in order. Any page size will do; empty if there are none. */
   read(afterId: number, toId: number): Promise<readonly LogEntry[]>
-  /** Marks the log as ended, unless it has another epoch. Idempotent. */
+  /** Marks the log as ended, unless it is gone or has another epoch. Idempotent. */
   end(epoch: string): Promise<'epoch' | 'ended'>
   /** Called once, first. Without it, events of other processes arrive with the next periodic `sync`. */
   watch?(follower: LogFollower): void
   /** Default: every error is `'unknown'`. */
   classify?(error: unknown): LogErrorKind
-  /** For `storeAs`. Returns the state saved under this name, or null. */
+  /** For `storeAs`. Returns the state saved under this name, whatever its epoch, or null. */
   loadState?(name: string): Promise<LogState | null>
   /**
-   * For `storeAs`. Does nothing if a later state of the same epoch is saved, if the log's epoch is not `state.epoch`, or if
-   * the log has lost events up to `seen`, as in `sync`.
+   * For `storeAs`. Replaces the saved state, unless that has the same epoch and a greater `lastEventId`. Also does nothing if
+   * `state.epoch` is not the log's epoch, or if `sync(seen)` would start a new one.
    */
   saveState?(name: string, state: LogState, seen: LogPosition): Promise<void>
   /** Called once, last. Releases what this handle holds; the log itself stays. */

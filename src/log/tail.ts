@@ -217,7 +217,9 @@ export class LogTail implements LogFollower {
 
   async #sync(): Promise<void> {
     const bounds = checkBounds(
-      await this.#request(() => this.backend.log.sync(this.window.position, freshEpoch())),
+      await this.#request(() =>
+        this.backend.log.sync(this.window.position, freshEpoch(), this.#options.maxRingBytes),
+      ),
     )
     this.backend.lastError = undefined
     // They may hold events that the log has already trimmed.

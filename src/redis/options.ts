@@ -51,7 +51,6 @@ export function checkRedisOptions(options: RedisBusOptions) {
     key,
     // Redis has no `Infinity`, nor times that are longer than its clock.
     ttlMs: ttlMs === 0 || ttlMs > Number.MAX_SAFE_INTEGER ? 0 : Math.max(ttlMs, MIN_TTL_MS),
-    maxRingBytes: option(options, 'maxRingBytes', 'number', Infinity),
   }
 }
 

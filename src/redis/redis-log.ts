@@ -54,8 +54,8 @@ export class RedisLog implements SharedLog {
     this.#stream = this.#deployment.watch(this.#options.key, follower)
   }
 
-  async sync(seen: LogPosition, freshEpoch: string): Promise<LogBounds> {
-    const { ttlMs, maxRingBytes } = this.#options
+  async sync(seen: LogPosition, freshEpoch: string, maxBytes: number): Promise<LogBounds> {
+    const { ttlMs } = this.#options
     let reply: SyncReply
     try {
       reply = (await this.#run(
@@ -65,7 +65,7 @@ export class RedisLog implements SharedLog {
         seen.lastId,
         seen.dedupKey,
         ttlMs,
-        capOf(maxRingBytes),
+        capOf(maxBytes),
       )) as SyncReply
     } catch (error) {
       // It would fail the fallback read of all streams.

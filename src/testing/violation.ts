@@ -8,6 +8,7 @@ export type ViolationCode =
   | 'mismatch'
   | 'bad_response'
   | 'hung'
+  | 'subject_threw'
 
 export class Violation extends Error {
   readonly code: ViolationCode

@@ -3,8 +3,7 @@ import { MemoryServer } from '../support/memory-log.ts'
 import { openNode } from '../support/shared-bus.ts'
 import { describeBus, describeSharedLog } from './suite.ts'
 
-const busOn = (server: MemoryServer, options: LogBusOptions) =>
-  createLogBus(server.log(options.maxRingBytes), options)
+const busOn = (server: MemoryServer, options: LogBusOptions) => createLogBus(server.log(), options)
 
 for (const hint of ['entries', 'change'] as const) {
   describeBus(`a bus on a log in memory, with hints of ${hint}`, {

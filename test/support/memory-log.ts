@@ -1,4 +1,4 @@
-/** A `SharedLog` in memory, with a server that answers a turn later and can fail, restart and lose data. */
+/** A `SharedLog` in memory, with a server that replies a turn later and can fail, restart and lose data. */
 
 import type {
   LogBatch,
@@ -49,7 +49,7 @@ export class MemoryServer {
   }
 
   /** The handle of one bus. */
-  log(maxBytes = Infinity): SharedLog {
+  log(): SharedLog {
     let watcher: LogFollower
     return {
       watch: (follower) => {
@@ -58,7 +58,7 @@ export class MemoryServer {
         if (this.#isUp) follower.onAvailable()
       },
       close: () => void this.#followers.delete(watcher),
-      sync: (seen, freshEpoch) => this.#request(() => this.#sync(seen, freshEpoch, maxBytes)),
+      sync: (seen, freshEpoch, maxBytes) => this.#request(() => this.#sync(seen, freshEpoch, maxBytes)),
       append: (batch) => this.#request(() => this.#append(batch)),
       read: (afterId, toId) =>
         this.#request(() =>
