@@ -6,8 +6,9 @@ export class BackendUnavailableError extends Error {
   readonly code = 'backend_unavailable'
 
   constructor(what: string, timeoutMs: number, cause?: unknown) {
+    const reason = (cause as Error | undefined)?.message
     super(
-      `${what} was not confirmed by the backend within ${timeoutMs} ms`,
+      `${what} was not confirmed by the backend within ${timeoutMs} ms${reason ? `: ${reason}` : ''}`,
       cause === undefined ? undefined : { cause },
     )
     this.name = 'BackendUnavailableError'

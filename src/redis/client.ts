@@ -65,6 +65,9 @@ export function kindOf(client: RedisClient): ClientKind | undefined {
 /** Throws a `TypeError` that says which clients will do. */
 export function checkClient(client: RedisClient): void {
   const kind = kindOf(client)
+  if (kind === 'redis sentinel' && !hasMethod(client, 'duplicate')) {
+    throw new TypeError('client from createSentinel requires redis 6 or later')
+  }
   // `redis` 4 has no `destroy`.
   if (kind && hasMethod(client, 'duplicate') && (kind.startsWith('ioredis') || hasMethod(client, 'destroy')))
     return

@@ -5,31 +5,41 @@ import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
 import { createSocket, type LibraryEvents, type LibrarySocket } from './library.ts'
 
-const CHECK_EVERY_MS = 5000
-/** Well above a pause that Redis may make. Checks are counted, not timed, so that a blocked event loop is not taken for silence. */
-const SILENT_CHECKS = 3
+/** Checks are counted, not timed, so that a blocked event loop is not taken for silence. */
+const CHECK_EVERY_MS = 1000
+const CHECKS_UNTIL_PING = 5
+const CHECKS_UNTIL_SLOW = 2
+/** Well above a pause that Redis may make. */
+const CHECKS_UNTIL_LOST = 15
+
+interface ConnectionEvents extends Partial<LibraryEvents> {
+  /** Called at every check while a reply is overdue. */
+  onSlow?(): void
+}
 
 export class Connection {
   /** Rejects if the connection is lost first. */
   readonly ready: Promise<unknown>
   readonly #socket: LibrarySocket
-  readonly #onLost: (error: unknown) => void
+  readonly #events: ConnectionEvents
   /** Rejects the requests in flight. The libraries leave some unsettled when a connection is lost. */
   readonly #inFlight = new Set<(error: unknown) => void>()
+  /** Checks since the last reply at which a request was in flight. */
   #silentChecks = 0
+  #idleChecks = 0
   #cancelCheck = () => {}
   #closedBy: Error | undefined
 
   /** `onLost` is called at most once, and not after `close`. */
-  constructor(target: Target, events: Partial<LibraryEvents> = {}) {
-    this.#onLost = (error) => events.onLost?.(error)
+  constructor(target: Target, events: ConnectionEvents = {}) {
+    this.#events = events
     this.#socket = createSocket(target, {
       onLost: (error) => this.#lose(error),
       onMessage: (channel, message) => {
         this.#silentChecks = 0
         events.onMessage?.(channel, message)
       },
-      onUnsubscribed: (channel) => events.onUnsubscribed?.(channel),
+      onSlotMoved: (channel) => events.onSlotMoved?.(channel),
     })
     this.ready = this.#request(() => this.#socket.connect())
     this.ready.catch((error) => this.#lose(error))
@@ -75,11 +85,12 @@ export class Connection {
   #checkLater(): void {
     this.#cancelCheck = after(CHECK_EVERY_MS, () => {
       this.#checkLater()
-      // Any reply will do, even a refusal.
-      if (this.#inFlight.size === 0) this.send(['PING']).catch(() => {})
-      else if (++this.#silentChecks >= SILENT_CHECKS) {
-        this.#lose(new Error(`Redis has not responded for ${SILENT_CHECKS * CHECK_EVERY_MS} ms`))
-      }
+      if (this.#inFlight.size === 0) {
+        // Any reply will do, even a refusal.
+        if (++this.#idleChecks % CHECKS_UNTIL_PING === 0) this.send(['PING']).catch(() => {})
+      } else if (++this.#silentChecks >= CHECKS_UNTIL_LOST) {
+        this.#lose(new Error(`Redis has not responded for ${CHECKS_UNTIL_LOST * CHECK_EVERY_MS} ms`))
+      } else if (this.#silentChecks >= CHECKS_UNTIL_SLOW) this.#events.onSlow?.()
     })
   }
 
@@ -88,7 +99,7 @@ export class Connection {
     queueMicrotask(() => {
       if (this.#closedBy) return
       this.close(error)
-      this.#onLost(error)
+      this.#events.onLost?.(error)
     })
   }
 }

@@ -40,6 +40,9 @@ export class Deployment {
   #refresh: 'idle' | 'running' | 'repeat' = 'idle'
   #cancelPause = () => {}
   #refreshCount = 0
+  #refreshFailures = 0
+  /** The node that last reported a moved slot. The others may not know yet. */
+  #bestInformed: Address | undefined
   /** Why the slots are unknown. */
   #refreshError: unknown
 
@@ -89,7 +92,7 @@ export class Deployment {
     const server = this.serverOf(key)
     if (!server) throw this.#refreshError ?? new Error('no Redis node has this key')
     try {
-      return await server.send(args).catch((error) => this.#followRedirect(error, args))
+      return await server.send(args).catch((error) => this.#followRedirect(server, error, args))
     } catch (error) {
       throw explain(error, key)
     }
@@ -113,16 +116,15 @@ export class Deployment {
   }
 
   /** `MOVED` is thrown on, since the stream has to subscribe at its new server before its bus retries. */
-  async #followRedirect(error: unknown, args: readonly string[]): Promise<unknown> {
+  async #followRedirect(from: RedisServer, error: unknown, args: readonly string[]): Promise<unknown> {
     const [, kind, host, port] = /^(MOVED|ASK) \d+ (.*):(\d+)$/.exec(messageOf(error)) ?? []
     if (kind === undefined || this.#routes.size === 0) throw error
-    this.#isCluster = true
     // A node may announce its port alone.
     const address = host
       ? { host, port: Number(port) }
       : this.#slots?.nodes.find((node) => `${node.port}` === port)
     if (kind === 'MOVED' || !address) {
-      this.#refreshSlots()
+      this.#onSlotMoved(from)
       throw this.#refreshError instanceof RedisRefusal ? this.#refreshError : error
     }
     // The key has left a slot that is being moved. Only the command after `ASKING` may follow it.
@@ -156,18 +158,22 @@ export class Deployment {
     const name = address ? nameOf(address) : ''
     const known = this.#servers.get(name)
     if (known) return known
-    const host = {
-      dial: () => this.#dialer.target(address),
-      onTopologyChange: (hasSlotMoved: boolean) => this.#onTopologyChange(hasSlotMoved),
-    }
-    const server = new RedisServer(host, address !== undefined)
+    const server: RedisServer = new RedisServer(
+      {
+        dial: () => this.#dialer.target(address),
+        onSlotMoved: () => this.#onSlotMoved(server),
+        onUnreachable: () => this.#isCluster && this.#refreshSlots(),
+      },
+      address,
+    )
     this.#servers.set(name, server)
     return server
   }
 
-  #onTopologyChange(hasSlotMoved: boolean): void {
-    this.#isCluster ||= hasSlotMoved
-    if (this.#isCluster) this.#refreshSlots()
+  #onSlotMoved(server: RedisServer): void {
+    this.#isCluster = true
+    this.#bestInformed = server.address
+    this.#refreshSlots()
   }
 
   /** Queries the slots now, or once more after the query in flight. */
@@ -178,17 +184,17 @@ export class Deployment {
 
   async #refreshNow(): Promise<void> {
     this.#refresh = 'running'
-    // The nodes take turns, since any of them may be down or out of date. So does the client's own address, which may lead to new ones.
-    const candidates = [undefined, ...(this.#slots?.nodes ?? [])]
-    const node = candidates[this.#refreshCount++ % candidates.length]
+    const node = this.#nodeToAsk()
     let pauseMs = REFRESH_PAUSE_MS
     try {
       const slots = await SlotMap.query(await this.#dialer.target(node))
       if (slots.nodes.length === 0) throw new Error('the Redis Cluster has no slots')
       this.#slots = slots
       this.#refreshError = undefined
+      this.#refreshFailures = 0
     } catch (error) {
       this.#refreshError = replyCodeOf(error) === 'NOPERM' ? clusterSlotsDenied(error) : error
+      this.#refreshFailures++
       this.#refresh = 'repeat'
       if (!this.#slots) pauseMs = RETRY_REFRESH_MS
     }
@@ -202,11 +208,22 @@ export class Deployment {
     this.#cancelPause = after(pauseMs, next, 'awaited')
   }
 
-  /** Those that are up stay as long as they are in the cluster, since they may be the target of an `ASK`. */
+  /** The nodes take turns, since any may be down. When all have failed, the client's own address may lead to new ones. */
+  #nodeToAsk(): Address | undefined {
+    const nodes = this.#slots?.nodes ?? []
+    const informed = this.#bestInformed
+    this.#bestInformed = undefined
+    if (informed) return informed
+    return this.#refreshFailures % (nodes.length + 1) < nodes.length
+      ? nodes[this.#refreshCount++ % nodes.length]
+      : undefined
+  }
+
+  /** Primaries that are up stay, since they may be the target of an `ASK`. Closing the others fails the requests that hang on them. */
   #closeUnusedServers(): void {
-    const members = new Set(this.#slots?.nodes.map(nameOf))
+    const primaries = new Set(this.#slots?.primaries.map(nameOf))
     for (const [name, server] of this.#servers) {
-      if (server.streams.size > 0 || (members.has(name) && !server.hasFailed)) continue
+      if (server.streams.size > 0 || (primaries.has(name) && !server.hasFailed)) continue
       server.close()
       this.#servers.delete(name)
     }

@@ -81,7 +81,10 @@ function discover(client: RedisClient): PlainClient | Promise<PlainClient> {
       const cluster = client.duplicate({
         minimizeConnections: true,
         clientSideCache: undefined,
-        defaults: { ...defaults, socket: { ...defaults?.socket, reconnectStrategy: false } },
+        defaults: {
+          ...defaults,
+          socket: { ...defaults?.socket, reconnectStrategy: false, socketTimeout: DISCOVERY_TIMEOUT_MS },
+        },
       }) as NodeRedisCluster
       const anyNode = () => cluster.nodeClient(cluster.getRandomNode() as never)
       return briefly(cluster, anyNode, () => cluster.destroy())

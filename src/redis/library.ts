@@ -11,8 +11,8 @@ export interface LibraryEvents {
   /** Called at least once when the socket fails or closes. */
   onLost(error: unknown): void
   onMessage(channel: string, message: string): void
-  /** The server has ended a subscription, because the channel's slot has moved. */
-  onUnsubscribed(channel: string): void
+  /** A channel's slot is on another node, and the server has ended its subscription. Not every library says which one. */
+  onSlotMoved(channel: string | undefined): void
 }
 
 export interface LibrarySocket {
@@ -47,32 +47,51 @@ const IOREDIS_OPTIONS = {
   readOnly: false,
 }
 
-/** The only way in which `ioredis` reports that the server has ended a subscription. */
-const UNEXPECTED_UNSUBSCRIBE = /^Command queue state error.* Last reply: sunsubscribe,(.*),\d+$/s
+/** Without it, a sentinel that is frozen would keep the client from asking the next one. */
+const SENTINEL_TIMEOUT_MS = 3000
+
+/** How `ioredis` reports a push that it does not expect: the end of a subscription in version 5, and before 5.3 every message. */
+const UNEXPECTED_PUSH = /^Command queue state error.* Last reply: (sunsubscribe|smessage),(.*),.*$/s
+
+/** The classes of clients that turned out not to support sharded Pub/Sub. */
+const withoutPubSub = /* @__PURE__ */ new WeakSet<object>()
 
 function ioRedisSocket({ model, address }: Target, events: LibraryEvents): LibrarySocket {
-  const client = model.duplicate({ ...IOREDIS_OPTIONS, ...address }) as IoRedisClient
+  const { sentinelCommandTimeout = SENTINEL_TIMEOUT_MS } = optionsOf(model)
+  const client = model.duplicate({ ...IOREDIS_OPTIONS, sentinelCommandTimeout, ...address }) as IoRedisClient
+  const subscribing = new Set<(error: unknown) => void>()
   client.on('error', (error) => {
-    const channel = UNEXPECTED_UNSUBSCRIBE.exec(messageOf(error))?.[1]
-    if (channel === undefined) events.onLost(error)
-    else events.onUnsubscribed(channel)
+    const [, push, channel] = UNEXPECTED_PUSH.exec(messageOf(error)) ?? []
+    if (push === 'smessage') withoutPubSub.add(client.constructor)
+    if (push === 'sunsubscribe') events.onSlotMoved(channel)
+    else events.onLost(error)
   })
   client.on('end', () => events.onLost(closedError()))
-  // The subscription that was redirected never settles.
-  client.on('moved', () => events.onLost(new Error('a channel has moved to another node')))
   client.on('smessage', events.onMessage)
-  const { Command } = client.constructor as {
-    Command?: { checkFlag(flag: string, command: string): boolean }
-  }
+  client.on('moved', () => {
+    events.onSlotMoved(undefined)
+    // Version 5 never settles a subscription that is redirected. Those that a later reply overtakes are such ones.
+    const earlier = [...subscribing]
+    const rejectOvertaken = () => {
+      for (const reject of earlier) reject(new Error('MOVED the channel is on another node'))
+    }
+    if (earlier.length > 0) client.call('ping', []).then(rejectOvertaken, rejectOvertaken)
+  })
   return {
     connect: () => client.connect(),
     send: (args) => client.call(args[0] as string, args.slice(1)),
-    async subscribe(channel) {
-      if (Command?.checkFlag('ENTER_SUBSCRIBER_MODE', 'ssubscribe') === false) {
-        throw new Error('ERR this version of ioredis does not support SSUBSCRIBE')
-      }
-      await client.call('ssubscribe', [channel])
-    },
+    subscribe: (channel) =>
+      new Promise((resolve, reject) => {
+        if (withoutPubSub.has(client.constructor))
+          throw new Error('ERR SSUBSCRIBE requires ioredis 5.3 or later')
+        const settle = (callback: (result: unknown) => void) => (result: unknown) => {
+          subscribing.delete(fail)
+          callback(result)
+        }
+        const fail = settle(reject)
+        subscribing.add(fail)
+        client.call('ssubscribe', [channel]).then(settle(resolve), fail)
+      }),
     unsubscribe: (channel) => client.call('sunsubscribe', [channel]),
     close: () => client.disconnect(),
   }
@@ -102,7 +121,21 @@ function nodeRedisSocket({ model, address }: Target, events: LibraryEvents): Lib
   }) as NodeRedisSubscriber
   client.on('error', events.onLost)
   client.on('end', () => events.onLost(closedError()))
-  client.on('sharded-channel-moved', events.onUnsubscribed)
+  client.on('sharded-channel-moved', events.onSlotMoved)
+  const destroy = () => {
+    try {
+      client.destroy()
+    } catch {
+      // It was closed already, which some versions call an error.
+    }
+  }
+  // Before version 6.4, a client that is destroyed while it opens its socket keeps that socket open.
+  let hasSocket = false
+  let isClosed = false
+  client.on('connect', () => {
+    hasSocket = true
+    if (isClosed) queueMicrotask(destroy)
+  })
   const listener = (message: string, channel: string) => events.onMessage(channel, message)
   // The client sends nothing for a channel that it believes subscribed, even while it is unsubscribing from it.
   const changing = new Map<string, Promise<void>>()
@@ -117,11 +150,8 @@ function nodeRedisSocket({ model, address }: Target, events: LibraryEvents): Lib
     subscribe: (channel) => inTurn(channel, () => client.sSubscribe(channel, listener)),
     unsubscribe: (channel) => inTurn(channel, () => client.sUnsubscribe(channel, listener)),
     close() {
-      try {
-        client.destroy()
-      } catch {
-        // It was closed already, which some versions call an error.
-      }
+      isClosed = true
+      if (hasSocket) destroy()
     },
   }
 }

@@ -7,7 +7,7 @@
 import { after } from '../util/timer.ts'
 import { databaseOf } from './client.ts'
 import { Connection } from './connection.ts'
-import type { Target } from './dialer.ts'
+import type { Address, Target } from './dialer.ts'
 import { parseAnnouncement } from './entries.ts'
 import { explain, messageOf, RedisRefusal, replyCodeOf } from './errors.ts'
 import { scripts } from './scripts.ts'
@@ -23,18 +23,24 @@ interface Link {
   readonly commands: Connection
   readonly subscriber: Connection
   readonly reader: StreamReader
+  /** Streams that the server has unsubscribed. Unsubscribing again could be confused with its next such notice. */
+  readonly dropped: WeakSet<WatchedStream>
   /** The reader's, while it runs. */
   blocking?: Connection
 }
 
 export interface ServerHost {
   dial(): Promise<Target>
-  /** The server no longer has a slot that it had, or it is unreachable. */
-  onTopologyChange(hasSlotMoved: boolean): void
+  /** The server says that it no longer has a slot. */
+  onSlotMoved(): void
+  /** The server is down or silent, so a replica may take over. */
+  onUnreachable(): void
 }
 
 export class RedisServer {
   readonly streams = new Map<string, WatchedStream>()
+  /** Undefined for the server that the user's client leads to. */
+  readonly address: Address | undefined
   readonly #host: ServerHost
   /** A command may have keys of one slot only, which rules out the fallback reader. */
   #isSharded: boolean
@@ -48,9 +54,10 @@ export class RedisServer {
   /** The server's ID for the last command connection, and the server process that it belongs to. */
   #previous = { clientId: '', runId: '' }
 
-  constructor(host: ServerHost, isSharded: boolean) {
+  constructor(host: ServerHost, address: Address | undefined) {
+    this.address = address
     this.#host = host
-    this.#isSharded = isSharded
+    this.#isSharded = address !== undefined
     void this.#open()
   }
 
@@ -72,7 +79,7 @@ export class RedisServer {
   delete(stream: WatchedStream): void {
     this.streams.delete(stream.key)
     const link = this.#link
-    if (link && this.#isUp && !link.reader.unsubscribed.delete(stream)) {
+    if (link && this.#isUp && !link.reader.unsubscribed.delete(stream) && !link.dropped.delete(stream)) {
       link.subscriber.unsubscribe(stream.key).catch(() => {})
     }
   }
@@ -120,14 +127,15 @@ export class RedisServer {
 
   #connect(target: Target): Link {
     const onLost = (error: unknown) => this.#lose(error)
-    const commands = new Connection(target, { onLost })
+    const commands = new Connection(target, { onLost, onSlow: () => this.#host.onUnreachable() })
     const link: Link = {
       database: databaseOf(target.model),
       commands,
+      dropped: new WeakSet(),
       subscriber: new Connection(target, {
         onLost,
         onMessage: (key, message) => this.#onMessage(link, key, message),
-        onUnsubscribed: (key) => this.#onUnsubscribed(link, key),
+        onSlotMoved: (key) => this.#onSlotMoved(link, key),
       }),
       reader: new StreamReader({
         streams: this.streams,
@@ -172,27 +180,29 @@ export class RedisServer {
 
   /** A stream becomes available only once hints flow. Its followers then sync, and so miss nothing in between. */
   async #subscribe(link: Link, stream: WatchedStream): Promise<void> {
-    const isCurrent = () => link === this.#link && this.streams.get(stream.key) === stream
-    const subscribeLater = (ms: number) => after(ms, () => isCurrent() && void this.#subscribe(link, stream))
+    link.dropped.delete(stream)
     const refusal = await link.subscriber.subscribe(stream.key).then(
       () => undefined,
       (error) => error,
     )
-    if (!isCurrent()) return
+    if (!this.#isCurrent(link, stream)) return
     const code = refusal && replyCodeOf(refusal)
     if (!refusal) link.reader.unsubscribed.delete(stream)
     else if (code !== 'NOPERM' && code !== 'ERR') {
       // The slot has moved, or the cluster is down.
-      this.#host.onTopologyChange(code === 'MOVED')
-      if (code !== 'MOVED') stream.setUnavailable(refusal)
-      subscribeLater(LONGEST_PAUSE_MS)
+      if (code === 'MOVED') this.#host.onSlotMoved()
+      else {
+        this.#host.onUnreachable()
+        stream.setUnavailable(refusal)
+      }
+      this.#subscribeLater(link, stream)
       return
     } else {
       const obstacle = await this.#obstacleToReading(link, stream, refusal)
-      if (!isCurrent()) return
+      if (!this.#isCurrent(link, stream)) return
       if (obstacle) {
         stream.setUnavailable(obstacle)
-        subscribeLater(LONGEST_PAUSE_MS)
+        this.#subscribeLater(link, stream)
         return
       }
       link.reader.unsubscribed.add(stream)
@@ -222,14 +232,21 @@ export class RedisServer {
     stream.hint(announcement.entries)
   }
 
-  #onUnsubscribed(link: Link, key: string): void {
-    this.#host.onTopologyChange(true)
-    const stream = this.streams.get(key)
-    // Usually the stream has moved to another server by then.
-    after(LONGEST_PAUSE_MS, () => {
-      if (stream && link === this.#link && this.streams.get(key) === stream)
-        void this.#subscribe(link, stream)
-    })
+  #onSlotMoved(link: Link, key: string | undefined): void {
+    this.#host.onSlotMoved()
+    const stream = key === undefined ? undefined : this.streams.get(key)
+    if (!stream) return
+    link.dropped.add(stream)
+    // In case the slot has come back. Usually the stream is on another server by then.
+    this.#subscribeLater(link, stream)
+  }
+
+  #subscribeLater(link: Link, stream: WatchedStream): void {
+    after(LONGEST_PAUSE_MS, () => this.#isCurrent(link, stream) && void this.#subscribe(link, stream))
+  }
+
+  #isCurrent(link: Link, stream: WatchedStream): boolean {
+    return link === this.#link && this.streams.get(stream.key) === stream
   }
 
   #lose(error: unknown): void {
@@ -244,7 +261,7 @@ export class RedisServer {
         stream.status?.isAvailable === false && messageOf(stream.status.error) === messageOf(error)
       if (!isKnown) stream.setUnavailable(error)
     }
-    this.#host.onTopologyChange(false)
+    this.#host.onUnreachable()
   }
 
   #disconnect(cause?: unknown): void {

@@ -7,7 +7,7 @@ import type { Address, Target } from './dialer.ts'
 
 const SLOT_COUNT = 16_384
 /** A silent node must not delay asking the next one for long. */
-const QUERY_TIMEOUT_MS = 3000
+const QUERY_TIMEOUT_MS = 2000
 
 type Node = readonly [host: string | null, port: number]
 type SlotRange = readonly [first: number, last: number, primary: Node, ...replicas: Node[]]
@@ -15,7 +15,8 @@ type SlotRange = readonly [first: number, last: number, primary: Node, ...replic
 export class SlotMap {
   /** Every node, including replicas. */
   readonly nodes: readonly Address[]
-  readonly #primaries = new Array<Address | undefined>(SLOT_COUNT)
+  readonly primaries: readonly Address[]
+  readonly #bySlot = new Array<Address | undefined>(SLOT_COUNT)
 
   /** Asks one node, on a connection of its own. */
   static async query(target: Target): Promise<SlotMap> {
@@ -38,14 +39,15 @@ export class SlotMap {
     for (const [first, last, ...owners] of ranges) {
       const addresses = owners.map(([host, port]) => ({ host: host || askedHost, port: Number(port) }))
       for (const address of addresses) nodes.set(nameOf(address), address)
-      this.#primaries.fill(addresses[0], first, last + 1)
+      this.#bySlot.fill(addresses[0], first, last + 1)
     }
     this.nodes = [...nodes.values()]
+    this.primaries = ranges.map(([first]) => this.#bySlot[first] as Address)
   }
 
   /** Undefined if no node has the slot. */
   primaryOf(slot: number): Address | undefined {
-    return this.#primaries[slot]
+    return this.#bySlot[slot]
   }
 }
 

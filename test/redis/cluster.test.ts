@@ -1,3 +1,4 @@
+import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { expect, it, vi } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../src/redis/index.ts'
@@ -16,11 +17,12 @@ const keys = range(1, 12).map((n) => `room:${n}`)
 const count = { initial: 0, reduce: (state: number) => state + 1, storeAs: 'count' }
 
 function clientsOf(cluster: RedisCluster, auth = {}): RedisClient[] {
-  const url = (cluster.nodes[0] as RedisServer).url
+  const { url, port } = cluster.nodes[0] as RedisServer
   return [
     cluster.nodeRedis({ defaults: auth }),
     cluster.ioRedis({ redisOptions: auth }),
     createClient({ url, ...auth }),
+    new Redis(port, { lazyConnect: true, ...auth }),
   ]
 }
 
@@ -30,7 +32,7 @@ async function anotherPrimary(cluster: RedisCluster, key: string): Promise<Redis
 }
 
 describeOnRedis('Redis Cluster', () => {
-  it('carries rooms on every node, with a cluster client of either library and with an ordinary one', async () => {
+  it('carries rooms on every node, with a cluster client or an ordinary one of either library', async () => {
     const cluster = await RedisCluster.start()
     const clients = clientsOf(cluster)
     for (const key of [...keys, '{user:1}:inbox', 'odd{', '🙂']) {
@@ -44,7 +46,11 @@ describeOnRedis('Redis Cluster', () => {
     for (const primary of await cluster.primaries()) expect(await primary.call('DBSIZE')).toBeGreaterThan(0)
     let logs = 0
     const open = (options: object) =>
-      createRedisBus({ ...options, client: clients[logs % 3] as RedisClient, key: `check:${logs++}` })
+      createRedisBus({
+        ...options,
+        client: clients[logs % clients.length] as RedisClient,
+        key: `check:${logs++}`,
+      })
     await checkBus(open, { numRuns: 30, seed: 1, timeout: 10_000 })
   })
 
@@ -81,6 +87,16 @@ describeOnRedis('Redis Cluster', () => {
       for (const follower of followers) expect((await follower.upTo(event)).resyncs).toEqual([])
     }
     expect(listeners.flatMap(({ reports }) => reports)).toEqual([])
+  })
+
+  it('leaves a frozen primary once its replica has taken over', async () => {
+    const cluster = await RedisCluster.start({ replicas: 1 })
+    const [key = ''] = keys
+    const opened = await node('', { client: cluster.nodeRedis(), key, timeoutMs: 0 })
+    ;(await cluster.primaryOf(key)).pause()
+    expect(last(await publish(opened.bus, 1)).id).toBe(1)
+    // Waiting until the connection is given up would have reported an outage.
+    expect(opened.changes).toEqual([])
   })
 
   it('names the missing permission for channels, without which a cluster cannot work', async () => {

@@ -1,13 +1,15 @@
 import { createClient } from 'redis'
 import { expect, it, vi } from 'vitest'
 import { createRedisBus } from '../../src/redis/index.ts'
+import { checkRedisOptions } from '../../src/redis/options.ts'
+import { RedisLog } from '../../src/redis/redis-log.ts'
 import { read } from '../conformance/world.ts'
 import { complete, range } from '../support/frames.ts'
 import { Program } from '../support/programs.ts'
 import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { Follower, last, Publisher, publish, publishTogether, saidBy } from '../support/shared-bus.ts'
-import { pause, until, within } from '../support/until.ts'
+import { hops, pause, until, untilAsync, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 40_000 })
 
@@ -40,6 +42,20 @@ describeOnRedis('a bus that cannot be opened', () => {
     expect(await server.clients()).toEqual([])
     await server.call('DEL', KEY)
     expect(last(await publish((await node(server.url)).bus, 1)).id).toBe(1)
+  })
+
+  it('leaves no connection if it is given up while connecting', async () => {
+    const server = await RedisServer.start()
+    const log = new RedisLog(checkRedisOptions({ client: createClient({ url: server.url }), key: KEY }))
+    log.watch({ onEntries() {}, onChange() {}, onAvailable() {}, onUnavailable() {} })
+    await hops(10)
+    await log.close()
+    // Both connections, and one for each look.
+    let looks = 0
+    const received = async () =>
+      Number(/total_connections_received:(\d+)/.exec(`${await server.call('INFO', 'stats')}`)?.[1])
+    await untilAsync(async () => (await received()) >= 2 + ++looks, 'the connections to arrive')
+    await untilAsync(async () => (await server.clients()).length === 0, 'the connections to close')
   })
 
   it('leaves nothing that keeps the process', async () => {
