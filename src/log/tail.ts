@@ -194,6 +194,8 @@ export class LogTail implements LogFollower {
 
   async #syncAndRead(waiters: readonly Waiter[]): Promise<void> {
     this.#cancelRetry?.()
+    // This will fail without any I/O. A caller that retries at once must not keep the backend from reconnecting.
+    if (!this.backend.isAvailable) await this.nextTurn()
     try {
       await this.#sync()
       // Replays begin before the read, which could otherwise overflow their subscribers' queues.

@@ -53,7 +53,7 @@ const SENTINEL_TIMEOUT_MS = 3000
 /** How `ioredis` reports a push that it does not expect: the end of a subscription in version 5, and before 5.3 every message. */
 const UNEXPECTED_PUSH = /^Command queue state error.* Last reply: (sunsubscribe|smessage),(.*),.*$/s
 
-/** The classes of clients that turned out not to support sharded Pub/Sub. */
+/** The prototypes of clients that turned out not to support sharded Pub/Sub. */
 const withoutPubSub = /* @__PURE__ */ new WeakSet<object>()
 
 function ioRedisSocket({ model, address }: Target, events: LibraryEvents): LibrarySocket {
@@ -62,7 +62,7 @@ function ioRedisSocket({ model, address }: Target, events: LibraryEvents): Libra
   const subscribing = new Set<(error: unknown) => void>()
   client.on('error', (error) => {
     const [, push, channel] = UNEXPECTED_PUSH.exec(messageOf(error)) ?? []
-    if (push === 'smessage') withoutPubSub.add(client.constructor)
+    if (push === 'smessage') withoutPubSub.add(Object.getPrototypeOf(client))
     if (push === 'sunsubscribe') events.onSlotMoved(channel)
     else events.onLost(error)
   })
@@ -82,7 +82,7 @@ function ioRedisSocket({ model, address }: Target, events: LibraryEvents): Libra
     send: (args) => client.call(args[0] as string, args.slice(1)),
     subscribe: (channel) =>
       new Promise((resolve, reject) => {
-        if (withoutPubSub.has(client.constructor))
+        if (withoutPubSub.has(Object.getPrototypeOf(client)))
           throw new Error('ERR SSUBSCRIBE requires ioredis 5.3 or later')
         const settle = (callback: (result: unknown) => void) => (result: unknown) => {
           subscribing.delete(fail)

@@ -213,6 +213,13 @@ export class RedisServer {
   /** Why the fallback reader cannot replace a refused subscription, if it cannot. */
   async #obstacleToReading(link: Link, { key }: WatchedStream, refusal: unknown): Promise<unknown> {
     if (this.#isSharded) {
+      if (replyCodeOf(refusal) !== 'NOPERM') {
+        return new RedisRefusal(
+          'backend_unsupported',
+          `${messageOf(refusal)} (Redis Cluster needs sharded Pub/Sub)`,
+          refusal,
+        )
+      }
       const advice =
         'on Redis Cluster, the ACL user needs +@pubsub and a channel pattern that matches its keys'
       return new RedisRefusal('permission_denied', `${messageOf(refusal)} (${advice})`, refusal)

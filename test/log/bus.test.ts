@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { createLogBus, type LogBusOptions, type SharedLog } from '../../src/log/index.ts'
+import { createLogBus, type LogBusOptions, type LogFollower, type SharedLog } from '../../src/log/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { MemoryServer } from '../support/memory-log.ts'
@@ -67,6 +67,19 @@ describe('a driver', () => {
     const log = server.log()
     const { bus } = await open({ ...log, read: (_, toId) => log.read(0, toId) })
     await expect(bus.subscribe({ lastEventId: 1 }).next()).rejects.toMatchObject({ code: 'invalid_log' })
+  })
+
+  it('that refuses for a while lets a caller that retries at once get through', async () => {
+    const log = new MemoryServer().log()
+    const watch = vi.fn(log.watch)
+    const { bus } = await open({ ...log, watch, classify: () => 'fatal' })
+    const [follower] = watch.mock.lastCall as [LogFollower]
+    follower.onUnavailable(new Error('refused'))
+    await expect(bus.publish({ type: 'tick' })).rejects.toThrow('refused')
+    setImmediate(() => follower.onAvailable())
+    let attempts = 1
+    while (attempts < 100 && !(await bus.publish({ type: 'tick' }).catch(() => {}))) attempts++
+    expect(bus.lastEventId).toBe(1)
   })
 
   it('that never replies fails catchUp after timeoutMs', async () => {
