@@ -1,7 +1,8 @@
 import { createLogBus, type LogBus, type LogBusOptions } from '../../src/log/index.ts'
 import { MemoryServer } from '../support/memory-log.ts'
 import { openNode } from '../support/shared-bus.ts'
-import { describeBus, describeSharedLog } from './suite.ts'
+import { describeSharedLog } from './shared-log-suite.ts'
+import { describeBus } from './suite.ts'
 
 const busOn = (server: MemoryServer, options: LogBusOptions) => createLogBus(server.log(), options)
 

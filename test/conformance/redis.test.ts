@@ -4,7 +4,8 @@ import { afterAll, beforeAll, describe } from 'vitest'
 import { createRedisBus, type RedisBus, type RedisClient } from '../../src/redis/index.ts'
 import { node, separateClient, separateIoRedis } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
-import { describeBus, describeSharedLog } from './suite.ts'
+import { describeSharedLog } from './shared-log-suite.ts'
+import { describeBus } from './suite.ts'
 
 /** Of a server that runs already. Without it one is started. */
 const { REDIS_URL } = process.env

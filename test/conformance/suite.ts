@@ -20,16 +20,12 @@ import { closing } from './closing.ts'
 import { conservation } from './conservation.ts'
 import { ending } from './ending.ts'
 import { envelopes } from './envelopes.ts'
-import { failover } from './failover.ts'
 import { filters } from './filters.ts'
 import { nodes } from './nodes.ts'
 import { options } from './options.ts'
-import { outages } from './outages.ts'
 import { publishing } from './publishing.ts'
 import { reading } from './reading.ts'
 import { resuming } from './resuming.ts'
-import type { StartSite } from './site.ts'
-import { states } from './states.ts'
 import { stats } from './stats.ts'
 import { warnings } from './warnings.ts'
 import { type Backend, type Opened, type OpenOptions, publish, type World } from './world.ts'
@@ -84,12 +80,5 @@ export function describeBus(name: string, backend: Backend): void {
     )
     const all = world.has('several nodes') ? { ...parts, nodes } : parts
     for (const [title, part] of Object.entries(all)) describe(title, () => part(world))
-  })
-}
-
-/** What every driver of `createLogBus` must also do: survive outages, announce lost data, and store states. */
-export function describeSharedLog(name: string, start: StartSite): void {
-  describe(name, { timeout: 60_000 }, () => {
-    for (const part of [outages, failover, states]) part(start)
   })
 }
