@@ -125,12 +125,13 @@ describe('ttlMs', () => {
       // Neither the clock nor a jump of it counts.
       vi.setSystemTime(Date.now() + 1e12)
       goes.close()
+      // A file ages with the uptime, which Bun counts in whole seconds. The default wait is one second.
       await vi.waitFor(() => {
         const again = file.open({ ttlMs: 1 }, 'goes')
         const { lastEventId, epoch } = again
         again.close()
         expect([lastEventId, epoch === goes.epoch]).toEqual([0, false])
-      })
+      }, 10_000)
       expect([stays.lastEventId, open.lastEventId]).toEqual([2, 2])
     } finally {
       vi.useRealTimers()
