@@ -52,6 +52,9 @@ export type BackendDiagnostic =
   /** It takes events again. */
   | { readonly type: 'backend_available' }
 
+/** Taken from a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
+export type BackendDiagnosticCallback = { call(diagnostic: Diagnostic | BackendDiagnostic): void }['call']
+
 export interface SubscriberStats {
   readonly queued: number
   readonly queuedBytes: number

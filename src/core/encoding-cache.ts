@@ -6,7 +6,7 @@
  *
  * The cache is a private field, which is stamped onto the plain event object before that is frozen. That takes 5 ns an
  * event; a hidden symbol property takes 200 ns, a WeakMap 870 ns. A copy of an event (`{...event}`) does not have the field:
- * it may differ from the event, so its JSON is made anew.
+ * it may differ from the event, so it is serialized again.
  */
 
 import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'

@@ -1,6 +1,6 @@
 /** The options of a bus on a shared log, checked, with every default filled in. */
 
-import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
+import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -8,14 +8,9 @@ import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-op
 /** Something that happened on a bus, or to its connection to the backend. */
 export type LogDiagnostic = Diagnostic | BackendDiagnostic
 
-/** Has a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
-interface DiagnosticCallback {
-  call(diagnostic: LogDiagnostic): void
-}
-
 export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /** See `EventBus`. Also called when the backend becomes unavailable or recovers. */
-  onDiagnostic?: DiagnosticCallback['call'] | undefined
+  onDiagnostic?: BackendDiagnosticCallback | undefined
   /** How long opening, `publish`, `end` and `catchUp` wait for the backend. Default: 10,000 ms; 0 and `Infinity`: forever. */
   timeoutMs?: number | undefined
   /**

@@ -1,6 +1,6 @@
 /** The options of a bus in a file, checked, with every default filled in. */
 
-import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
+import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { check, checkName, option, wrongType } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -10,14 +10,9 @@ import type { Durability } from './event-file.ts'
 /** Something that happened on a bus, or to its file. */
 export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
 
-/** Has a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
-interface DiagnosticCallback {
-  call(diagnostic: SqliteDiagnostic): void
-}
-
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /** See `EventBus`. Also called when writing published events fails or recovers. */
-  onDiagnostic?: DiagnosticCallback['call'] | undefined
+  onDiagnostic?: BackendDiagnosticCallback | undefined
   /** Path to the database file, which is created if needed. Opened with `node:sqlite` or `bun:sqlite`. */
   file?: string | undefined
   /**
