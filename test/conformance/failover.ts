@@ -8,7 +8,7 @@ export function failover(start: StartSite): void {
   describe('a backend that is killed and comes back with its data', () => {
     it('has lost nothing that was acknowledged, on any node', async () => {
       const site = await start()
-      const nodes = await pairOn(site)
+      const nodes = await pairOn(site, Publisher.KEEP_ALL)
       const [a, b] = nodes
       const followers = [new Follower(a.bus), new Follower(b.bus)]
       const publishers = [new Publisher(a, 'a'), new Publisher(b, 'b')]
@@ -42,7 +42,7 @@ export function failover(start: StartSite): void {
     it('costs each subscriber one resync, and all go on in one new epoch', async () => {
       const site = await start()
       const erase = site.backup()
-      const [a, b] = await pairOn(site)
+      const [a, b] = await pairOn(site, Publisher.KEEP_ALL)
       const before = a.bus.epoch
       const followers = [a, a, b, b].map(({ bus }) => new Follower(bus))
       const publishers = [new Publisher(a, 'a'), new Publisher(b, 'b')]

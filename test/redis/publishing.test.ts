@@ -63,7 +63,7 @@ describeOnRedis('what two nodes publish without waiting', () => {
 
   it('is lost and doubled nowhere while connections are killed at any moment', async () => {
     const server = shared()
-    const nodes = await pair(server.url)
+    const nodes = await pair(server.url, Publisher.KEEP_ALL)
     await throughout(nodes, async (publishers) => {
       const admin = createClient({ url: server.url })
       await admin.connect()
@@ -84,7 +84,7 @@ describeOnRedis('what two nodes publish without waiting', () => {
 
   it('keeps its order, and all of it, while the scripts are flushed', async () => {
     const server = shared()
-    await throughout(await pair(server.url), async (publishers) => {
+    await throughout(await pair(server.url, Publisher.KEEP_ALL), async (publishers) => {
       for (let flush = 0; flush < 5; flush++) {
         await Promise.all(publishers.map((publisher) => publisher.more(100)))
         await server.call('SCRIPT', 'FLUSH')
@@ -96,7 +96,7 @@ describeOnRedis('what two nodes publish without waiting', () => {
   // Longer than the second in which streams are compared.
   it('survives that the process does nothing else for a while', async () => {
     const server = shared()
-    await throughout(await pair(server.url), async (publishers) => {
+    await throughout(await pair(server.url, Publisher.KEEP_ALL), async (publishers) => {
       await Promise.all(publishers.map((publisher) => publisher.more(100)))
       const end = performance.now() + 1100
       while (performance.now() < end);
@@ -110,8 +110,8 @@ describeOnRedis('the client that a bus was given', () => {
     const server = shared()
     const client = createClient({ url: server.url })
     await client.connect()
-    const a = await node(server.url, { client })
-    const b = await node(server.url)
+    const a = await node(server.url, { client, ...Publisher.KEEP_ALL })
+    const b = await node(server.url, Publisher.KEEP_ALL)
     await throughout([a, b], async (publishers) => {
       await Promise.all(publishers.map((publisher) => publisher.more(100)))
       client.destroy()

@@ -111,6 +111,9 @@ export class Follower {
 
 /** Publishes a hundred at a time, without a pause, until it is told to stop; says what was acknowledged. */
 export class Publisher {
+  /** Bus options for nodes with publishers. A node that reconnects late is thousands of events behind, and must find them all. */
+  static readonly KEEP_ALL = { ringSize: 1_000_000 }
+
   readonly acknowledged: BusEvent[] = []
   readonly errors: unknown[] = []
   published = 0
