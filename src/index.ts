@@ -8,6 +8,8 @@ export {
   type BusEvent,
   type ClientEvicted,
   type ControlFrame,
+  type EphemeralEvent,
+  type EphemeralOf,
   EVENT_SCHEMA_VERSION,
   type EventMap,
   type EventOf,

@@ -10,8 +10,9 @@ import type { BusHooks } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
 import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
+import { ephemeralOf } from './ephemeral.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
-import type { BusEvent, ControlFrame, Frame, StateResyncRequired } from './event.ts'
+import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
 import type { HistoryBudget } from './history-budget.ts'
 import { lossOf } from './lost-event.ts'
@@ -22,6 +23,7 @@ export interface Subscriber {
   readonly stats: SubscriberStats
   /** Called with each live event that may concern it. */
   offer(event: BusEvent, bytes: number): void
+  offerEphemeral(event: EphemeralEvent): void
   close(options: CloseOptions): void
 }
 
@@ -159,6 +161,21 @@ export class BusCore implements BusHooks {
       this.#fanOut(event, bytes)
       this.#runTasks()
     }
+  }
+
+  /** Delivers an ephemeral event and returns it, or reports why the input is none. */
+  publishEphemeral(input: unknown): EphemeralEvent | undefined {
+    const event = ephemeralOf(input)
+    if (!('v' in event)) return this.reject(event)
+    this.deliverEphemeral(event)
+    return event
+  }
+
+  deliverEphemeral(event: EphemeralEvent): void {
+    this.inTurn(() => {
+      // A copy, since a callback may subscribe.
+      for (const subscriber of [...this.subscribers]) subscriber.offerEphemeral(event)
+    })
   }
 
   /** Tells those who follow the bus without a subscription. */

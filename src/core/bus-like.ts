@@ -2,7 +2,14 @@
 
 import type { Diagnostic } from './diagnostics.ts'
 import type { EncodingCache } from './encoding-cache.ts'
-import type { BusEvent, Frame, PublishInput, StateResyncRequired } from './event.ts'
+import type {
+  BusEvent,
+  EphemeralEvent,
+  EphemeralOf,
+  Frame,
+  PublishInput,
+  StateResyncRequired,
+} from './event.ts'
 
 export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   /** Replays the events after this ID. Default: live events only. */
@@ -35,6 +42,12 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   filter?: ((event: Event) => boolean) | undefined
   /** `false` suppresses `slow_client_warning`. */
   warnings?: boolean | undefined
+  /**
+   * Receives the events of `publishEphemeral` that pass `filter`, which then also sees events without an `id`. It is called
+   * during the publish, and not while the queue is at least 75% full. An exception or a rejected promise is reported as
+   * `callback_error`.
+   */
+  onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
 }
 
 /** A subscription read in batches. Exiting the loop unsubscribes. */
@@ -118,6 +131,8 @@ export interface BusLike {
   catchUp?(): Promise<void>
   subscribe(options?: SubscribeOptions): Subscription<Frame>
   publish(input: PublishInput): BusEvent | undefined | Promise<BusEvent | undefined>
+  /** Every bus of this package has it. */
+  publishEphemeral?(input: PublishInput): EphemeralEvent | undefined
   end(): void | Promise<void>
   close(options?: CloseOptions): void | Promise<void>
 }

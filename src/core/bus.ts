@@ -17,6 +17,7 @@ import { sizeOf } from './encoding-cache.ts'
 import type {
   AnyEvents,
   BusEvent,
+  EphemeralOf,
   EventMap,
   EventOf,
   Frame,
@@ -113,6 +114,17 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     this.#ring.append(event, bytes)
     this.#core.deliver(event, bytes)
     return event as EventOf<Events>
+  }
+
+  /**
+   * Delivers an event that matters only now, such as a typing indicator, to the subscribers that have `onEphemeral`. It has
+   * no ID, is never retained or replayed, and is dropped for a slow subscriber. Never throws or blocks.
+   *
+   * Returns the frozen event, or undefined like `publish`. The data must be JSON-serializable, and the event at most 64 KiB.
+   */
+  publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
+    if (this.#ended) return undefined
+    return this.#core.publishEphemeral(input) as EphemeralOf<EventOf<Events>> | undefined
   }
 
   /**

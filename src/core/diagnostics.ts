@@ -11,9 +11,9 @@ export type RejectionReason =
   | 'not_serialisable'
   /** The next id would be past `Number.MAX_SAFE_INTEGER`. */
   | 'ids_exhausted'
-  /** On a shared log: it exceeds `maxEventBytes`. */
+  /** It exceeds `maxEventBytes` on a shared log, or 64 KiB as an ephemeral event. */
   | 'too_large'
-  /** A bus in a file: the file does not take it. `error` says why. */
+  /** The SQLite file does not take it, or the backend refuses ephemeral events. `error` says why. */
   | 'not_stored'
 
 /** A control frame sent to a subscriber, with the subscriber's `label` if set. */

@@ -27,6 +27,24 @@ export interface BusEvent<Type extends string = string, Data = unknown> {
   readonly [extra: string]: unknown
 }
 
+/** An event from `publishEphemeral`. It has no ID, is never retained, and reaches only `onEphemeral` callbacks. */
+export interface EphemeralEvent<Type extends string = string, Data = unknown> {
+  readonly id?: undefined
+  readonly v: 1
+  readonly type: Type
+  readonly data: Data
+  /** Additional properties from the publisher, as in `BusEvent`. */
+  readonly [extra: string]: unknown
+}
+
+/** The ephemeral counterpart of an event type, or of a union of them. */
+export type EphemeralOf<Event> = Event extends {
+  readonly type: infer Type extends string
+  readonly data: infer Data
+}
+  ? EphemeralEvent<Type, Data>
+  : never
+
 /** An event envelope without `id`. It consumes no ID and never moves a cursor. */
 interface ControlEnvelope<Type extends string, Data> {
   readonly id?: undefined

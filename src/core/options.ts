@@ -53,6 +53,7 @@ const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
   label: true,
   filter: true,
   warnings: true,
+  onEphemeral: true,
 }
 
 const CLOSE_OPTIONS: OptionNames<CloseOptions> = { drain: true }
@@ -122,6 +123,7 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     filter: option(options, 'filter', 'function') as Filter | undefined,
     warnings: option(options, 'warnings', 'boolean', true),
     onEvicted,
+    onEphemeral: option(options, 'onEphemeral', 'function'),
     label: option(options, 'label', 'string'),
   }
 }

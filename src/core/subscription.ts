@@ -30,6 +30,7 @@ import {
   type BusEvent,
   type ClientEvicted,
   controlFrame,
+  type EphemeralEvent,
   type Frame,
   type StateResyncRequired,
 } from './event.ts'
@@ -216,6 +217,20 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       this.append(event, 0)
       this.#judgedId = this.#queuedId = event.id
     } else this.#enqueue(event, bytes)
+  }
+
+  offerEphemeral(event: EphemeralEvent): void {
+    const { filter, onEphemeral } = this.#options
+    if (!onEphemeral || this.closed || this.isBehind || this.#level() >= WARNING_LEVEL) return
+    // The filter is user code, and may have ended the subscription.
+    if ((filter && !this.passes(event as unknown as BusEvent)) || this.closed) return
+    const report = (error: unknown) => this.#core.report({ type: 'callback_error', error })
+    try {
+      const result: unknown = onEphemeral(event)
+      if (result instanceof Promise) result.catch(report)
+    } catch (error) {
+      report(error)
+    }
   }
 
   evict(): void {

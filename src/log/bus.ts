@@ -12,6 +12,7 @@ import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import {
   type AnyEvents,
   controlFrame,
+  type EphemeralOf,
   type EventMap,
   type EventOf,
   type Frame,
@@ -29,6 +30,7 @@ import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { Backend } from './backend.ts'
+import { EphemeralRelay } from './ephemeral-relay.ts'
 import { eventTooLarge, invalidLog } from './errors.ts'
 import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
 import { PublishQueue } from './publish-queue.ts'
@@ -71,6 +73,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
   readonly #core: BusCore
   readonly #tail: LogTail
   readonly #queue: PublishQueue
+  /** Created on first use: a process may have thousands of buses that never see an ephemeral event. */
+  #relay: EphemeralRelay | undefined
   /** For subscribers that fall behind their queue. */
   readonly #retained: RetainedEvents = {
     covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
@@ -127,6 +131,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
         this.#reportAvailable()
         queue.flushSoon()
       },
+      onBroadcast: (message) => this.#ephemeralRelay().receive(message),
       onRejection: (rejection) => core.report(rejection),
       onFailure: (error) => {
         this.#reportUnavailable(error)
@@ -189,6 +194,18 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     // Prevents an unhandled rejection.
     published.catch(() => {})
     return published
+  }
+
+  /**
+   * Like `EventBus.publishEphemeral`. Subscribers of this bus get the event immediately, and those in other processes at most
+   * once: it is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses
+   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`.
+   */
+  publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
+    if (this.#isEnding) return undefined
+    const event = this.#core.publishEphemeral(input)
+    if (event) void this.#ephemeralRelay().send(event)
+    return event as EphemeralOf<EventOf<Events>> | undefined
   }
 
   /**
@@ -301,6 +318,11 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
   /** `close({ drain: false })`. */
   async [asyncDispose](): Promise<void> {
     await this.close({ drain: false })
+  }
+
+  #ephemeralRelay(): EphemeralRelay {
+    this.#relay ??= new EphemeralRelay(this.#tail.backend, this.#core)
+    return this.#relay
   }
 
   #stateStore(): Required<Pick<SharedLog, 'loadState' | 'saveState'>> {

@@ -72,6 +72,8 @@ export interface LogFollower {
   onEntries(entries: readonly LogEntry[]): void
   /** The log may have changed. */
   onChange(): void
+  /** A bus on this log, perhaps this one, passed the message to `broadcast`. */
+  onBroadcast(message: string): void
   /** The backend takes requests and hints are flowing. Call it once that first holds, and after every reconnect. */
   onAvailable(): void
   /** The backend cannot be reached. The bus waits for `onAvailable`. */
@@ -107,6 +109,11 @@ export interface SharedLog {
   end(epoch: string): Promise<'epoch' | 'ended'>
   /** Called once, first. Without it, events of other processes arrive with the next periodic `sync`. */
   watch?(follower: LogFollower): void
+  /**
+   * For `publishEphemeral`. Passes one line of text, up to 65 KiB, to `onBroadcast` of every follower of this log, at most once
+   * and without storing it. Without this method, ephemeral events stay in their process.
+   */
+  broadcast?(message: string): Promise<void>
   /** Default: every error is `'unknown'`. */
   classify?(error: unknown): LogErrorKind
   /** For `storeAs`. Returns the state saved under this name, whatever its epoch, or null. */

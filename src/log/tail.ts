@@ -37,6 +37,7 @@ export interface TailListener {
   onEnd(): void
   /** The log continues the window, so events can be published. */
   onFollowing(): void
+  onBroadcast(message: string): void
   /** Another program wrote an entry that is no event. */
   onRejection(rejection: Rejection): void
   /** The backend is unavailable, or refuses this log. */
@@ -103,6 +104,10 @@ export class LogTail implements LogFollower {
   onChange(): void {
     this.#waiters ??= []
     this.#wake()
+  }
+
+  onBroadcast(message: string): void {
+    this.listener?.onBroadcast(message)
   }
 
   onAvailable(): void {

@@ -27,6 +27,11 @@ export interface Announcement {
   readonly entries: readonly LogEntry[]
 }
 
+/** Starts a message that carries an ephemeral event. No announcement starts like this. */
+export function broadcastPrefix(database: number): string {
+  return `~${database} `
+}
+
 /** Returns undefined for a message of another program. */
 export function parseAnnouncement(message: string): Announcement | undefined {
   const lines = message.split('\n')

@@ -19,6 +19,11 @@ const DENIED = /^NOPERM|^ERR (ACL failure|The user executing the script)/
 
 const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [
   [
+    /^NOPERM.*(one of the channels|a channel|' channel|'spublish')/,
+    'permission_denied',
+    'for ephemeral events, the ACL user needs +@pubsub and a channel pattern that matches its keys',
+  ],
+  [
     DENIED,
     'permission_denied',
     'the ACL user needs +@stream +@scripting +@hash +exists +del +pexpire for its keys',

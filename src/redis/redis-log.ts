@@ -11,7 +11,7 @@ import type {
 } from '../log/shared-log.ts'
 import { after, settlesWithin } from '../util/timer.ts'
 import { Deployment } from './deployment.ts'
-import { type StreamEntry, toLogEntry } from './entries.ts'
+import { broadcastPrefix, type StreamEntry, toLogEntry } from './entries.ts'
 import { classify } from './errors.ts'
 import type { CheckedRedisOptions } from './options.ts'
 import { PageSize } from './page-size.ts'
@@ -124,6 +124,11 @@ export class RedisLog implements SharedLog {
 
   end(epoch: string): Promise<'epoch' | 'ended'> {
     return this.#run('end', epoch, this.#link?.database ?? 0) as Promise<'epoch' | 'ended'>
+  }
+
+  async broadcast(message: string): Promise<void> {
+    const { key } = this.#options
+    await this.#deployment.send(key, ['SPUBLISH', key, broadcastPrefix(this.#link?.database ?? 0) + message])
   }
 
   loadState(name: string): Promise<LogState | null> {

@@ -8,7 +8,7 @@ import { after } from '../util/timer.ts'
 import { databaseOf } from './client.ts'
 import { Connection } from './connection.ts'
 import type { Address, Target } from './dialer.ts'
-import { parseAnnouncement } from './entries.ts'
+import { broadcastPrefix, parseAnnouncement } from './entries.ts'
 import { explain, messageOf, RedisRefusal, replyCodeOf } from './errors.ts'
 import { scripts } from './scripts.ts'
 import { StreamReader } from './stream-reader.ts'
@@ -232,9 +232,15 @@ export class RedisServer {
 
   #onMessage(link: Link, key: string, message: string): void {
     const stream = this.streams.get(key)
-    const announcement = stream && parseAnnouncement(message)
+    if (!stream) return
+    const prefix = broadcastPrefix(link.database)
+    if (message.startsWith(prefix)) {
+      for (const follower of stream.followers) follower.onBroadcast(message.slice(prefix.length))
+      return
+    }
+    const announcement = parseAnnouncement(message)
     // All databases of a server share its channels.
-    if (!stream || announcement?.database !== link.database) return
+    if (announcement?.database !== link.database) return
     stream.advance(announcement.epoch, announcement.lastId)
     stream.hint(announcement.entries)
   }

@@ -34,7 +34,7 @@ export interface StreamClosed {
  * and `onEvicted`, because a full queue does not evict a client that keeps reading.
  */
 export interface SseStreamOptions<Events = AnyEvents>
-  extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted'> {
+  extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted' | 'onEphemeral'> {
   /** Ends this stream. An abort reason `{ code, error }` of two strings is written as `stream_error`. */
   signal?: AbortSignal | undefined
   /**

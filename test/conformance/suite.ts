@@ -20,6 +20,7 @@ import { closing } from './closing.ts'
 import { conservation } from './conservation.ts'
 import { ending } from './ending.ts'
 import { envelopes } from './envelopes.ts'
+import { ephemeral } from './ephemeral.ts'
 import { filters } from './filters.ts'
 import { nodes } from './nodes.ts'
 import { options } from './options.ts'
@@ -37,6 +38,7 @@ const parts = {
   envelopes,
   resuming,
   filters,
+  ephemeral,
   warnings,
   backpressure,
   bytes,

@@ -10,7 +10,7 @@ import { within } from '../support/until.ts'
 
 /** `BusLike`, and what else the contract gives every bus. */
 export type ConformingBus = BusLike &
-  Pick<EventBus, 'subscriberCount' | 'stats'> &
+  Pick<EventBus, 'subscriberCount' | 'stats' | 'publishEphemeral'> &
   Partial<Disposable & AsyncDisposable>
 
 export type OpenOptions = Pick<

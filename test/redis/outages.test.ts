@@ -47,7 +47,7 @@ describeOnRedis('a bus that cannot be opened', () => {
   it('leaves no connection if it is given up while connecting', async () => {
     const server = await RedisServer.start()
     const log = new RedisLog(checkRedisOptions({ client: createClient({ url: server.url }), key: KEY }))
-    log.watch({ onEntries() {}, onChange() {}, onAvailable() {}, onUnavailable() {} })
+    log.watch({ onEntries() {}, onChange() {}, onBroadcast() {}, onAvailable() {}, onUnavailable() {} })
     await hops(10)
     await log.close()
     // Both connections, and one for each look.

@@ -71,6 +71,10 @@ export class MemoryServer {
           this.#hint([])
           return 'ended'
         }),
+      broadcast: (message) =>
+        this.#request(() => {
+          for (const follower of this.#followers) follower.onBroadcast(message)
+        }),
       loadState: (name) => this.#request(() => this.stored?.states.get(name) ?? null),
       saveState: (name, state, seen) =>
         this.#request(() => {
