@@ -8,8 +8,22 @@
 import type { ServerResponse } from 'node:http'
 import type { AnyEvents, BusLike } from '../index.ts'
 import { check, wrongType } from '../util/check.ts'
-import type { SseStreamOptions, SseTransportOptions, TransportStream } from '../web/index.ts'
-import { answerSse, answerTransport, type Bytes, openTransport, type SseAnswer } from '../web/internal.ts'
+import type {
+  ChannelResolver,
+  ServeChannelsOptions,
+  SseStreamOptions,
+  SseTransportOptions,
+  TransportStream,
+} from '../web/index.ts'
+import {
+  answerChannels,
+  answerSse,
+  answerTransport,
+  type Bytes,
+  openTransport,
+  type SseAnswer,
+  SseRequest,
+} from '../web/internal.ts'
 import {
   CLOSE_TIMEOUT_MS,
   discardUnreadBody,
@@ -21,11 +35,15 @@ import {
   untilItsTurn,
   writeHead,
 } from './exchange.ts'
+import { requestOf } from './request.ts'
 import { NodeSink } from './sink.ts'
 
 export type {
+  ChannelResolver,
+  ChannelSource,
   EndReason,
   ResponseHeaders,
+  ServeChannelsOptions,
   SseStreamOptions,
   SseTransportOptions,
   StreamClosed,
@@ -71,9 +89,54 @@ export function serveSse<Events = AnyEvents>(
   res: NodeResponse,
   options: SseStreamOptions<Events> = {},
 ): Promise<void> {
+  return serve(
+    req,
+    res,
+    () => check('bus', bus, 'object'),
+    (request) => answerSse(bus, request, options as SseStreamOptions, nodeBytes),
+  )
+}
+
+/**
+ * Streams any number of buses over one response, for `connectChannels`. Route both GET and POST to it: a long list of
+ * channels is sent as a text body.
+ *
+ * ```ts
+ * serveChannels((name) => (mayRead(user, name) ? { bus: rooms.get(name) } : undefined), req, res)
+ * ```
+ *
+ * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like a `serveSse` stream
+ * and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the others. The server keeps
+ * nothing between requests.
+ *
+ * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Resolves and
+ * rejects like `serveSse`.
+ */
+export function serveChannels<Events = AnyEvents>(
+  resolve: ChannelResolver<Events>,
+  req: NodeRequest,
+  res: NodeResponse,
+  options: ServeChannelsOptions = {},
+): Promise<void> {
+  const openBody = () => requestOf(req)?.body
+  return serve(
+    req,
+    res,
+    () => check('resolve', resolve, 'function'),
+    (request) => answerChannels(resolve as ChannelResolver, request, openBody, options, nodeBytes),
+  )
+}
+
+/** Responds when it is the request's turn, unless the client has gone by then. */
+function serve(
+  req: NodeRequest,
+  res: NodeResponse,
+  checkArguments: () => void,
+  answerTo: (request: SseRequest) => SseAnswer | Promise<SseAnswer>,
+): Promise<void> {
   // An error that is thrown in here rejects. An async function would hold a second promise as long as the stream lasts.
   return new Promise((resolve) => {
-    check('bus', bus, 'object')
+    checkArguments()
     checkPair(req, res)
     if (isGone(req, res)) {
       resolve()
@@ -81,11 +144,14 @@ export function serveSse<Events = AnyEvents>(
     }
     const turn = untilItsTurn(req, res)
     if (turn) {
-      resolve(turn.then(() => serveSse(bus, req, res, options)))
+      resolve(turn.then(() => serve(req, res, checkArguments, answerTo)))
       return
     }
-    const lastEventId = req.headers['last-event-id']
-    const answer = answerSse(bus, req, lastEventId, options as SseStreamOptions, nodeBytes)
+    const answer = answerTo(new SseRequest(req, (name) => req.headers[name]))
+    if ('then' in answer) {
+      resolve(answer.then((ready) => serve(req, res, checkArguments, () => ready)))
+      return
+    }
     try {
       begin(req, res, answer, resolve)
     } catch (error) {
@@ -132,7 +198,7 @@ function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded =
   const { status, headers, stream, body } = answer
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
-  if (stream ?? body) endWithConnection(res)
+  if ((stream ?? body) && !answer.isPoll) endWithConnection(res)
   writeHead(res, status, headers)
   if (!stream) {
     res.end(body as Uint8Array)

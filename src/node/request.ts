@@ -11,7 +11,7 @@ const DOT_SEGMENT = /^[^?#]*\/(\.|%2e){1,2}([/?#]|$)/i
 const FORM_TYPE = 'application/x-www-form-urlencoded'
 
 /** Undefined if the host, the path, a header or a parsed body is invalid. */
-export function requestOf(req: NodeRequest, signal: AbortSignal): Request | undefined {
+export function requestOf(req: NodeRequest, signal?: AbortSignal): Request | undefined {
   const { method = 'GET' } = req
   // URL parsing would take a backslash for a slash.
   const url = (req.url ?? '/').replace(/^[^?]*/, (path) => path.replaceAll('\\', '%5C'))

@@ -5,13 +5,14 @@
 
 import { checkAgainst, hooksOf } from '../core/bus-hooks.ts'
 import { resyncFor } from '../core/replay.ts'
-import type { BusLike, ReplayComplete } from '../index.ts'
-import { type Cursor, parseCursor } from '../last-event-id/index.ts'
+import type { BusLike, ReplayComplete, SubscribeOptions } from '../index.ts'
+import type { Cursor } from '../last-event-id/index.ts'
+import { EPHEMERAL_PARAM } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason } from '../stream/byte-pump.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
-import { type ClientCursor, EventStream } from './event-stream.ts'
+import { EventStream } from './event-stream.ts'
 import {
   checkServerOptions,
   retryBlock,
@@ -19,50 +20,54 @@ import {
   STREAM_OPTIONS,
   type StreamSettings,
 } from './options.ts'
-import { cursorOnBus } from './view.ts'
-
-interface SseRequest {
-  readonly method?: string | undefined
-  readonly url?: string | undefined
-}
+import { createPump } from './poll.ts'
+import { readClientCursor, type SseRequest, type StreamClient } from './request.ts'
 
 export interface SseAnswer {
   readonly status: number
   readonly headers: Headers
   readonly stream?: BytePump
+  /** The stream ends soon, and the next request may reuse its connection. */
+  readonly isPoll?: boolean
   /** The whole body, if there is a reason to tell instead of a stream. */
   readonly body?: Uint8Array | undefined
 }
 
-const LIMIT = { code: 'subscriber_limit_exceeded', error: 'too many subscribers' }
+export const LIMIT = { code: 'subscriber_limit_exceeded', error: 'too many subscribers' }
 
 /**
- * Subscribes before anything is sent, if the request gets a stream. `lastEventId` is the header as it came. Throws
- * `TypeError` or `RangeError` naming a bad option; then nothing was subscribed.
+ * Subscribes before anything is sent, if the request gets a stream. Throws `TypeError` or `RangeError` naming a bad
+ * option; then nothing was subscribed.
  */
 export function answerSse(
   bus: BusLike,
   request: SseRequest,
-  lastEventId: unknown,
   options: SseStreamOptions,
   bytes: Bytes,
 ): SseAnswer {
   warnOfMisspelledOptions(options, STREAM_OPTIONS)
   const { settings, headers } = checkServerOptions(options)
-  const { signal, from, filter, warnings, label, maxQueuedBytes } = options
-  const { client, queueSize } = readQuery(request.url, lastEventId, bus.epoch, options)
-  const { cursor } = client
-  const sentCursor = cursor !== undefined || client.invalid !== undefined
+  const { signal, from, filter, lastEventIdParam = 'lastEventId', maxQueuedParam } = options
+  const lastEventId = request.param({ header: 'last-event-id', query: lastEventIdParam })
+  // Without cursor blocks, a client could miss the events between two polls.
+  const pollMs = settings.cursor && settings.cursorBlocks ? request.pollMs : undefined
+  const client = {
+    ...readClientCursor(lastEventId, bus.epoch, options.view),
+    isPoll: pollMs !== undefined,
+    wantsEphemeral: request.param(EPHEMERAL_PARAM) === '1',
+  }
+  const queueSize = maxQueuedParam === undefined ? null : request.query.get(maxQueuedParam)
   const isBad = queueSize !== null && !isQueueSize(queueSize)
   const hasNoBody = request.method === 'HEAD' || request.method === 'OPTIONS'
   const isComplete = hasNothingFor(bus, client, options, settings)
 
   const maxQueued = queueSize === null || isBad ? options.maxQueued : +queueSize
-  const subscribeOptions = { filter, warnings, label, from, maxQueued, maxQueuedBytes }
+  const subscribeOptions = { ...subscribeOptionsOf(client, options), maxQueued }
   // `subscribe` checks its options. A request that does not come to it, or not with all of them, has them checked here.
-  const skipsSubscribe =
-    hasNoBody || isBad || isComplete || signal?.aborted || (sentCursor && from !== undefined)
-  if (skipsSubscribe || (settings.snapshot && filter)) checkAgainst(bus, subscribeOptions)
+  const skipsSubscribe = hasNoBody || isBad || isComplete || signal?.aborted || from !== subscribeOptions.from
+  if (skipsSubscribe || (settings.snapshot && filter)) {
+    checkAgainst(bus, { ...subscribeOptions, lastEventId: undefined, from })
+  }
   if (hasNoBody) return headAnswer(request, headers)
 
   /** `why` is written after `retry:` if it is `{ code, error }`. */
@@ -79,11 +84,11 @@ export function answerSse(
   if (isBad) return withoutStream(400, 'error')
   if (isComplete) return withoutStream(204, 'ended')
   if (signal?.aborted) return withoutStream(200, 'aborted', retryBlock(options.retryMs), signal.reason)
-  const resume = sentCursor && { from: undefined, lastEventId: cursor?.id, epoch: cursor?.epoch }
   try {
-    const plan = { ...subscribeOptions, ...resume }
-    const { pump } = new EventStream(bus, plan, client, settings, bytes)
-    return { status: 200, headers, stream: pump }
+    const { pump } = new EventStream(bus, subscribeOptions, client, settings, bytes, (stream) =>
+      createPump(stream, settings, pollMs, bytes),
+    )
+    return streamAnswer(request, headers, pump, pollMs)
   } catch (error) {
     if ((error as { code?: unknown } | null)?.code !== LIMIT.code) throw error
     // After about 15 s: later than those who lost a connection, and not all at once.
@@ -95,9 +100,32 @@ export function answerSse(
   }
 }
 
+/** A cursor, even an invalid one, takes the place of `from`. */
+export function subscribeOptionsOf(
+  { cursor, invalid }: StreamClient,
+  { filter, warnings, label, from, maxQueued, maxQueuedBytes }: SseStreamOptions,
+): SubscribeOptions {
+  const start = cursor || invalid !== undefined ? { lastEventId: cursor?.id, epoch: cursor?.epoch } : { from }
+  return { filter, warnings, label, maxQueued, maxQueuedBytes, ...start }
+}
+
+export function streamAnswer(
+  request: SseRequest,
+  headers: Headers,
+  stream: BytePump,
+  pollMs: number | undefined,
+): SseAnswer {
+  const isPoll = pollMs !== undefined
+  // Lets a page of another origin see that it has HTTP/2, and need not poll. In this mode, only pages that may read the body do.
+  if (isPoll && request.header('sec-fetch-mode') === 'cors' && !headers.has('timing-allow-origin')) {
+    headers.set('timing-allow-origin', '*')
+  }
+  return { status: 200, headers, stream, isPoll }
+}
+
 /** The answer to a request for the stream of a transport. */
 export function answerTransport(
-  request: SseRequest,
+  request: { readonly method?: string | undefined },
   { headers, stream }: { readonly headers: Headers; readonly stream: BytePump },
 ): SseAnswer {
   if (request.method !== 'HEAD' && request.method !== 'OPTIONS') return { status: 200, headers, stream }
@@ -109,7 +137,10 @@ export function answerTransport(
  * The answer to HEAD and OPTIONS. Browsers send OPTIONS before a page of another origin may send its cursor in the header. This
  * allows the header. The origin is allowed, or not, by the option `headers`.
  */
-function headAnswer({ method }: SseRequest, headers: Headers): SseAnswer {
+export function headAnswer(
+  { method }: { readonly method?: string | undefined },
+  headers: Headers,
+): SseAnswer {
   if (method === 'HEAD') return { status: 200, headers }
   const allowed = 'access-control-allow-headers'
   headers.delete('content-type')
@@ -118,32 +149,15 @@ function headAnswer({ method }: SseRequest, headers: Headers): SseAnswer {
   return { status: 204, headers }
 }
 
-/** The cursor and the queue size that the client asks for. The header wins, even an invalid one. */
-function readQuery(
-  url: string | undefined,
-  lastEventId: unknown,
-  epoch: string,
-  { lastEventIdParam = 'lastEventId', maxQueuedParam, view }: SseStreamOptions,
-): { client: ClientCursor; queueSize: string | null } {
-  const query = new URLSearchParams(url?.replace(/#.*/s, '').replace(/^[^?]*/, ''))
-  let invalid: string | undefined
-  const sent = parseCursor(lastEventId || query.get(lastEventIdParam), (value) => {
-    invalid = value
-  })
-  const cursor = sent && view !== undefined ? cursorOnBus(sent, epoch, view) : sent
-  const queueSize = maxQueuedParam === undefined ? null : query.get(maxQueuedParam)
-  return { client: { cursor, invalid }, queueSize }
-}
-
 /** Whether a client may ask for a queue of this size. */
 function isQueueSize(text: string): boolean {
   return /^\d+$/.test(text) && +text >= 16 && +text <= 2048
 }
 
 /** The bus has ended, and all that it would still give this client is the end. */
-function hasNothingFor(
+export function hasNothingFor(
   bus: BusLike,
-  { cursor, invalid }: ClientCursor,
+  { cursor, invalid }: StreamClient,
   options: SseStreamOptions,
   settings: StreamSettings,
 ): boolean {

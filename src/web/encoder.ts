@@ -4,15 +4,17 @@
  */
 
 import type { BusHooks } from '../core/bus-hooks.ts'
-import type { EncodingCache } from '../core/encoding-cache.ts'
+import { type EncodingCache, envelopeJson } from '../core/encoding-cache.ts'
 import {
   type BusEvent,
   controlFrame,
+  type EphemeralEvent,
   type Frame,
   type StateResyncRequired,
   type StreamError,
 } from '../core/event.ts'
 import { cursorText } from '../protocol/cursor.ts'
+import { EPHEMERAL_EVENT } from '../protocol/stream-params.ts'
 import { cacheBlock, cursorBlock, frameBlock } from '../sse/block.ts'
 import type { StreamSettings } from './options.ts'
 import type { SerialisedSnapshot } from './snapshot-source.ts'
@@ -69,6 +71,15 @@ export class FrameEncoder {
     const cache = this.#hooks.cacheOf(frame)
     const known = this.#find(cache, epoch)
     return known ? known.encoded : this.#store(cache, epoch, this.#encodeEvent(frame, cache, epoch))
+  }
+
+  /** Has one form only: a stream with a `format` or without envelopes carries no ephemeral events. */
+  ephemeral(event: EphemeralEvent): Uint8Array {
+    const cache = this.#hooks.cacheOf(event as never)
+    cache.encodings ??= this.#bytes.encode(
+      `event: ${EPHEMERAL_EVENT}\ndata: ${envelopeJson(event, cache)}\n\n`,
+    )
+    return cache.encodings as Uint8Array
   }
 
   /** A snapshot with the id of its last event, or null if the format leaves it out. Throws what the format throws. */
@@ -179,6 +190,11 @@ function formOf({ data, event, cursor, cursorBlocks }: StreamSettings): number {
 /** The data of a `state_resync_required` in place of an event that JSON cannot carry. The client's cursor moves past the event. */
 export function lostEventData({ id }: BusEvent, epoch: string): StateResyncRequired['data'] {
   return { reason: 'not_serialisable', lastDeliveredId: id - 1, earliestAvailableId: id + 1, epoch }
+}
+
+/** A control frame in the default format. */
+export function controlBlock(frame: Frame): string {
+  return frameBlock(frame, {}, { data: 'envelope', event: true })
 }
 
 /** A `stream_error` that says why a stream ends, if `why` is `{ code, error }`. The reason of an abort may be anything. */

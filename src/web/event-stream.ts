@@ -17,40 +17,42 @@ import { replayComplete } from '../core/replay.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
-import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
+import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, type EncodedFrame, errorFrame, FrameEncoder } from './encoder.ts'
+import { EphemeralBuffer } from './ephemeral-buffer.ts'
 import { joined } from './join.ts'
 import { OpenStreams } from './open-streams.ts'
 import { HEARTBEAT, type StreamSettings } from './options.ts'
+import type { PollProgress } from './poll.ts'
+import type { StreamClient } from './request.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
 
-const CHUNK_BYTES = 65_536
+export const CHUNK_BYTES = 65_536
 
-/** How often an idle stream without heartbeats moves its client's cursor past events that were filtered. */
-const CURSOR_MS = 8000
+/** A poll ends after this much, since a proxy may hold all of it. */
+const MAX_POLL_BYTES = 2 ** 20
 
-/** The cursor of a request, if it had one. */
-export interface ClientCursor {
-  readonly cursor: Cursor | undefined
-  /** A value that is no cursor, fit for a log. */
-  readonly invalid: string | undefined
-}
+/** What takes the chunks of a stream: the pump of its response, or one channel of a response. */
+export type Outlet = Pick<BytePump, 'bytes' | 'isFinishing' | 'wake' | 'finish' | 'abort'>
 
-export class EventStream implements Source {
-  readonly pump: BytePump
+export class EventStream<Pump extends Outlet> implements Source, PollProgress {
+  readonly pump: Pump
+  hasNews = false
   readonly #bus: BusLike
   readonly #streams: OpenStreams
   readonly #settings: StreamSettings
-  readonly #client: ClientCursor
+  readonly #client: StreamClient
   readonly #bytes: Bytes
   readonly #encoder: FrameEncoder
   readonly #reader: SubscriptionReader | SnapshotReader
   /** The same as `#reader`, with the option `snapshot`. */
   readonly #snapshotReader: SnapshotReader | undefined
+  /** Only for a client that asked for ephemeral events. */
+  readonly #ephemeral: EphemeralBuffer | undefined
   /** The position at which the subscription began. */
   readonly #startId: number
   /** The last id that was written. */
@@ -72,15 +74,24 @@ export class EventStream implements Source {
   constructor(
     bus: BusLike,
     subscribeOptions: SubscribeOptions,
-    client: ClientCursor,
+    client: StreamClient,
     settings: StreamSettings,
     bytes: Bytes,
+    createPump: (stream: Source & PollProgress) => Pump,
   ) {
     OpenStreams.checkLimit(bus)
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
     // An event calls back within its `publish`, which is not to wait for formats and sockets.
     const wake = () => this.pump.wake()
     const onReady = () => runSoon(wake)
+    // A format may redact events, and knows nothing of these.
+    if (client.wantsEphemeral && !settings.format && settings.data === 'envelope') {
+      this.#ephemeral = new EphemeralBuffer()
+      options.onEphemeral = (event) => {
+        this.#ephemeral?.add(this.#encoder.ephemeral(event))
+        onReady()
+      }
+    }
     if (settings.snapshot) {
       // A format may leave out events, and a client whose view has changed may be past a recent snapshot.
       const freshness = settings.format || settings.view !== undefined ? 'current' : 'recent'
@@ -95,8 +106,7 @@ export class EventStream implements Source {
     this.#bytes = bytes
     this.#encoder = new FrameEncoder(hooks, settings, bytes)
     this.#startId = this.#reader.subscription.lastDeliveredId
-    const { heartbeatMs, stallTimeoutMs } = settings
-    this.pump = new BytePump(this, this.#hasHeartbeats ? heartbeatMs : CURSOR_MS, stallTimeoutMs)
+    this.pump = createPump(this)
     this.#streams.add(this)
     const { lastEventId, from } = subscribeOptions
     if (lastEventId !== undefined || from !== undefined) {
@@ -105,8 +115,12 @@ export class EventStream implements Source {
     }
   }
 
-  get #hasHeartbeats(): boolean {
-    return this.#settings.heartbeatMs < Infinity
+  get isPending(): boolean {
+    return !this.isFull && (this.#replay !== undefined || this.#snapshotReader?.needsSnapshot === true)
+  }
+
+  get isFull(): boolean {
+    return this.#client.isPoll && this.pump.bytes >= MAX_POLL_BYTES
   }
 
   /** See `OpenStreams`. */
@@ -134,9 +148,10 @@ export class EventStream implements Source {
   }
 
   next(): Uint8Array | EndReason | undefined {
+    if (this.isFull) return undefined
     if (this.#reader.subscription.isBehind) this.#streams.makeRoomFor(this)
     const first = this.#peek()
-    if (!first) return this.#endReason()
+    if (!first) return this.#takeEphemeral() ?? this.#endReason()
     this.#take(first)
     // Most often there is one frame, and no list is made.
     let next = this.#peek()
@@ -152,12 +167,12 @@ export class EventStream implements Source {
   }
 
   heartbeat(): Uint8Array {
-    const { heartbeatEvent } = this.#settings
+    const { heartbeatEvent, heartbeatMs } = this.#settings
     const { position, epoch } = this.#reader.subscription
     let text = ''
-    if (this.#hasHeartbeats) text = heartbeatEvent ? `event: ${heartbeatEvent}\ndata: {}\n\n` : HEARTBEAT
+    if (heartbeatMs < Infinity) text = heartbeatEvent ? `event: ${heartbeatEvent}\ndata: {}\n\n` : HEARTBEAT
     // Events that were filtered move the cursor, too. Otherwise the client's would leave the ring at some time.
-    const mayMove = !this.#snapshotReader?.needsSnapshot
+    const mayMove = !this.#snapshotReader?.needsSnapshot && !this.isFull
     if (mayMove && position > (this.#lastId ?? this.#startId)) text += this.#cursorBlock(position, epoch)
     return this.#bytes.encode(text)
   }
@@ -234,9 +249,17 @@ export class EventStream implements Source {
     while (!this.#upcoming) {
       const frame = this.#reader.next() ?? this.#closingFrame()
       if (!frame) break
+      this.hasNews ||= frame.type !== 'replay_complete'
       this.#upcoming = frame.id === undefined ? this.#encodeControl(frame) : this.#encodeEvent(frame)
     }
     return this.#upcoming
+  }
+
+  /** Ephemeral events come last, so that they never delay the others. */
+  #takeEphemeral(): Uint8Array | undefined {
+    const chunk = this.#ephemeral?.take(this.#bytes)
+    if (chunk) this.hasNews = true
+    return chunk
   }
 
   #take({ lastId }: EncodedFrame): void {

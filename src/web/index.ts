@@ -8,13 +8,17 @@
 import type { AnyEvents, BusLike } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { check, wrongType } from '../util/check.ts'
-import { answerSse, answerTransport } from './answer.ts'
+import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
 import { responseBody, webBytes } from './body.ts'
+import type { ChannelResolver, ServeChannelsOptions } from './channel-options.ts'
+import { answerChannels } from './channel-request.ts'
 import type { SseStreamOptions } from './options.ts'
+import { SseRequest } from './request.ts'
 import { openTransport, type SseTransportOptions } from './transport.ts'
 
 export type { EndReason } from '../stream/byte-pump.ts'
 export type { TransportStream } from '../stream/transport.ts'
+export type { ChannelResolver, ChannelSource, ServeChannelsOptions } from './channel-options.ts'
 export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } from './options.ts'
 export type { SseTransportOptions } from './transport.ts'
 
@@ -35,10 +39,29 @@ export function sseResponse<Events = AnyEvents>(
   options: SseStreamOptions<Events> = {},
 ): Response {
   check('bus', bus, 'object')
-  const lastEventId = lastEventIdOf(request)
-  const answer = answerSse(bus, request, lastEventId, options as SseStreamOptions, webBytes)
-  const body = answer.stream ? responseBody(answer.stream, request) : (answer.body as BodyInit | undefined)
-  return new Response(body, answer)
+  return responseOf(answerSse(bus, sseRequestOf(request), options as SseStreamOptions, webBytes), request)
+}
+
+/**
+ * Resolves with a response that carries every channel that `connectChannels` asks for. Route both GET and POST to it. See
+ * `serveChannels` in `./node` for the contract.
+ *
+ * Rejects only for an invalid argument, with a `TypeError` or `RangeError`.
+ */
+export async function channelsResponse<Events = AnyEvents>(
+  resolve: ChannelResolver<Events>,
+  request: Request,
+  options: ServeChannelsOptions = {},
+): Promise<Response> {
+  const openBody = () => request.body
+  const answer = answerChannels(
+    resolve as ChannelResolver,
+    sseRequestOf(request),
+    openBody,
+    options,
+    webBytes,
+  )
+  return responseOf('then' in answer ? await answer : answer, request)
 }
 
 /**
@@ -50,15 +73,20 @@ export function sseTransport(
   request: Request,
   options: SseTransportOptions = {},
 ): { transport: TransportStream; response: Response } {
-  lastEventIdOf(request)
+  sseRequestOf(request)
   const open = openTransport(options, webBytes)
   const answer = answerTransport(request, open)
   const body = answer.stream && responseBody(answer.stream, request)
   return { transport: open.transport, response: new Response(body, answer) }
 }
 
-/** The header `Last-Event-ID`. Throws `TypeError` for what is no request. */
-function lastEventIdOf(request: Request): string | null {
+function responseOf(answer: SseAnswer, request: Request): Response {
+  const body = answer.stream ? responseBody(answer.stream, request) : (answer.body as BodyInit | undefined)
+  return new Response(body, answer)
+}
+
+/** Throws `TypeError` for what is no request. */
+function sseRequestOf(request: Request): SseRequest {
   if (typeof request?.headers?.get !== 'function') throw wrongType('request', 'a Request', request)
-  return request.headers.get('last-event-id')
+  return new SseRequest(request, (name) => request.headers.get(name))
 }

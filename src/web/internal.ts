@@ -3,5 +3,7 @@
 export { cursorBlock } from '../sse/block.ts'
 export { answerSse, answerTransport, type SseAnswer } from './answer.ts'
 export { responseBody, webBytes } from './body.ts'
+export { answerChannels } from './channel-request.ts'
 export type { Bytes } from './encoder.ts'
+export { SseRequest } from './request.ts'
 export { type OpenTransport, openTransport } from './transport.ts'

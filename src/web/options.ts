@@ -193,6 +193,11 @@ export function checkServerOptions(options: SseStreamOptions): {
   readonly settings: StreamSettings
   readonly headers: Headers
 } {
+  return { settings: checkSettings(options), headers: responseHeaders(options.headers) }
+}
+
+/** `checkServerOptions` without the headers. */
+export function checkSettings(options: SseStreamOptions): StreamSettings {
   check('options', options, 'object')
   for (const [name, rule] of Object.entries(RULES)) {
     const value = options[name as keyof typeof RULES & keyof SseStreamOptions]
@@ -203,7 +208,7 @@ export function checkServerOptions(options: SseStreamOptions): {
   checkViewOption(options)
   const { headers, retryMs, data = 'envelope', ...rest } = options
   const heartbeatMs = (options.heartbeatMs ?? 8000) || Infinity
-  const settings = {
+  return {
     ...rest,
     heartbeatMs,
     stallTimeoutMs: (options.stallTimeoutMs ?? 30_000) || Infinity,
@@ -214,7 +219,6 @@ export function checkServerOptions(options: SseStreamOptions): {
     event: options.event ?? data === 'envelope',
     opening: retryBlock(retryMs) + heartbeatNotice(heartbeatMs),
   }
-  return { settings, headers: responseHeaders(headers) }
 }
 
 function checkOption(name: string, value: unknown, rule: Kind | RegExp): void {

@@ -1,0 +1,33 @@
+/** What a client may ask of a stream besides its cursor. Earlier servers ignore all of it. */
+
+/** Sent like the cursor: as a header, or in the query where a header would need a CORS preflight. */
+export interface StreamParam {
+  readonly header: string
+  readonly query: string
+}
+
+/** Asks for a response that ends. The value is how many milliseconds the server may wait for an event. */
+export const POLL_PARAM: StreamParam = { header: 'sse-poll', query: 'ssePoll' }
+
+/** With `1`, asks for ephemeral events. */
+export const EPHEMERAL_PARAM: StreamParam = { header: 'sse-ephemeral', query: 'sseEphemeral' }
+
+/** The event name of a block without an ID whose data is an ephemeral event. */
+export const EPHEMERAL_EVENT = 'ephemeral'
+
+/** A poll that may wait stays open at least this long. That batches events, and shows a client whether its proxy buffers. */
+export const MIN_POLL_MS = 250
+
+/** `done`: the client has everything. `more`: it should poll again at once. */
+export type PollResult = 'done' | 'more'
+
+/** The first comment of a poll response. */
+export const POLL_START = 'poll'
+
+/** The last comment of a poll response, with the milliseconds that the server kept it open. */
+export function pollEnd(result: PollResult, openMs: number): string {
+  return `poll ${result} ${Math.floor(openMs)}`
+}
+
+/** Matches `pollEnd`. The groups are its arguments. */
+export const POLL_END = /^poll (done|more) (\d+)$/

@@ -1,0 +1,189 @@
+/**
+ * One channel of a response. It stands in for the pump of an `EventStream`, so the stream behaves as if it had the response to
+ * itself: what the multiplexer does not take stays in its subscription.
+ */
+
+import type { BusLike } from '../index.ts'
+import { type ChannelEntry, type ChannelMarker, markerBlock } from '../protocol/channels.ts'
+import type { EndReason } from '../stream/byte-pump.ts'
+import { checkBus } from '../util/check.ts'
+import { after } from '../util/timer.ts'
+import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
+import { callUser } from './call-user.ts'
+import { type ChannelEndpoint, type ChannelSource, checkSource } from './channel-options.ts'
+import { type Bytes, controlBlock, errorFrame } from './encoder.ts'
+import { EventStream, type Outlet } from './event-stream.ts'
+import { readClientCursor } from './request.ts'
+
+const RESOLVE_TIMEOUT_MS = 10_000
+
+/** The multiplexer, as its channels see it. */
+export interface ChannelHost {
+  readonly endpoint: ChannelEndpoint
+  readonly bytes: Bytes
+  readonly isPoll: boolean
+  /** The channel has something to write. */
+  schedule(channel: Channel): void
+  onChannelEnded(reason: EndReason): void
+}
+
+export class Channel implements Outlet {
+  readonly position: number
+  bytes = 0
+  isFinishing = false
+  /** It waits for its turn in the multiplexer. */
+  isScheduled = false
+  /** Undefined before the channel is resolved, and after it has ended. */
+  stream: EventStream<Channel> | undefined
+  readonly #host: ChannelHost
+  /** Markers and frames that precede whatever the stream has. */
+  #prelude: Uint8Array[] | undefined
+  #isCursorDue = false
+  #cancelTimeout: (() => void) | undefined
+
+  constructor(host: ChannelHost, position: number) {
+    this.#host = host
+    this.position = position
+  }
+
+  /** Asks the resolver. Subscribes synchronously if nothing is a promise. Never rejects. */
+  async resolve(entry: ChannelEntry): Promise<void> {
+    const [name] = entry
+    try {
+      const resolution = this.#host.endpoint.resolve(name)
+      const source = isThenable(resolution) ? await this.#limited(resolution, name) : resolution
+      if (source === undefined || source === null || source === false) return this.#end('error', 'refused')
+      if (source.bus === undefined) throw new TypeError('the resolver must return { bus } or undefined')
+      const bus = isThenable(source.bus) ? await this.#limited(source.bus, name) : source.bus
+      if (!this.isFinishing) this.#open(checkBus(bus), source, entry)
+    } catch (error) {
+      this.#fail(error, name)
+    } finally {
+      this.#cancelTimeout?.()
+      this.#cancelTimeout = undefined
+    }
+  }
+
+  /** The next chunk, or undefined until the channel schedules itself again. */
+  next(): Uint8Array | undefined {
+    const chunk = this.#takePrelude() ?? this.#readStream() ?? this.#takePrelude()
+    this.bytes += chunk?.length ?? 0
+    return chunk
+  }
+
+  /** Moves the client's cursor past filtered events, as the heartbeat of a stream does. */
+  refreshCursor(): void {
+    this.#isCursorDue = true
+    this.wake()
+  }
+
+  wake(): void {
+    this.#host.schedule(this)
+  }
+
+  finish(reason: EndReason, last?: Uint8Array): void {
+    if (last && !this.isFinishing) this.#write(last)
+    this.#end(reason, 'end')
+  }
+
+  abort(reason: EndReason): void {
+    this.#end(reason, 'end')
+  }
+
+  /** Releases everything, and writes nothing more. */
+  close(reason: EndReason): void {
+    const { stream } = this
+    this.isFinishing = true
+    this.stream = undefined
+    this.#cancelTimeout?.()
+    stream?.onClosed(reason)
+  }
+
+  #limited<T>(promise: PromiseLike<T>, name: string): PromiseLike<T> {
+    if (this.isFinishing) return promise
+    this.#cancelTimeout ??= after(RESOLVE_TIMEOUT_MS, () => {
+      const error = new Error(`the resolver took more than ${RESOLVE_TIMEOUT_MS} ms`)
+      this.#fail(Object.assign(error, { code: 'resolver_timeout' }), name)
+    })
+    return promise
+  }
+
+  #open(bus: BusLike, source: ChannelSource, [, cursor, wantsEphemeral = false]: ChannelEntry): void {
+    const { endpoint, bytes, isPoll } = this.#host
+    const settings = checkSource(source, endpoint.settings)
+    const client = { ...readClientCursor(cursor, bus.epoch, source.view), isPoll, wantsEphemeral }
+    const endAtOnce = (reason: EndReason, why?: unknown) => {
+      const frame = errorFrame(why)
+      if (frame) this.#write(bytes.encode(markerBlock('open') + controlBlock(frame)))
+      this.#end(reason, reason === 'ended' ? 'complete' : 'end')
+      callUser(bus, source.onClose, { reason, frames: frame ? 1 : 0, bytes: 0, lastId: undefined })
+    }
+    try {
+      if (hasNothingFor(bus, client, source, settings)) endAtOnce('ended')
+      else if (source.signal?.aborted) endAtOnce('aborted', source.signal.reason)
+      else
+        this.#start(
+          new EventStream(bus, subscribeOptionsOf(client, source), client, settings, bytes, () => this),
+        )
+    } catch (error) {
+      if ((error as { code?: unknown } | null)?.code !== LIMIT.code) throw error
+      endAtOnce('limit', LIMIT)
+    }
+  }
+
+  #start(stream: EventStream<Channel>): void {
+    this.stream = stream
+    this.#write(this.#host.bytes.encode(markerBlock('open')))
+    this.#write(stream.opening())
+    stream.onOpened()
+  }
+
+  #readStream(): Uint8Array | undefined {
+    let chunk: ReturnType<EventStream<Channel>['next']>
+    try {
+      chunk = this.stream?.next()
+    } catch {
+      // The bus's backend failed. The client comes back with the cursor of what was written.
+      chunk = 'error'
+    }
+    if (typeof chunk === 'string') return void this.#end(chunk, 'end')
+    // Filters are user code, and may have ended the channel. Nothing may follow its last frame.
+    if (!this.stream) return undefined
+    if (chunk || !this.#isCursorDue) return chunk
+    this.#isCursorDue = false
+    const cursor = this.stream.heartbeat()
+    return cursor.length > 0 ? cursor : undefined
+  }
+
+  #takePrelude(): Uint8Array | undefined {
+    const chunk = this.#prelude?.shift()
+    if (this.#prelude?.length === 0) this.#prelude = undefined
+    return chunk
+  }
+
+  #write(chunk: Uint8Array): void {
+    this.#prelude ??= []
+    this.#prelude.push(chunk)
+    this.wake()
+  }
+
+  #fail(error: unknown, name: string): void {
+    this.#end('error', 'failed')
+    try {
+      Promise.resolve(this.#host.endpoint.onError?.(error, name)).catch(() => {})
+    } catch {
+      // There is no other place to report an error of `onError`.
+    }
+  }
+
+  #end(reason: EndReason, marker: ChannelMarker): void {
+    if (this.isFinishing) return
+    this.#write(this.#host.bytes.encode(markerBlock(marker)))
+    this.close(reason)
+    this.#host.onChannelEnded(reason)
+  }
+}
+
+function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
+  return typeof (value as PromiseLike<T> | null | undefined)?.then === 'function'
+}

@@ -1,0 +1,140 @@
+/** Merges channels into one response. They take turns, a chunk each, so that a flooded channel delays no other. */
+
+import { type ChannelEntry, markerBlock } from '../protocol/channels.ts'
+import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { now } from '../util/timer.ts'
+import { Channel, type ChannelHost } from './channel.ts'
+import type { ChannelEndpoint } from './channel-options.ts'
+import type { Bytes } from './encoder.ts'
+import { CHUNK_BYTES } from './event-stream.ts'
+import { joined } from './join.ts'
+import { HEARTBEAT } from './options.ts'
+import { CURSOR_MS, createPump, type PollProgress } from './poll.ts'
+
+/** The block that selects each position. Shared, so that clients with the same channels also share joined chunks. */
+const selectors: Uint8Array[] = []
+
+export class Multiplexer implements Source, PollProgress, ChannelHost {
+  readonly pump: BytePump
+  readonly endpoint: ChannelEndpoint
+  readonly bytes: Bytes
+  readonly isPoll: boolean
+  readonly #channels: readonly Channel[]
+  /** Until they are resolved. */
+  #entries: readonly ChannelEntry[]
+  /** The channels that may have something to write, in the order of their turns. */
+  readonly #scheduled: Channel[] = []
+  readonly #wake = () => this.pump.wake()
+  #selected: Channel | undefined
+  #openCount: number
+  #lastEndReason: EndReason = 'ended'
+  #cursorsRefreshedAt = now()
+  #forgetSignal: (() => void) | undefined
+
+  /** Nothing is resolved before `pump.start`. */
+  constructor(
+    endpoint: ChannelEndpoint,
+    entries: readonly ChannelEntry[],
+    pollMs: number | undefined,
+    bytes: Bytes,
+  ) {
+    this.endpoint = endpoint
+    this.bytes = bytes
+    this.isPoll = pollMs !== undefined
+    this.pump = createPump(this, endpoint.settings, pollMs, bytes)
+    this.#entries = entries
+    this.#channels = entries.map((_, position) => new Channel(this, position))
+    this.#openCount = entries.length
+  }
+
+  get isPending(): boolean {
+    return this.#channels.some(({ stream, isFinishing }) => stream?.isPending ?? !isFinishing)
+  }
+
+  get hasNews(): boolean {
+    return this.#channels.some(({ stream, isFinishing }) => stream?.hasNews ?? isFinishing)
+  }
+
+  get isFull(): boolean {
+    return this.#channels.some(({ stream }) => stream?.isFull)
+  }
+
+  opening(): Uint8Array {
+    return this.bytes.encode(this.endpoint.settings.opening)
+  }
+
+  onOpened(): void {
+    const entries = this.#entries
+    this.#entries = []
+    this.#forgetSignal = onAbort(this.endpoint.settings.signal, () => this.pump.finish('aborted'))
+    for (const channel of this.#channels) {
+      if (!channel.isFinishing) void channel.resolve(entries[channel.position] as ChannelEntry)
+    }
+  }
+
+  next(): Uint8Array | EndReason | undefined {
+    // Not left to the heartbeat: while one channel is busy, there is none.
+    if (now() - this.#cursorsRefreshedAt >= CURSOR_MS) this.#refreshCursors()
+    const chunks: Uint8Array[] = []
+    let size = 0
+    while (size < CHUNK_BYTES && this.#scheduled.length > 0) {
+      const channel = this.#scheduled.shift() as Channel
+      const chunk = channel.next()
+      if (!chunk) {
+        channel.isScheduled = false
+        continue
+      }
+      this.#scheduled.push(channel)
+      if (channel !== this.#selected) {
+        this.#selected = channel
+        const selector = this.#selectorOf(channel)
+        chunks.push(selector)
+        size += selector.length
+      }
+      chunks.push(chunk)
+      size += chunk.length
+    }
+    if (chunks.length > 0) return chunks.length === 1 ? chunks[0] : joined(this.bytes, chunks, size)
+    return this.#openCount === 0 ? this.#lastEndReason : undefined
+  }
+
+  heartbeat(): Uint8Array {
+    this.#refreshCursors()
+    return this.bytes.encode(this.endpoint.settings.heartbeatMs < Infinity ? HEARTBEAT : '')
+  }
+
+  /** The channels keep their subscriptions, and with them their places, until the client has taken the response. */
+  onFinishing(): void {}
+
+  onClosed(reason: EndReason): void {
+    this.#forgetSignal?.()
+    for (const channel of this.#channels) channel.close(reason)
+  }
+
+  schedule(channel: Channel): void {
+    if (channel.isScheduled) return
+    channel.isScheduled = true
+    // A moment later, so that channels that wake together share a write.
+    if (this.#scheduled.push(channel) === 1) runSoon(this.#wake)
+  }
+
+  onChannelEnded(reason: EndReason): void {
+    this.#lastEndReason = reason
+    // As at a shutdown, which a stuck client must not hold up.
+    if (--this.#openCount === 0 && reason === 'closed') {
+      this.pump.limitStall(Math.max(1, this.endpoint.settings.closeTimeoutMs))
+    }
+  }
+
+  #refreshCursors(): void {
+    this.#cursorsRefreshedAt = now()
+    for (const channel of this.#channels) if (channel.stream) channel.refreshCursor()
+  }
+
+  #selectorOf({ position }: Channel): Uint8Array {
+    selectors[position] ??= this.bytes.encodeUnpooled(markerBlock(position))
+    return selectors[position]
+  }
+}
