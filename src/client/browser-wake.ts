@@ -1,3 +1,5 @@
+import { isBrowser } from './page.ts'
+
 /** `online`: the browser has a network again. `visible`: the page was hidden, or the machine slept. */
 export type WakeReason = 'online' | 'visible'
 
@@ -6,9 +8,8 @@ export type WakeReason = 'online' | 'visible'
  * The returned function removes the listeners. Outside browsers this does nothing.
  */
 export function onBrowserWake(callback: (reason: WakeReason) => void): () => void {
-  const { navigator, document } = globalThis
-  // The workers of a browser have no document, but they know whether they are online. Other runtimes have neither.
-  if (!document && navigator?.onLine === undefined) return () => {}
+  if (!isBrowser()) return () => {}
+  const { document } = globalThis
   const onOnline = () => callback('online')
   const onVisibilityChange = () => {
     if (document.visibilityState === 'visible') callback('visible')

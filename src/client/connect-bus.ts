@@ -1,12 +1,13 @@
-import type { AnyEvents, EventMap, Frame } from '../core/event.ts'
+import type { AnyEvents, EventMap, EventOf, Frame } from '../core/event.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import type { SseStream } from './base-stream.ts'
 import { FrameReader } from './frame-reader.ts'
-import { SSE_OPTIONS, type SseOptions } from './options.ts'
-import { ResumingStream, type SseStream } from './stream.ts'
+import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
+import { type Channel, openBusStream } from './stream-source.ts'
 
 /**
- * Reads a bus served by `sseResponse` or `serveSse`. Yields every event exactly once and in order, or a frame that
- * reports the gap. Connects, retries and ends like {@link connectSse}.
+ * Reads a bus served by `sseResponse` or `serveSse`, or a channel of `connectChannels`. Yields every event exactly once and
+ * in order, or a frame that reports the gap. Connects, retries and ends like {@link connectSse}.
  *
  * ```ts
  * for await (const frame of connectBus<ChatEvents>('/events')) {
@@ -30,19 +31,21 @@ import { ResumingStream, type SseStream } from './stream.ts'
  * After a connection goes silent, the next request may be lost too. For two minutes, the client probes with HEAD
  * requests and retries as soon as the server is reachable. It does not probe for a POST or with a custom `fetch`.
  *
+ * The stream polls where it must, without any difference to its reader: see `longPolling` and `limitConnections`.
+ *
  * Frames are not shared, frozen or validated against `Events`.
  *
  * @throws TypeError or RangeError for an invalid option.
  */
 export function connectBus<Events extends EventMap<Events> = AnyEvents>(
-  url: string | URL,
-  options: SseOptions = {},
+  url: string | URL | Channel,
+  options: ConnectBusOptions<EventOf<Events>> = {},
 ): SseStream<Frame<Events>> {
-  warnOfMisspelledOptions(options, SSE_OPTIONS)
-  const stream = new ResumingStream<Frame>(url, options, {
-    isBus: true,
-    hasNotFoundGrace: true,
-    createReader: (buffer, reports) => new FrameReader(buffer, reports),
-  })
+  warnOfMisspelledOptions(options, BUS_STREAM_OPTIONS)
+  const stream = openBusStream<Frame>(
+    url,
+    options as ConnectBusOptions,
+    (buffer, reports) => new FrameReader(buffer, reports),
+  )
   return stream as unknown as SseStream<Frame<Events>>
 }

@@ -1,9 +1,12 @@
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
-import { type EndDetails, isLastFrame } from './connection.ts'
+import type { BlockReader, BlockReports, SseStream } from './base-stream.ts'
 import { blockTooLarge } from './errors.ts'
 import type { FrameBuffer } from './frame-buffer.ts'
+import { type EndDetails, isLastFrame } from './last-frame.ts'
 import { SSE_OPTIONS, type SseBlock, type SseOptions } from './options.ts'
-import { type BlockReader, type BlockReports, ResumingStream, type SseStream } from './stream.ts'
+import { StreamRequests } from './requests.ts'
+import { ResumingStream } from './stream.ts'
+import { type Channel, openerOf } from './stream-source.ts'
 
 /**
  * Reads SSE from any server (HTML Standard § 9.2) and reconnects automatically. Runs wherever `fetch` does. Unlike
@@ -38,13 +41,14 @@ import { type BlockReader, type BlockReports, ResumingStream, type SseStream } f
  *
  * @throws TypeError or RangeError for an invalid option, or a request that `fetch` cannot send.
  */
-export function connectSse(url: string | URL, options: SseOptions = {}): SseStream<SseBlock> {
+export function connectSse(url: string | URL | Channel, options: SseOptions = {}): SseStream<SseBlock> {
   warnOfMisspelledOptions(options, SSE_OPTIONS)
-  return new ResumingStream<SseBlock>(url, options, {
-    isBus: false,
-    hasNotFoundGrace: true,
-    createReader: (buffer, reports) => new SseBlockReader(buffer, reports),
-  })
+  const createReader = (buffer: FrameBuffer<SseBlock>, reports: BlockReports) =>
+    new SseBlockReader(buffer, reports)
+  const opener = openerOf(url)
+  if (opener) return opener.open(options, createReader)
+  const requests = new StreamRequests(url as string | URL, options)
+  return new ResumingStream(requests, options, { isBus: false, hasNotFoundGrace: true, createReader })
 }
 
 /** Hands out the blocks as they are. */

@@ -4,27 +4,18 @@
  * When it is over, the connection knows how it went. The stream decides by that whether and when to connect again.
  */
 
+import { MIN_POLL_MS, POLL_END, POLL_START, type PollResult } from '../protocol/stream-params.ts'
+import { now } from '../util/timer.ts'
 import { Exchange } from './exchange.ts'
 import { HeartbeatMonitor } from './heartbeat.ts'
+import { type EndDetails, endingOf } from './last-frame.ts'
 import type { StreamOptions } from './options.ts'
 import { readRefusal, whyNoEventStream } from './refusal.ts'
-import type { StreamRequests } from './requests.ts'
+import type { RequestParams, StreamRequests } from './requests.ts'
 import type { RetryPolicy } from './retry-policy.ts'
 
-/** The data of the last frame of a connection, which says why it ends. It may hold anything. */
-export interface EndDetails {
-  readonly code?: unknown
-  readonly error?: unknown
-  readonly reason?: unknown
-}
-
-/** Whether a frame without an id is the last one of its connection. */
-export function isLastFrame(type: string): boolean {
-  return type === 'client_evicted' || type === 'stream_error' || type === 'stream_ended'
-}
-
 /** A connection that was open for this long has worked. */
-const WORKING_MS = 1000
+export const WORKING_MS = 1000
 
 /** A request that was sent less than this long ago is probably being answered. */
 const SILENT_MS = 1000
@@ -32,16 +23,27 @@ const SILENT_MS = 1000
 /** A page that becomes visible waits no longer for a heartbeat that is late by a quarter of the interval. */
 export const OVERDUE_INTERVALS = 1.25
 
+export interface ConnectionPlan extends RequestParams {
+  readonly isBus: boolean
+  /** A response without a byte may be stuck in a proxy, and times out like one without a head. */
+  readonly expectsOpening: boolean
+}
+
 export class SseConnection {
   readonly heartbeat: HeartbeatMonitor
+  /** How long the server was allowed to wait for an event. Undefined if a stream was requested. */
+  readonly pollMs: number | undefined
+  /** The server has confirmed that this is a poll, so the response ends by itself. */
+  isPoll = false
+  pollResult: PollResult | undefined
+  hasCompletedReplay = false
+  isOver = false
   /** The address of the response, after redirects. */
   url: string
   /** The status of the response; 0 where there was none. */
   status = 0
   /** The server wants no further request, or would refuse it as it refused this one. */
   isFinal = false
-  /** An event was delivered. */
-  hasDelivered = false
   /** The shortest delay that the server asked for. */
   retryAfterMs = 0
   /** Another connection is to follow at once. */
@@ -54,21 +56,59 @@ export class SseConnection {
   readonly #exchange = new Exchange()
   readonly #requests: StreamRequests
   readonly #options: StreamOptions
+  readonly #plan: ConnectionPlan
+  readonly #requestedAt = now()
   #openedAt = Infinity
+  #firstByteAt = Infinity
+  /** How long the server kept the poll open. */
+  #pollOpenMs = 0
+  #hasDelivered = false
+  #isYielded = false
   /** By the wall clock, since timers and other clocks may stand still while a machine sleeps. */
   #waitingSince = Date.now()
 
-  constructor(requests: StreamRequests, options: StreamOptions, isBus: boolean) {
+  constructor(requests: StreamRequests, options: StreamOptions, plan: ConnectionPlan) {
     this.#requests = requests
     this.#options = options
     this.url = requests.url
-    this.heartbeat = new HeartbeatMonitor(isBus)
+    this.heartbeat = new HeartbeatMonitor(plan.isBus)
+    this.#plan = plan
+    this.pollMs = plan.pollMs
+  }
+
+  /** It ended as planned, and the next one continues it. */
+  get isHandedOver(): boolean {
+    return !this.hasEnded && !this.isReplaced && (this.#isYielded || this.pollResult !== undefined)
+  }
+
+  /** It ends as soon as the client is up to date, unless the server has turned out not to know polls. */
+  get isShortPoll(): boolean {
+    return this.pollMs === 0 && (this.isPoll || this.#firstByteAt === Infinity)
+  }
+
+  /** Behind a buffering proxy, its response does not begin before an event or the end of the wait. */
+  get isLongPoll(): boolean {
+    return (this.pollMs ?? 0) > MIN_POLL_MS
+  }
+
+  /** Bytes arrived before the server had ended the response, so no proxy buffers it. */
+  get hasStreamed(): boolean {
+    return this.#firstByteAt - this.#requestedAt < (this.isPoll ? this.#pollOpenMs : Infinity)
+  }
+
+  get hasTimedOut(): boolean {
+    return this.#exchange.hasTimedOut
+  }
+
+  /** How long the head of the response took; 0 if there was none. */
+  get responseMs(): number {
+    return this.wasOpen ? this.#openedAt - this.#requestedAt : 0
   }
 
   /** It delivered an event or stood for a second, and the server did not end it with an error. */
   get hasWorked(): boolean {
     if (this.endError && !this.wasEvicted) return false
-    return this.hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
+    return this.#hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
   }
 
   get wasOpen(): boolean {
@@ -96,8 +136,11 @@ export class SseConnection {
    */
   async open(cursor: string | undefined, retries: RetryPolicy): Promise<Response | undefined> {
     const exchange = this.#exchange
-    exchange.limitTo(this.#options.connectTimeoutMs, 'no response within connectTimeoutMs')
-    const response = await exchange.open((signal) => this.#requests.send(cursor, signal))
+    exchange.limitTo(
+      this.#options.connectTimeoutMs + (this.pollMs ?? 0),
+      'no response within connectTimeoutMs',
+    )
+    const response = await exchange.open((signal) => this.#requests.send(cursor, signal, this.#plan))
     this.status = response.status
     this.url = response.url || this.url
     if (response.status === 204) {
@@ -119,34 +162,68 @@ export class SseConnection {
 
   /** The next bytes, or undefined at the end of the body. Rejects when the silence lasts too long. */
   read(): Promise<Uint8Array | undefined> {
-    const { idleTimeoutMs } = this.#options
+    const exchange = this.#exchange
+    const { idleTimeoutMs, connectTimeoutMs } = this.#options
+    const isFirst = this.#firstByteAt === Infinity
+    const waitMs = isFirst ? (this.pollMs ?? 0) : 0
+    // The poll that follows a silent response has no such limit, so a server that simply sends nothing is left in peace.
+    const expectsOpening = this.isLongPoll || (this.#plan.expectsOpening && this.pollMs === undefined)
     if (idleTimeoutMs !== undefined) {
-      this.#exchange.limitTo(idleTimeoutMs, 'no data received within idleTimeoutMs')
-    } else this.#exchange.limitTo(this.heartbeat.limitMs, 'the server stopped sending heartbeats')
+      exchange.limitTo(idleTimeoutMs + waitMs, 'no data received within idleTimeoutMs')
+    } else if (isFirst && expectsOpening) {
+      exchange.limitTo(connectTimeoutMs + waitMs, 'no data received within connectTimeoutMs')
+    } else exchange.limitTo(this.heartbeat.limitMs, 'the server stopped sending heartbeats')
     this.#waitingSince = Date.now()
-    return this.#exchange.read()
+    return exchange.read()
+  }
+
+  onBytes(): void {
+    if (this.#firstByteAt === Infinity) this.#firstByteAt = now()
+  }
+
+  onBlock(id: string | undefined, event: string | undefined, data: string): void {
+    if (id && (data || event !== 'cursor')) this.#hasDelivered = true
+    else if (event && !id) {
+      this.hasCompletedReplay ||= event === 'replay_complete'
+      this.heartbeat.onEvent(event)
+    }
+  }
+
+  onComment(comment: string): void {
+    const text = this.pollMs === undefined ? '' : comment.trim()
+    const [, result, openMs] = POLL_END.exec(text) ?? []
+    if (text === POLL_START) this.isPoll = true
+    else if (!result) this.heartbeat.onComment(comment)
+    // The body is still read to its end, so that the next request can reuse the socket.
+    else if (!this.hasEnded) {
+      this.pollResult = result as PollResult
+      this.#pollOpenMs = Number(openMs)
+    }
   }
 
   /** Takes the frame with which the server says why it ends the connection. */
-  endWith(type: string, { code, error, reason }: EndDetails): void {
+  endWith(type: string, details: EndDetails): void {
+    const { isFinal, wasEvicted, error } = endingOf(type, details, this.#options.onEvicted)
     this.hasEnded = true
-    this.wasEvicted = type === 'client_evicted'
-    this.isFinal = this.wasEvicted
-      ? this.#options.onEvicted === 'end'
-      : type === 'stream_ended' || code === 'gone' || code === 'session_taken_over'
-    if (this.isFinal) return
-    const details = error ?? reason
-    // Not all that JSON can say can be made into text.
-    const message = typeof details === 'string' ? `${type}: ${details}` : type
-    this.endError = Object.assign(new Error(message), { code })
+    this.isFinal = isFinal
+    this.wasEvicted = wasEvicted
+    this.endError = error
   }
 
   /** Ends the connection. Calls of `open` and `read` that wait reject. */
   cut(): void {
+    this.isOver = true
     this.#exchange.cut()
   }
 
-  /** Ends the connection for another one that follows at once. */
+  /** Ends the connection as planned. */
+  handOver(): void {
+    if (this.isOver) return
+    this.#isYielded = true
+    this.cut()
+  }
+
+  /** Ends a connection that may be dead, for another one that follows at once. */
   replace(): void {
     this.isReplaced = true
     this.cut()

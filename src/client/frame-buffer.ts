@@ -69,6 +69,14 @@ export class FrameBuffer<T> {
     if (this.#readers.length > 0) this.#clear()
   }
 
+  /** Frees the values if all of them were handed out, and returns whether they were. */
+  dropRead(): boolean {
+    if (this.#unreadCount > 0) return false
+    if (this.#readCount > 0) this.#clear()
+    this.#lastReadCursor = this.cursor
+    return true
+  }
+
   /** Ends `untilWanted`, though nobody waits for a value. */
   interrupt(): void {
     this.#onWanted()

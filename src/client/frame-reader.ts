@@ -1,10 +1,10 @@
 /** Makes frames of the blocks that a bus writes, and drops events that came before. */
 
 import type { Frame } from '../core/event.ts'
-import { type EndDetails, isLastFrame } from './connection.ts'
+import type { BlockReader, BlockReports } from './base-stream.ts'
 import { CursorTracker, type ResyncData } from './cursor-tracker.ts'
 import { blockTooLarge } from './errors.ts'
-import type { BlockReader, BlockReports } from './stream.ts'
+import { type EndDetails, isLastFrame } from './last-frame.ts'
 
 /** Takes the frames, and keeps the cursor after the last one. */
 export interface FrameSink {

@@ -5,16 +5,18 @@
 
 export { abortError, abortReason, throwIfAborted } from './abort.ts'
 export { backoff } from './backoff.ts'
+export type { BaseStream, BlockReader, BlockReports, SseStream } from './base-stream.ts'
 export { onBrowserWake, type WakeReason } from './browser-wake.ts'
 export { callSafely } from './call-safely.ts'
-export { type EndDetails, isLastFrame, OVERDUE_INTERVALS } from './connection.ts'
+export { OVERDUE_INTERVALS } from './connection.ts'
 export { CursorTracker, type ResyncData } from './cursor-tracker.ts'
 export { blockTooLarge, SseHttpError } from './errors.ts'
 export { Exchange } from './exchange.ts'
 export type { FrameBuffer } from './frame-buffer.ts'
 export { FrameReader, type FrameSink } from './frame-reader.ts'
 export { HeartbeatMonitor } from './heartbeat.ts'
-export { checkStreamOptions, SSE_OPTIONS, type SseOptions } from './options.ts'
+export { type EndDetails, isLastFrame } from './last-frame.ts'
+export { BUS_STREAM_OPTIONS, type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
 export { isFinalStatus, isGatewayStatus, type Refusal, readRefusal, retryAfterMsOf } from './refusal.ts'
 export {
   checkRequestHeaders,
@@ -32,4 +34,5 @@ export {
   type RetryPolicyOptions,
 } from './retry-policy.ts'
 export { RetrySchedule } from './retry-schedule.ts'
-export { type BlockReader, type BlockReports, ResumingStream, type SseStream } from './stream.ts'
+export { ResumingStream } from './stream.ts'
+export { type Channel, isRenderingOnServer, openBusStream, pinSource } from './stream-source.ts'

@@ -1,5 +1,6 @@
 /** The options of an event stream, and what its callbacks are given. */
 
+import type { AnyEvents, EphemeralOf, EventOf } from '../core/event.ts'
 import { checkSignal, option } from '../util/check.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type SseRetry } from './retry-policy.ts'
@@ -109,6 +110,42 @@ export const SSE_OPTIONS: OptionNames<SseOptions> = {
   onOpen: true,
   onRetry: true,
   onError: true,
+}
+
+/** The options of `connectBus` and `createStore`. */
+export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOptions {
+  /**
+   * Receives the events of `publishEphemeral`, in no particular order relative to the frames. They are dropped while the
+   * stream is disconnected, between polls, and while nobody reads it. Exceptions are ignored.
+   */
+  onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
+  /**
+   * `true` always uses long polling, and `false` never does. By default, the stream falls back to it when a request times out
+   * without a byte, as behind a proxy that buffers responses, and streams again as soon as that works. GET only.
+   */
+  longPolling?: boolean | undefined
+  /**
+   * In a browser over HTTP/1.1, only three streams per origin stay connected across all tabs, and the others poll about once
+   * a second. A frozen or cached page disconnects until it is back. `false` turns this off for the stream. Default: true.
+   * GET only.
+   */
+  limitConnections?: boolean | undefined
+}
+
+export const BUS_STREAM_OPTIONS: OptionNames<ConnectBusOptions> = {
+  ...SSE_OPTIONS,
+  onEphemeral: true,
+  longPolling: true,
+  limitConnections: true,
+}
+
+/** Checks what `ConnectBusOptions` adds. Throws `TypeError` naming the option. */
+export function checkBusStreamOptions(options: ConnectBusOptions) {
+  return {
+    onEphemeral: option(options, 'onEphemeral', 'function'),
+    longPolling: option(options, 'longPolling', 'boolean'),
+    limitConnections: option(options, 'limitConnections', 'boolean', true),
+  }
 }
 
 export type StreamOptions = ReturnType<typeof checkStreamOptions>

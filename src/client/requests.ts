@@ -1,10 +1,21 @@
 /** The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
 
+import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../protocol/stream-params.ts'
 import { check, option, wrongType } from '../util/check.ts'
 import { throwIfAborted } from './abort.ts'
 import type { SseOptions } from './options.ts'
 
 const CURSOR_HEADER = 'Last-Event-ID'
+
+/** The query parameter from which servers of this package take a cursor by default. */
+const BUS_CURSOR_PARAM = 'lastEventId'
+
+/** What a request asks for besides the events after its cursor. */
+export interface RequestParams {
+  /** Asks for a poll that waits this long for an event. */
+  readonly pollMs?: number | undefined
+  readonly wantsEphemeral?: boolean
+}
 
 export class StreamRequests {
   readonly url: string
@@ -16,17 +27,17 @@ export class StreamRequests {
   readonly #init: RequestInit
 
   /**
-   * `crossOriginParam` is the query parameter for the cursor where a page asks another origin: there the header would need a
-   * preflight, which the server may refuse. Throws `TypeError` or `RangeError` naming the option.
+   * `isBus`: the server also reads a cursor from the query. A page sends it there if it asks another origin, since the header
+   * would need a preflight, which the server may refuse. Throws `TypeError` or `RangeError` naming the option.
    */
-  constructor(url: string | URL, options: SseOptions, crossOriginParam?: string) {
+  constructor(url: string | URL, options: SseOptions, isBus = false) {
     const fetch = option(options, 'fetch', 'function')
     this.#fetch = fetch
     this.url = checkUrl(url, fetch)
     this.#headers = checkRequestHeaders(options)
     const cursorParam = option(options, 'cursorParam', 'string')
     if (cursorParam === '') throw new RangeError('cursorParam must not be empty')
-    this.#cursorParam = cursorParam ?? (isCrossOrigin(this.url) ? crossOriginParam : undefined)
+    this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? BUS_CURSOR_PARAM : undefined)
     this.startCursor = checkLastEventId(options.lastEventId)
     if (this.#headers instanceof Headers) {
       if (options.lastEventId === undefined) this.startCursor = this.#headers.get(CURSOR_HEADER) || undefined
@@ -60,7 +71,11 @@ export class StreamRequests {
   }
 
   /** Asks for what comes after the cursor. It is `async` so that a `fetch` that throws rejects like any other. */
-  async send(cursor: string | undefined, signal: AbortSignal): Promise<Response> {
+  async send(
+    cursor: string | undefined,
+    signal: AbortSignal,
+    { pollMs, wantsEphemeral }: RequestParams,
+  ): Promise<Response> {
     const headers = new Headers(typeof this.#headers === 'function' ? await this.#headers() : this.#headers)
     throwIfAborted(signal)
     if (!headers.has('accept')) headers.set('accept', 'text/event-stream')
@@ -70,9 +85,23 @@ export class StreamRequests {
       if (this.#cursorParam === undefined) headers.set(CURSOR_HEADER, toHeaderValue(cursor))
       else url = withQueryParam(url, this.#cursorParam, cursor)
     }
+    const set = ({ header, query }: StreamParam, value: string) => {
+      if (this.#cursorParam === undefined) headers.set(header, value)
+      else url = withQueryParam(url, query, value)
+    }
+    if (pollMs !== undefined) set(POLL_PARAM, `${pollMs}`)
+    if (wantsEphemeral) set(EPHEMERAL_PARAM, '1')
+    const init: RequestInit = { ...this.#init, headers: plainHeaders(headers), signal }
+    // Such polls share the connections that are left with the page's other requests, which go first.
+    if (pollMs === 0) init.priority = 'low'
     // Not called as a method: the `fetch` of a page refuses that.
     const fetch = this.#fetch ?? globalThis.fetch
-    return fetch(url, { ...this.#init, headers: plainHeaders(headers), signal })
+    return fetch(...this.complete(url, init))
+  }
+
+  /** For subclasses: changes a request just before it is sent. */
+  protected complete(url: string, init: RequestInit): [url: string, init: RequestInit] {
+    return [url, init]
   }
 }
 
@@ -128,7 +157,7 @@ export function isRepeatable(body: unknown): boolean {
 }
 
 /** The empty string is the last event id of a client that has seen none. */
-function checkLastEventId(value: unknown): string | undefined {
+export function checkLastEventId(value: unknown): string | undefined {
   if (value === undefined || value === '') return undefined
   const cursor = `${check('lastEventId', value, 'string or number', 0, Number.MAX_SAFE_INTEGER)}`
   if (/[\r\n\0]/.test(cursor)) throw new RangeError('lastEventId must be one line')
@@ -146,7 +175,7 @@ function toHeaderValue(cursor: string): string {
 }
 
 /** Replaces or adds one parameter. The rest of the query stays as it was written, since a signature may cover it. */
-function withQueryParam(url: string, name: string, value: string): string {
+export function withQueryParam(url: string, name: string, value: string): string {
   const [base, query] = (url.split('#')[0] as string).split(/\?(.*)/s)
   const others = query?.split('&').filter((pair) => pair && !new URLSearchParams(pair).has(name)) ?? []
   return `${base}?${[...others, new URLSearchParams([[name, value]])].join('&')}`

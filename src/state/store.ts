@@ -9,11 +9,13 @@
  */
 
 import {
-  checkStreamOptions,
-  ResumingStream,
-  SSE_OPTIONS,
-  type SseOptions,
-  StreamRequests,
+  type BaseStream,
+  BUS_STREAM_OPTIONS,
+  type Channel,
+  type ConnectBusOptions,
+  isRenderingOnServer,
+  openBusStream,
+  pinSource,
 } from '../client/internal.ts'
 import type { BusEvent } from '../core/event.ts'
 import { check, option } from '../util/check.ts'
@@ -26,7 +28,7 @@ import { type StateHandler, StateReader } from './state-reader.ts'
 
 export type StoreStatus = 'connecting' | 'live' | 'reconnecting' | 'closed'
 
-export interface StoreOptions<State, Event = BusEvent> extends SseOptions {
+export interface StoreOptions<State, Event = BusEvent> extends ConnectBusOptions<Event> {
   /** The state until the first snapshot arrives. It is deeply frozen. */
   initial: State
   /** Returns the next state without mutating the current one, which is frozen once it has been read. */
@@ -40,7 +42,7 @@ export interface StoreOptions<State, Event = BusEvent> extends SseOptions {
 }
 
 const STORE_OPTIONS: OptionNames<StoreOptions<unknown>> = {
-  ...SSE_OPTIONS,
+  ...BUS_STREAM_OPTIONS,
   initial: true,
   reduce: true,
   lazy: true,
@@ -62,7 +64,7 @@ export interface StateStore<State> {
 }
 
 /**
- * Mirrors server state on the client. Requires `serveSse` or `sseResponse` with the `snapshot` option. The store
+ * Mirrors server state on the client. Requires a stream or a channel with the `snapshot` option. The store
  * receives a snapshot, then each event once and in order, and a new snapshot after a gap.
  *
  * ```ts
@@ -81,7 +83,7 @@ export interface StateStore<State> {
  * Throws a `TypeError` or `RangeError` for an invalid option.
  */
 export function createStore<State, Event = BusEvent>(
-  url: string | URL,
+  url: string | URL | Channel,
   options: StoreOptions<State, Event>,
 ): StateStore<State> {
   warnOfMisspelledOptions(options, STORE_OPTIONS)
@@ -92,21 +94,21 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   readonly ready: Promise<void>
   readonly #options: StoreOptions<State, Event>
   readonly #subscribers = new Set<{ readonly listener: () => void }>()
-  readonly #url: string | URL
+  readonly #url: string | URL | Channel
   /** Listeners open and close the connection. */
   readonly #connectsOnDemand: boolean = false
   /** Where the next stream starts. */
-  #lastEventId: SseOptions['lastEventId']
+  #lastEventId: ConnectBusOptions['lastEventId']
   #state: State
   #status: StoreStatus = 'connecting'
   #error: unknown
   #settleReady!: { resolve(): void; reject(error: unknown): void }
-  #stream: ResumingStream<never> | undefined
+  #stream: BaseStream<never> | undefined
   #reader: StateReader | undefined
   /** Listeners will be called in a moment. */
   #isNotifying = false
 
-  constructor(url: string | URL, options: StoreOptions<State, Event>) {
+  constructor(url: string | URL | Channel, options: StoreOptions<State, Event>) {
     check('reduce', check('options', options, 'object').reduce, 'function')
     const isLazy = option(options, 'lazy', 'boolean', false)
     this.#url = url
@@ -118,12 +120,11 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     })
     // Not everybody waits for it.
     this.ready.catch(() => {})
-    if (isPageBeingRendered(url, options)) {
+    if (isRenderingOnServer(url, options)) {
       this.#settleReady.reject(new TypeError('url must be absolute outside browsers'))
     } else if (isLazy) {
       // Invalid options throw here, not in the first `subscribe`.
-      checkStreamOptions(options)
-      this.#url = new StreamRequests(url, options).url
+      this.#url = pinSource(url, options as ConnectBusOptions)
       this.#connectsOnDemand = true
     } else this.#connect()
   }
@@ -185,22 +186,10 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
 
   #connect(): void {
     const options = this.#options
-    const onOpen = option(options, 'onOpen', 'function')
-    const streamOptions: SseOptions = {
-      ...options,
-      lastEventId: this.#lastEventId,
-      onOpen: (opened) => {
-        this.#reader?.onOpen(opened.cursor)
-        onOpen?.(opened)
-      },
-    }
-    const stream = new ResumingStream<never>(this.#url, streamOptions, {
-      isBus: true,
-      hasNotFoundGrace: true,
-      createReader: (buffer, reports) => {
-        this.#reader = new StateReader(buffer, reports, this)
-        return this.#reader
-      },
+    const streamOptions = { ...options, lastEventId: this.#lastEventId } as ConnectBusOptions
+    const stream = openBusStream<never>(this.#url, streamOptions, (buffer, reports) => {
+      this.#reader = new StateReader(buffer, reports, this)
+      return this.#reader
     })
     this.#stream = stream
     // The stream has no values: the reader hands on everything as it comes. But it is only read while somebody waits for one.
@@ -208,6 +197,8 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
       () => {
         if (this.#stream !== stream) return
         if (options.signal?.aborted) this.close()
+        // The connection of its channel was closed.
+        else if (stream.isCancelled) this.#end(undefined)
         else if (this.#reader?.phase === 'applying') this.#complete()
         else this.onFailure(endedEarly())
       },
@@ -264,14 +255,6 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
       }
     })
   }
-}
-
-/**
- * A relative URL leads nowhere outside browsers. There, a module for pages is loaded by a server that renders them. The store
- * then stays as it is, and opens no connection.
- */
-function isPageBeingRendered(url: string | URL, { fetch }: SseOptions): boolean {
-  return typeof url === 'string' && !fetch && !globalThis.location && !/^[a-z][a-z\d+.-]*:/i.test(url)
 }
 
 function callListener(listener: () => void): void {

@@ -1,5 +1,5 @@
 import { type Arbitrary, boolean, constant, pre, record } from 'fast-check'
-import { isLastFrame } from '../client/connection.ts'
+import { isLastFrame } from '../client/last-frame.ts'
 import { EventBus } from '../core/bus.ts'
 import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'

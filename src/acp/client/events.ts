@@ -11,6 +11,7 @@ import {
   ResumingStream,
   type ResyncData,
   type SseStream,
+  StreamRequests,
 } from '../../client/internal.ts'
 import { errorResponse, isMessage, type Message, OWN_METHODS, ownNotification } from '../messages.ts'
 import { BRIDGE_CLOSED, EVENT_STREAM } from '../wire.ts'
@@ -50,7 +51,7 @@ export function openEvents(
       onOpen?.()
     },
   }
-  return new ResumingStream<Message>(settings.url, options, {
+  return new ResumingStream<Message>(new StreamRequests(settings.url, options, true), options, {
     isBus: true,
     createReader: (buffer, reports) => {
       reader = new MessageBlockReader(session, buffer, reports)

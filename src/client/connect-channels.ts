@@ -1,0 +1,137 @@
+import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
+import { check, checkName, option } from '../util/check.ts'
+import { dispose } from '../util/dispose.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { ChannelStream } from './channel-stream.ts'
+import { Demultiplexer } from './demultiplexer.ts'
+import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
+import { checkLastEventId, StreamRequests } from './requests.ts'
+import { type Channel, type ChannelOpener, isRenderingOnServer, OPENER } from './stream-source.ts'
+
+export interface ConnectChannelsOptions
+  extends Omit<
+    ConnectBusOptions,
+    'method' | 'body' | 'lastEventId' | 'cursorParam' | 'onEphemeral' | 'onError'
+  > {
+  /** `'POST'` keeps channel names out of URLs. Default: GET, or POST once the URL would exceed 4,096 characters. */
+  method?: 'GET' | 'POST' | undefined
+}
+
+/** A connection that carries channels. Its methods can be called unbound. */
+export interface ChannelConnection {
+  /**
+   * Returns the channel with this name, for `connectBus` or `createStore`. Throws a `TypeError` or `RangeError` unless the
+   * name is valid Unicode of 1 to 1,024 characters.
+   */
+  readonly channel: (name: string) => Channel
+  /** Completes the streams of all channels, now and in future, and drops their unread frames. */
+  readonly close: () => void
+  [Symbol.dispose](): void
+}
+
+const CONNECTION_OPTIONS: OptionNames<ConnectChannelsOptions> = {
+  fetch: true,
+  method: true,
+  headers: true,
+  credentials: true,
+  signal: true,
+  retryMs: true,
+  maxRetryMs: true,
+  maxRetries: true,
+  notFoundGraceMs: true,
+  connectTimeoutMs: true,
+  idleTimeoutMs: true,
+  onEvicted: true,
+  maxBufferSize: true,
+  onOpen: true,
+  onRetry: true,
+  longPolling: true,
+  limitConnections: true,
+}
+
+/**
+ * Reads any number of buses over one connection to `serveChannels` or `channelsResponse`.
+ *
+ * ```ts
+ * const events = connectChannels('/events')
+ * for await (const frame of connectBus(events.channel('inbox'), { lastEventId: 0 })) show(frame)
+ * ```
+ *
+ * It is connected only while a stream reads one of its channels. When a stream starts or ends, it reconnects with the cursors
+ * of the others, which notice nothing. Each stream keeps the guarantees of `connectBus`:
+ *
+ * - If the server refuses a channel, only that stream rejects, with `code: 'channel_refused'`.
+ * - If the server fails to open a channel, that stream retries alone. Its `onRetry` gets `code: 'channel_failed'`.
+ * - A stream with 2 million unread characters pauses, and resumes from its cursor once they are read.
+ * - If the connection fails permanently, as with a 401 or too many channels, all of its streams reject with that
+ *   `SseHttpError`. Later streams connect again.
+ *
+ * @throws TypeError or RangeError for an invalid option.
+ */
+export function connectChannels(url: string | URL, options: ConnectChannelsOptions = {}): ChannelConnection {
+  warnOfMisspelledOptions(options, CONNECTION_OPTIONS)
+  rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
+  if (!/^(GET|POST)$/.test(option(options, 'method', 'string', 'GET'))) {
+    throw new RangeError("method must be 'GET' or 'POST'")
+  }
+  const { signal, retryMs, maxRetryMs, maxRetries, onEvicted } = checkStreamOptions(options)
+  checkBusStreamOptions(options)
+  const isOnServer = isRenderingOnServer(url, options)
+  const checkRequests = () => void new StreamRequests(url, options)
+  if (!isOnServer) checkRequests()
+
+  const hub = new Demultiplexer(url, { ...options, signal: undefined })
+  let isClosed = false
+  let forgetSignal = () => {}
+  const close = () => {
+    isClosed = true
+    forgetSignal()
+    hub.close()
+  }
+  forgetSignal = onAbort(signal, close)
+
+  const checkChannelOptions = (own: ConnectBusOptions) => {
+    rejectOptions(
+      own,
+      ['fetch', 'method', 'headers', 'body', 'credentials'],
+      'of a channel belongs to connectChannels',
+    )
+    if (isOnServer) checkRequests()
+    const inherited = Object.entries({ retryMs, maxRetryMs, maxRetries, onEvicted }).filter(
+      ([name]) => own[name as keyof ConnectBusOptions] === undefined,
+    )
+    return {
+      checked: checkStreamOptions({ ...own, ...Object.fromEntries(inherited) }),
+      cursor: checkLastEventId(own.lastEventId),
+      onEphemeral: checkBusStreamOptions(own).onEphemeral,
+    }
+  }
+  const channel = (name: string): Channel => {
+    if (checkName('name', name).length > MAX_CHANNEL_NAME_LENGTH) {
+      throw new RangeError(`name must have at most ${MAX_CHANNEL_NAME_LENGTH} characters`)
+    }
+    const opener: ChannelOpener = {
+      isRenderingOnServer: isOnServer,
+      check: checkChannelOptions,
+      open(own, createReader) {
+        const { checked, cursor, onEphemeral } = checkChannelOptions(own)
+        const stream = new ChannelStream(name, hub, checked, cursor, createReader, onEphemeral)
+        if (isClosed) stream.close()
+        else if (stream.readyState !== 2) hub.join(stream)
+        return stream
+      },
+    }
+    return { name, [OPENER]: opener } as Channel
+  }
+  return { channel, close, [dispose]: close } as ChannelConnection
+}
+
+/** Ignoring one of these would silently drop credentials or a cursor. */
+function rejectOptions(options: object, names: readonly string[], why: string): void {
+  for (const name of names) {
+    if ((check('options', options, 'object') as Record<string, unknown>)[name] !== undefined) {
+      throw new TypeError(`${name} ${why}`)
+    }
+  }
+}

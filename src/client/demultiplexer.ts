@@ -1,0 +1,204 @@
+/**
+ * Keeps one connection open for all wanted channels, and hands each its blocks. The connection is an ordinary `ResumingStream`
+ * whose requests list the channels with their cursors. When the list changes, it is handed over to a new request.
+ *
+ * It is always read, so that an unread channel holds up no other. Such a channel leaves the list instead.
+ */
+
+import { type ChannelEntry, type ChannelMarker, MARKER_EVENT } from '../protocol/channels.ts'
+import { runSoon } from '../util/run-soon.ts'
+import { after, now } from '../util/timer.ts'
+import type { BlockReader } from './base-stream.ts'
+import { callSafely } from './call-safely.ts'
+import { ChannelRequests } from './channel-requests.ts'
+import type { ChannelHub, ChannelMember } from './channel-stream.ts'
+import type { ConnectBusOptions, SseOpen } from './options.ts'
+import { Polling } from './polling.ts'
+import { ResumingStream } from './stream.ts'
+
+/** Channels that join within this time share a request. Each channel adds a millisecond, since the server resolves them all. */
+const JOIN_DELAY_MS = 10
+/** Nobody waits for a channel that has left. */
+const LEAVE_DELAY_MS = 250
+/** How long a new request waits for the channels of the previous one to open. Constant joins could starve them otherwise. */
+const OPENING_MS = 1000
+
+export class Demultiplexer implements ChannelHub, BlockReader {
+  readonly #url: string | URL
+  readonly #options: ConnectBusOptions
+  /** Outlives a connection that closes for lack of channels, with what it has learned about the path. */
+  readonly #polling: Polling
+  /** Every channel whose stream is not over. */
+  readonly #channels = new Set<ChannelMember>()
+  readonly #wanted = new Set<ChannelMember>()
+  /** The channels of the last request by position. Only those that are also in `#served` get blocks. */
+  #listed: readonly ChannelMember[] = []
+  readonly #served = new Set<ChannelMember>()
+  readonly #unopened = new Set<ChannelMember>()
+  /** Channels that have left, but that the server is still sending. */
+  readonly #abandoned = new Set<ChannelMember>()
+  readonly #unflushed = new Set<ChannelMember>()
+  #selected: ChannelMember | undefined
+  #stream: ResumingStream<never> | undefined
+  #response: Omit<SseOpen, 'cursor'> | undefined
+  #requestedAt = 0
+  #syncDueAt = Infinity
+  #cancelSync = () => {}
+
+  constructor(url: string | URL, options: ConnectBusOptions) {
+    this.#url = url
+    this.#options = options
+    this.#polling = new Polling(options.longPolling)
+  }
+
+  get retryMs(): number | undefined {
+    return this.#stream?.statedRetryMs
+  }
+
+  join(channel: ChannelMember): void {
+    this.#channels.add(channel)
+    this.#wanted.add(channel)
+    if (this.#stream) this.#syncIn(JOIN_DELAY_MS + this.#served.size)
+    else runSoon(() => this.#connect())
+  }
+
+  leave(channel: ChannelMember): void {
+    if (!this.#wanted.delete(channel)) return
+    this.#unopened.delete(channel)
+    if (this.#served.delete(channel)) this.#abandoned.add(channel)
+    if (this.#wanted.size === 0) this.#disconnect()
+    // The server may be about to end a response that has no channel left, which must not look like a disconnect.
+    else if (this.#served.size === 0) this.#sync()
+    else this.#syncIn(LEAVE_DELAY_MS + this.#served.size)
+  }
+
+  remove(channel: ChannelMember): void {
+    this.#channels.delete(channel)
+    this.leave(channel)
+  }
+
+  reconnect(): void {
+    this.#stream?.reconnect()
+  }
+
+  close(): void {
+    this.#wanted.clear()
+    this.#disconnect()
+    for (const channel of this.#channels) channel.close()
+  }
+
+  read(id: string | undefined, event: string | undefined, data: string): void {
+    if (id === undefined && event === MARKER_EVENT) this.#onMarker(data)
+    else this.#receiver()?.onBlock(id, event, data)
+  }
+
+  skip(id: string | undefined, event: string | undefined, data: string): void {
+    this.#receiver()?.onTooLarge(id, event, data)
+  }
+
+  onResponse(response: Omit<SseOpen, 'cursor'>): void {
+    this.#response = response
+  }
+
+  onCut(): void {
+    for (const channel of this.#wanted) channel.onConnectionLost()
+  }
+
+  #onMarker(data: string): void {
+    if (/^\d+$/.test(data)) {
+      this.#selected = this.#listed[Number(data)]
+      return
+    }
+    const channel = this.#selected as ChannelMember
+    const receiver = this.#receiver()
+    this.#unopened.delete(channel)
+    receiver?.onMarker(data as ChannelMarker, this.#response as SseOpen)
+    // The server has let go of it, so no new request is needed.
+    if (data !== 'open') this.#abandoned.delete(channel)
+  }
+
+  /** The selected channel, unless it has left. */
+  #receiver(): ChannelMember | undefined {
+    const channel = this.#selected
+    if (!channel || !this.#served.has(channel)) return undefined
+    if (this.#unflushed.size === 0) runSoon(this.#flush)
+    this.#unflushed.add(channel)
+    return channel
+  }
+
+  readonly #flush = (): void => {
+    for (const channel of this.#unflushed) channel.flush()
+    this.#unflushed.clear()
+  }
+
+  #connect(): void {
+    if (this.#stream || this.#wanted.size === 0) return
+    const options = this.#options
+    const stream = new ResumingStream<never>(
+      new ChannelRequests(this.#url, options, () => this.#list()),
+      {
+        ...options,
+        onRetry: (retry) => {
+          callSafely(() => options.onRetry?.(retry))
+          for (const channel of this.#wanted) channel.onConnectionRetry(retry)
+        },
+      },
+      {
+        isBus: true,
+        hasNotFoundGrace: true,
+        canPoll: true,
+        multiplexes: this.#polling,
+        createReader: () => this,
+      },
+    )
+    this.#stream = stream
+    const onEnded = (error?: unknown) => {
+      if (this.#stream !== stream) return
+      this.#wanted.clear()
+      this.#disconnect()
+      for (const channel of this.#channels) channel.onConnectionEnded(error)
+    }
+    // A callback may have closed the last channel while the first request was made.
+    if (this.#wanted.size === 0) this.#disconnect()
+    // The stream has no values, but it is only read while somebody waits for one.
+    stream.next().then(() => onEnded(), onEnded)
+  }
+
+  #disconnect(): void {
+    const stream = this.#stream
+    this.#stream = undefined
+    this.#list()
+    stream?.close()
+  }
+
+  /** Makes the wanted channels those of the next response. */
+  #list(): ChannelEntry[] {
+    this.#cancelSync()
+    this.#syncDueAt = Infinity
+    this.#requestedAt = now()
+    this.#listed = [...this.#wanted]
+    this.#selected = undefined
+    this.#abandoned.clear()
+    for (const set of [this.#served, this.#unopened]) {
+      set.clear()
+      for (const channel of this.#listed) set.add(channel)
+    }
+    return this.#listed.map((channel) => channel.entry)
+  }
+
+  #syncIn(ms: number): void {
+    if (!this.#stream || now() + ms >= this.#syncDueAt) return
+    this.#cancelSync()
+    this.#syncDueAt = now() + ms
+    this.#cancelSync = after(ms, () => this.#sync(), 'awaited')
+  }
+
+  /** Hands the connection over if the server has another list than the wanted one. */
+  #sync(): void {
+    this.#cancelSync()
+    this.#syncDueAt = Infinity
+    if (this.#served.size === this.#wanted.size && this.#abandoned.size === 0) return
+    const isOpening = this.#unopened.size > 0 && now() - this.#requestedAt < OPENING_MS
+    if (!this.#stream?.handOver(isOpening)) this.#syncIn(JOIN_DELAY_MS)
+  }
+}

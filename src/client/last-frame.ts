@@ -1,0 +1,32 @@
+/** The frames with which a server says why it ends a stream. */
+
+/** The data of a last frame. It may hold anything. */
+export interface EndDetails {
+  readonly code?: unknown
+  readonly error?: unknown
+  readonly reason?: unknown
+}
+
+export interface StreamEnding {
+  /** The stream completes instead of reconnecting. */
+  readonly isFinal: boolean
+  readonly wasEvicted: boolean
+  /** The reason, unless the stream completes. */
+  readonly error: Error | undefined
+}
+
+/** Whether a frame without an id is the last one of its connection. */
+export function isLastFrame(type: string): boolean {
+  return type === 'client_evicted' || type === 'stream_error' || type === 'stream_ended'
+}
+
+export function endingOf(type: string, { code, error, reason }: EndDetails, onEvicted: string): StreamEnding {
+  const wasEvicted = type === 'client_evicted'
+  const isFinal = wasEvicted
+    ? onEvicted === 'end'
+    : type === 'stream_ended' || code === 'gone' || code === 'session_taken_over'
+  const details = error ?? reason
+  // Not all that JSON can say can be made into text.
+  const message = typeof details === 'string' ? `${type}: ${details}` : type
+  return { isFinal, wasEvicted, error: isFinal ? undefined : Object.assign(new Error(message), { code }) }
+}

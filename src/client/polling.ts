@@ -1,0 +1,37 @@
+/**
+ * Decides whether the next request of a stream is a poll, and how long the server may hold it.
+ *
+ * A request that times out without a byte may be stuck in a proxy that buffers whole responses, so polls follow. Each poll
+ * also tests the path: if its first bytes arrive before the server has ended it, the next request is a stream again.
+ */
+
+import { MIN_POLL_MS } from '../protocol/stream-params.ts'
+import type { SseConnection } from './connection.ts'
+
+/** Below the timeouts of common proxies. */
+const LONG_POLL_MS = 20_000
+
+export class Polling {
+  readonly isAutomatic: boolean
+  #isBuffered: boolean
+  /** Nothing but an event is worth waiting for. Until then, the client needs a response to know that it is connected. */
+  #isUpToDate = false
+
+  constructor(longPolling: boolean | undefined) {
+    this.isAutomatic = longPolling === undefined
+    this.#isBuffered = longPolling === true
+  }
+
+  /** How long the server may wait for an event. Undefined for a stream. */
+  waitMs(isUrgent: boolean): number | undefined {
+    if (!this.#isBuffered) return undefined
+    return this.#isUpToDate && !isUrgent ? LONG_POLL_MS : MIN_POLL_MS
+  }
+
+  learnFrom(connection: SseConnection): void {
+    this.#isUpToDate = connection.pollResult === 'done'
+    if (!this.isAutomatic) return
+    if (connection.hasStreamed) this.#isBuffered = false
+    else if (connection.hasTimedOut) this.#isBuffered = true
+  }
+}

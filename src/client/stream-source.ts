@@ -1,0 +1,65 @@
+/** Opens a stream on a URL or on a channel. A program that uses no channels does not bundle their code. */
+
+import type { BaseStream, ReaderFactory } from './base-stream.ts'
+import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
+import { StreamRequests } from './requests.ts'
+import { ResumingStream } from './stream.ts'
+
+/** One channel of `connectChannels`. Pass it in place of a URL. It holds nothing until a stream reads it. */
+export interface Channel {
+  readonly name: string
+}
+
+/** What is behind a `Channel`. */
+export interface ChannelOpener {
+  /** See `isRenderingOnServer`. */
+  readonly isRenderingOnServer: boolean
+  /** Throws what `open` would throw for these options. */
+  check(options: ConnectBusOptions): void
+  open<T>(options: ConnectBusOptions, createReader: ReaderFactory<T>): BaseStream<T>
+}
+
+/** In the global registry, so that a channel and a store may come from different bundles. */
+export const OPENER = /* @__PURE__ */ Symbol.for('resumable-bus.channel')
+
+export function openerOf(source: string | URL | Channel): ChannelOpener | undefined {
+  return (source as { [OPENER]?: ChannelOpener } | null | undefined)?.[OPENER]
+}
+
+/** Opens the stream of a bus. Throws `TypeError` or `RangeError` naming the option. */
+export function openBusStream<T>(
+  source: string | URL | Channel,
+  options: ConnectBusOptions,
+  createReader: ReaderFactory<T>,
+): BaseStream<T> {
+  const opener = openerOf(source)
+  if (opener) return opener.open(options, createReader)
+  const requests = new StreamRequests(source as string | URL, options, true)
+  return new ResumingStream(requests, options, {
+    isBus: true,
+    hasNotFoundGrace: true,
+    canPoll: true,
+    createReader,
+  })
+}
+
+/** For a stream that opens later. Throws what `openBusStream` would, and returns a source that the caller cannot change. */
+export function pinSource(source: string | URL | Channel, options: ConnectBusOptions): string | Channel {
+  const opener = openerOf(source)
+  if (opener) {
+    opener.check(options)
+    return source as Channel
+  }
+  checkStreamOptions(options)
+  checkBusStreamOptions(options)
+  return new StreamRequests(source as string | URL, options).url
+}
+
+/** A relative URL leads nowhere outside browsers. There, a module for pages is loaded by a server that renders them. */
+export function isRenderingOnServer(
+  source: string | URL | Channel,
+  { fetch }: Pick<ConnectBusOptions, 'fetch'>,
+): boolean {
+  if (typeof source !== 'string') return openerOf(source)?.isRenderingOnServer === true
+  return !fetch && !globalThis.location && !/^[a-z][a-z\d+.-]*:/i.test(source)
+}
