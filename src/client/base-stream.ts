@@ -51,6 +51,8 @@ export interface BlockReports {
 
 /** Turns the blocks of a stream into its values. */
 export interface BlockReader {
+  /** A disconnect loses nothing even if the stream has no cursor. */
+  readonly needsNoCursor?: boolean
   /** Takes a block with an id or with data. A cursor block is called `cursor` and has no data. */
   read(id: string | undefined, event: string | undefined, data: string): void
   /** Takes a block that has more data than `maxBufferSize`. `data` may be its beginning only. */

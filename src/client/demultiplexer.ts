@@ -24,6 +24,8 @@ const LEAVE_DELAY_MS = 250
 const OPENING_MS = 1000
 
 export class Demultiplexer implements ChannelHub, BlockReader {
+  /** The channels have their own. */
+  readonly needsNoCursor = true
   readonly #url: string | URL
   readonly #options: ConnectBusOptions
   /** Outlives a connection that closes for lack of channels, with what it has learned about the path. */
@@ -147,7 +149,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
         isBus: true,
         hasNotFoundGrace: true,
         canPoll: true,
-        multiplexes: this.#polling,
+        polling: this.#polling,
         createReader: () => this,
       },
     )

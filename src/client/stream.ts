@@ -32,8 +32,8 @@ export interface StreamKind<T> {
   readonly hasNotFoundGrace?: boolean
   /** Reconnecting changes nothing on the server, so the stream may poll. The options of `connectBus` apply. */
   readonly canPoll?: boolean
-  /** Set if the stream carries channels. They have the cursors, and their polling state outlives this stream. */
-  readonly multiplexes?: Polling
+  /** What earlier streams have learned about the path. */
+  readonly polling?: Polling
   readonly createReader: ReaderFactory<T>
 }
 
@@ -69,7 +69,7 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.#retries = new RetryPolicy(kind.hasNotFoundGrace ? checked : { ...checked, notFoundGraceMs: 0 })
     // Repeating a POST every second might cost money.
     const canPoll = kind.canPoll && requests.isSafe
-    if (canPoll && longPolling !== false) this.#polling = kind.multiplexes ?? new Polling(longPolling)
+    if (canPoll && longPolling !== false) this.#polling = kind.polling ?? new Polling(longPolling)
     this.#forgetSignal = onAbort(checked.signal, this.close)
     if (this.isOver) return
     this.#forgetBrowser = onBrowserWake((reason) => this.#onBrowserWake(reason))
@@ -118,11 +118,6 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.#connection?.cut()
     this.#endRest?.()
     this.#stopped.abort()
-  }
-
-  /** Whether the next request can start where this one stops. A server with `cursor: false` never gives a cursor. */
-  get #canResume(): boolean {
-    return this.#kind.multiplexes !== undefined || this.buffer.cursor !== undefined
   }
 
   /** Connects, reads and waits, until the stream is over. */
@@ -188,7 +183,9 @@ export class ResumingStream<T> extends BaseStream<T> {
       this.buffer.serveReaders()
       if (this.#share.allowance === 'stream' || connection.isPoll) continue
       // The response will not end by itself: it began as a stream, or the server is too old to know polls.
-      if (this.#canResume && (cursor === undefined || connection.hasCompletedReplay)) this.#handOver()
+      const isUpToDate =
+        cursor === undefined ? this.buffer.cursor !== undefined : connection.hasCompletedReplay
+      if (isUpToDate) this.#handOver()
     }
   }
 
@@ -268,7 +265,9 @@ export class ResumingStream<T> extends BaseStream<T> {
       this.onDisconnected()
     } else if (this.#endRest) this.#endRest()
     else if (allowance === 'yield' || (allowance === 'poll' && !connection?.isShortPoll)) {
-      if (this.#canResume || !connection?.wasOpen) this.#handOver()
+      // A server with `cursor: false` never gives a cursor, so the events between two connections would be lost.
+      const canResume = this.buffer.cursor !== undefined || this.reader.needsNoCursor || connection?.isPoll
+      if (canResume || !connection?.wasOpen) this.#handOver()
     }
   }
 

@@ -31,6 +31,8 @@ export interface StateHandler {
 }
 
 export class StateReader implements BlockReader, FrameSink {
+  /** It gets a snapshot instead. */
+  readonly needsNoCursor = true
   phase: 'waiting' | 'applying' | 'incomplete'
   readonly #buffer: FrameBuffer<never>
   readonly #reports: BlockReports

@@ -6,6 +6,8 @@ export interface FakeBrowser {
   /** Listeners of the page and its document. */
   readonly listeners: () => number
   goOnline(): void
+  /** Fires an event of the page lifecycle. */
+  dispatch(type: string): void
   show(): void
   hide(): void
 }
@@ -41,6 +43,8 @@ export function fakeBrowser({ url = 'http://page/', isWorker = false } = {}): Fa
   return {
     listeners: () => listeners,
     goOnline: () => void page.events.dispatchEvent(new Event('online')),
+    dispatch: (type) =>
+      void (type.startsWith('page') ? page : document).events.dispatchEvent(new Event(type)),
     show: () => turn('visible'),
     hide: () => turn('hidden'),
   }
