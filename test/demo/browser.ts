@@ -1,6 +1,6 @@
 /** The examples' pages in Debian's Chromium, and what a person reads off that of the live demo. */
 import { existsSync } from 'node:fs'
-import { type Browser, chromium, type Page } from 'playwright-core'
+import { type Browser, chromium, type LaunchOptions, type Page } from 'playwright-core'
 import { describe } from 'vitest'
 import { Panel, StorePanel } from './panel.ts'
 
@@ -20,11 +20,13 @@ export const describeInBrowser = (title: string, body: () => void) =>
     ? describe(title, body)
     : describe.skip(`${title} (no Chromium; install it with: ${INSTALL})`, body)
 
-export async function launchBrowser(): Promise<Browser> {
+export async function launchBrowser({ args = [], ...options }: LaunchOptions = {}): Promise<Browser> {
   if (!installed) throw new Error(`no Chromium at ${PATH}; install it with: ${INSTALL}`)
   return chromium.launch({
+    ...options,
     executablePath: PATH,
     args: [
+      ...args,
       '--headless',
       '--no-sandbox',
       '--disable-gpu',
