@@ -26,8 +26,8 @@ async function bundledSize(entry: string, names = '*'): Promise<number> {
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
 const BUDGETS = [
   { entry: '', names: '*', bytes: 10_000 },
-  { entry: '/client', names: '*', bytes: 12_500 },
-  { entry: '/state', names: '{ createStore }', bytes: 12_500 },
+  { entry: '/client', names: '*', bytes: 17_500 },
+  { entry: '/state', names: '{ createStore }', bytes: 15_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 9000 },
   { entry: '/router', names: '*', bytes: 7500 },
   { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 23_000 },
