@@ -94,9 +94,15 @@ export interface SseStreamOptions<Events = AnyEvents>
   maxQueuedParam?: string | undefined
   /** At the subscriber limit: `'frame'` (default) is a stream with one `stream_error`; `'status'` is 503. */
   onLimit?: 'frame' | 'status' | undefined
-  /** Called after the headers and the stream preamble are written. Exceptions are reported as `callback_error`. */
+  /**
+   * Called after the headers and the stream preamble are written, and before a `snapshot` function. Exceptions are reported
+   * as `callback_error`.
+   */
   onOpen?: ((opened: StreamOpened) => void) | undefined
-  /** Called once per response, when the stream ends. Exceptions are reported as `callback_error`. */
+  /**
+   * Called once per response, when the stream ends, also if it never opened. Each poll is a response. Exceptions are reported
+   * as `callback_error`.
+   */
   onClose?: ((closed: StreamClosed) => void) | undefined
 }
 
