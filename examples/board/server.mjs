@@ -1,9 +1,9 @@
-/** One of the servers: it works on jobs of its own, and shows those of all servers. Loopback only. */
+/** One of the servers: it works on jobs of its own, and serves the jobs and rooms of all servers. Loopback only. */
 import { randomUUID } from 'node:crypto'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createClient } from 'redis'
-import { serveSse } from 'resumable-bus/node'
+import { serveChannels } from 'resumable-bus/node'
 import { createRedisBus } from 'resumable-bus/redis'
 import { createProjection } from 'resumable-bus/state'
 import { pageFiles } from '../shared/files.mjs'
@@ -17,6 +17,8 @@ import {
   serveFile,
 } from '../shared/serving.mjs'
 import { board, KINDS } from './public/board.js'
+import { isValid, MAX_NAME_LENGTH } from './public/chat.js'
+import { openRooms } from './rooms.mjs'
 
 const DEFAULT_PORT = 4300
 const STEP_MS = 150
@@ -26,8 +28,10 @@ const client = createClient({ url: process.env.REDIS_URL })
 const bus = await createRedisBus({ client, key: 'board' })
 const projection = createProjection(bus, { ...board, storeAs: 'board' })
 await projection.ready
+const rooms = await openRooms(client)
 
 let isEnding = false
+const streams = new AbortController()
 
 async function work(kind) {
   while (!isEnding) {
@@ -51,23 +55,37 @@ async function clearJobs() {
 await clearJobs() // of the process before this one, if it was killed
 const working = KINDS.map((kind) => work(kind).catch((error) => console.error(`  ${kind}: ${error.message}`)))
 
-const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')
+const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'client', 'state')
 
-const server = createServer((req, res) => {
-  if (!isLocal(req)) plain(res, 403, 'This example only accepts requests to its own address.')
-  else if (req.url.startsWith('/events')) serveSse(bus, req, res, { snapshot: projection })
-  else if (req.url === '/stop' && req.method === 'POST') {
+async function handle(req, res) {
+  if (!isLocal(req)) return plain(res, 403, 'This example only accepts requests to its own address.')
+  const [path] = req.url.split('?')
+  if (path === '/stop' && req.method === 'POST') {
     plain(res, 204)
-    close()
-  } else serveFile(req, res, req.url, readPageFile).catch(() => res.destroy())
-})
+    return close()
+  }
+  const isRoomPost = path.startsWith('/rooms/') && req.method === 'POST'
+  if (path !== '/events' && !isRoomPost) return serveFile(req, res, path, readPageFile)
+
+  // Anybody can claim any name here. A real server takes the user from the session.
+  const user = new URLSearchParams(req.url.slice(path.length)).get('user')
+  if (!isValid(user, MAX_NAME_LENGTH))
+    return plain(res, 400, `A name must have 1 to ${MAX_NAME_LENGTH} characters.`)
+  if (isRoomPost) return rooms.post(path, user, req, res)
+  const resolve = (channel) =>
+    channel === 'jobs' ? { bus, snapshot: projection } : rooms.channel(channel, user)
+  return serveChannels(resolve, req, res, { signal: streams.signal })
+}
+
+const server = createServer((req, res) => handle(req, res).catch(() => res.destroy()))
 
 async function close() {
   if (isEnding) return
   isEnding = true
   await Promise.all(working)
   await clearJobs()
-  await bus.close()
+  streams.abort()
+  await Promise.all([bus.close(), rooms.close()])
   await closeServer(server)
   process.exit()
 }

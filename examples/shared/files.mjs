@@ -15,16 +15,16 @@ const BUILT = new URL('./', import.meta.resolve('resumable-bus'))
  * `(path) => { body, type }`, or undefined where there is no such file.
  *
  * @param {URL} page The folder of the page, with an `index.html`.
- * @param {string} entry The entry of the package that it imports as `/dist/<entry>.js`.
+ * @param {...string} entries The entries of the package that it imports as `/dist/<entry>.js`.
  */
-export function pageFiles(page, entry) {
+export function pageFiles(page, ...entries) {
   const addresses = new Map()
   for (const folder of [SHARED, page]) {
     for (const name of readdirSync(folder)) addresses.set(`/${name}`, new URL(name, folder))
   }
   addresses.set('/', new URL('index.html', page))
-  /** The entry, and what it shares with other entries. */
-  const builtFile = new RegExp(`^/dist/((?:${entry}|chunk-\\w+)\\.js)$`)
+  /** The entries, and what they share with other entries. */
+  const builtFile = new RegExp(`^/dist/((?:${entries.join('|')}|chunk-\\w+)\\.js)$`)
 
   return async (path) => {
     const built = builtFile.exec(path)?.[1]

@@ -1,9 +1,18 @@
-/** The page: `store` has the state of the servers, whichever of them this page came from. */
+/** The page: one connection carries the jobs, and the messages and presence of the selected room. */
+import { connectChannels } from '/dist/client.js'
 import { createStore } from '/dist/state.js'
 import { board, KINDS } from './board.js'
+import { isValid, MAX_NAME_LENGTH } from './chat.js'
+import { showRooms } from './room.js'
 import { element, number, write } from './text.js'
 
-const store = createStore('events', board)
+const requested = new URLSearchParams(location.search).get('user')
+const me = isValid(requested, MAX_NAME_LENGTH) ? requested : `Guest ${100 + Math.floor(900 * Math.random())}`
+const query = `?${new URLSearchParams({ user: me })}`
+history.replaceState(null, '', query)
+
+const events = connectChannels(`events${query}`)
+const store = createStore(events.channel('jobs'), board)
 const part = (name) => document.getElementById(name)
 
 function jobRow({ id, kind, server, percent }) {
@@ -26,5 +35,10 @@ function show() {
 
 store.subscribe(show)
 show()
+showRooms(events, me)
 
+Object.assign(part('name'), { value: me, maxLength: MAX_NAME_LENGTH })
+part('name').addEventListener('change', ({ target }) => {
+  location.search = new URLSearchParams({ user: target.value.trim() })
+})
 part('stop').addEventListener('click', () => fetch('stop', { method: 'POST' }))
