@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { connectBus, connectChannels, type SseStream } from '../../src/client/index.ts'
 import type { BusEvent, Frame } from '../../src/index.ts'
+import { parseCursor } from '../../src/last-event-id/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { assertReplayInvariants, faultPlans, faultyFetch } from '../../src/testing/index.ts'
 import { buffering, ChannelSite, type Handler } from '../support/channels.ts'
@@ -84,7 +85,8 @@ test.each(Object.keys(PATHS))(
         let connection = new AbortController()
         site.options = { signal: connection.signal }
         const fetch = faultyFetch(PATHS[path]?.(site.handle) as Handler, faults)
-        const events = connectChannels('/events', { fetch })
+        // A stall may split the opening before it has stated the heartbeat interval.
+        const events = connectChannels('/events', { fetch, idleTimeoutMs: 20_000 })
         const published = new Map<string, BusEvent[]>(ROOMS.map((name) => [name, []]))
         const publish = (name: string, count: number, data: unknown) => {
           for (let n = 0; n < count; n++) {
@@ -114,11 +116,12 @@ test.each(Object.keys(PATHS))(
           }
           for (const name of ROOMS) site.rooms.get(name).end()
           for (const reader of readers) void reader.read(Infinity)
+          await pass(0)
           for (let turn = 0; turn < 100 && !readers.every(({ isDone }) => isDone); turn++) await pass(10_000)
 
-          const check = ({ frames, room }: Reader) =>
+          const check = ({ frames, room }: Reader, lastId = Infinity) =>
             assertReplayInvariants(frames, {
-              published: published.get(room) as BusEvent[],
+              published: published.get(room)?.slice(0, lastId) as BusEvent[],
               filter: room === 'filtered' ? isEven : undefined,
               state: counter,
             })
@@ -131,11 +134,10 @@ test.each(Object.keys(PATHS))(
               expect(reader.frames.map(({ type }) => type)).not.toContain('state_resync_required')
           }
           for (const reader of leavers) {
-            try {
-              check(reader)
-            } catch (error) {
-              if ((error as { code?: string }).code !== 'incomplete') throw error
-            }
+            // Its cursor moves only with the snapshot that it did not wait for.
+            while ((reader.frames.at(-1)?.data as { snapshot?: true } | undefined)?.snapshot)
+              reader.frames.pop()
+            check(reader, parseCursor(reader.stream.cursor)?.id)
           }
           expect(site.rooms.stats().subscribers).toBe(0)
         } finally {
