@@ -111,7 +111,8 @@ export class Channel implements Outlet {
   #open(bus: BusLike, source: ChannelSource, [, cursor, wantsEphemeral = false]: ChannelEntry): void {
     const { endpoint, bytes, isPoll } = this.#host
     const settings = checkSource(source, endpoint.settings)
-    const client = { ...readClientCursor(cursor, bus.epoch, source.view), isPoll, wantsEphemeral }
+    // The spread comes last, so that all clients share a hidden class: see `checkSource`.
+    const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
     const endAtOnce = (reason: EndReason, why?: unknown) => {
       const frame = errorFrame(why)
       if (frame) this.#write(bytes.encode(markerBlock('open') + controlBlock(frame)))
