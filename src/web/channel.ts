@@ -33,6 +33,8 @@ export class Channel implements Outlet {
   isFinishing = false
   /** It waits for its turn in the multiplexer. */
   isScheduled = false
+  /** The channel whose turn follows, while this one is scheduled. */
+  nextInTurn: Channel | undefined
   /** Undefined before the channel is resolved, and after it has ended. */
   stream: EventStream<Channel> | undefined
   readonly #host: ChannelHost
@@ -122,10 +124,12 @@ export class Channel implements Outlet {
     try {
       if (hasNothingFor(bus, client, source, settings)) endAtOnce('ended')
       else if (source.signal?.aborted) endAtOnce('aborted', source.signal.reason)
-      else
-        this.#start(
-          new EventStream(bus, subscribeOptionsOf(client, source), client, settings, bytes, () => this),
-        )
+      else {
+        const options = subscribeOptionsOf(client, source)
+        // Bound, since a closure would keep this scope alive as long as the channel.
+        const wake = this.wake.bind(this)
+        this.#start(new EventStream(bus, options, client, settings, bytes, () => this, wake))
+      }
     } catch (error) {
       if ((error as { code?: unknown } | null)?.code !== LIMIT.code) throw error
       endAtOnce('limit', LIMIT)

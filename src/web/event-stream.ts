@@ -70,7 +70,12 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   #forgetSignal: (() => void) | undefined
   #cancelDeadline: (() => void) | undefined
 
-  /** Subscribes as `subscribeOptions` say, and throws what `subscribe` throws. The stream begins with `pump.start`. */
+  /**
+   * Subscribes as `subscribeOptions` say, and throws what `subscribe` throws. The stream begins with `pump.start`.
+   *
+   * `wakeDirectly` is for an outlet that defers its own work. It replaces the deferred `pump.wake`, so it may be called within a
+   * publish or within `next`.
+   */
   constructor(
     bus: BusLike,
     subscribeOptions: SubscribeOptions,
@@ -78,12 +83,13 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     settings: StreamSettings,
     bytes: Bytes,
     createPump: (stream: Source & PollProgress) => Pump,
+    wakeDirectly?: () => void,
   ) {
     OpenStreams.checkLimit(bus)
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
     // An event calls back within its `publish`, which is not to wait for formats and sockets.
     const wake = () => this.pump.wake()
-    const onReady = () => runSoon(wake)
+    const onReady = wakeDirectly ?? (() => runSoon(wake))
     // A format may redact events, and knows nothing of these.
     if (client.wantsEphemeral && !settings.format && settings.data === 'envelope') {
       this.#ephemeral = new EphemeralBuffer()

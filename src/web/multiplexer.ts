@@ -24,8 +24,9 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   readonly #channels: readonly Channel[]
   /** Until they are resolved. */
   #entries: readonly ChannelEntry[]
-  /** The channels that may have something to write, in the order of their turns. */
-  readonly #scheduled: Channel[] = []
+  /** The channels that may have something to write, linked in the order of their turns. */
+  #first: Channel | undefined
+  #last: Channel | undefined
   readonly #wake = () => this.pump.wake()
   #selected: Channel | undefined
   #openCount: number
@@ -79,14 +80,14 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     if (now() - this.#cursorsRefreshedAt >= CURSOR_MS) this.#refreshCursors()
     const chunks: Uint8Array[] = []
     let size = 0
-    while (size < CHUNK_BYTES && this.#scheduled.length > 0) {
-      const channel = this.#scheduled.shift() as Channel
+    while (size < CHUNK_BYTES && this.#first) {
+      const channel = this.#first
+      this.#first = channel.nextInTurn
+      // Cleared first, since the channel may schedule itself while it is read.
+      channel.isScheduled = false
       const chunk = channel.next()
-      if (!chunk) {
-        channel.isScheduled = false
-        continue
-      }
-      this.#scheduled.push(channel)
+      if (!chunk) continue
+      if (!channel.isScheduled) this.#enqueue(channel)
       if (channel !== this.#selected) {
         this.#selected = channel
         const selector = this.#selectorOf(channel)
@@ -115,9 +116,9 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
 
   schedule(channel: Channel): void {
     if (channel.isScheduled) return
-    channel.isScheduled = true
     // A moment later, so that channels that wake together share a write.
-    if (this.#scheduled.push(channel) === 1) runSoon(this.#wake)
+    if (!this.#first) runSoon(this.#wake)
+    this.#enqueue(channel)
   }
 
   onChannelEnded(reason: EndReason): void {
@@ -126,6 +127,14 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     if (--this.#openCount === 0 && reason === 'closed') {
       this.pump.limitStall(Math.max(1, this.endpoint.settings.closeTimeoutMs))
     }
+  }
+
+  #enqueue(channel: Channel): void {
+    channel.isScheduled = true
+    channel.nextInTurn = undefined
+    if (this.#first) (this.#last as Channel).nextInTurn = channel
+    else this.#first = channel
+    this.#last = channel
   }
 
   #refreshCursors(): void {
