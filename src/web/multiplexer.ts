@@ -9,12 +9,15 @@ import { Channel, type ChannelHost } from './channel.ts'
 import type { ChannelEndpoint } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
 import { CHUNK_BYTES } from './event-stream.ts'
-import { joined } from './join.ts'
+import { createJoiner } from './join.ts'
 import { HEARTBEAT } from './options.ts'
 import { CURSOR_MS, createPump, type PollProgress } from './poll.ts'
 
 /** The block that selects each position. Shared, so that clients with the same channels also share joined chunks. */
 const selectors: Uint8Array[] = []
+
+/** Separate from the joiner of the streams: each response would displace the burst that the next one's stream asks for. */
+const joined = /* @__PURE__ */ createJoiner()
 
 export class Multiplexer implements Source, PollProgress, ChannelHost {
   readonly pump: BytePump
