@@ -95,23 +95,22 @@ export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOp
   return { endpoint: { resolve, settings, maxChannels, onError }, headers }
 }
 
+/** Shared by channels without options. Every delivery reads its settings, and these stay in the CPU's cache. */
+let plainSettings: StreamSettings | undefined
+
 /** Throws `TypeError` or `RangeError` naming the option. The connection has the opening and the heartbeats. */
 export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSettings): StreamSettings {
   warnOfMisspelledOptions(source, SOURCE_OPTIONS)
   if ((source as SseStreamOptions).format !== undefined) throw new TypeError('a channel cannot have a format')
   const { snapshot, view, filter, from, signal, label, onOpen, onClose } = source
-  const connection = { retryMs: 0, heartbeatMs: 0, closeTimeoutMs }
-  const settings = checkSettings({
-    snapshot,
-    view,
-    filter,
-    from,
-    signal,
-    label,
-    onOpen,
-    onClose,
-    ...connection,
-  })
+  const own = { snapshot, view, filter, from, signal, label, onOpen, onClose }
+  if (Object.values(own).some((value) => value !== undefined)) return settingsOf(own, closeTimeoutMs)
+  if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = settingsOf(own, closeTimeoutMs)
+  return plainSettings
+}
+
+function settingsOf(own: SseStreamOptions, closeTimeoutMs: number): StreamSettings {
+  const settings = checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })
   // V8 in Node 20 creates a hidden class for each object that starts with a spread and adds properties, as `settings` does.
   // That costs 500 bytes per channel, and an inline cache miss on every read. Copies made this way share one class.
   return Object.assign({}, settings)

@@ -113,7 +113,7 @@ export class Channel implements Outlet {
   #open(bus: BusLike, source: ChannelSource, [, cursor, wantsEphemeral = false]: ChannelEntry): void {
     const { endpoint, bytes, isPoll } = this.#host
     const settings = checkSource(source, endpoint.settings)
-    // The spread comes last, so that all clients share a hidden class: see `checkSource`.
+    // The spread comes last, so that all clients share a hidden class: see `settingsOf`.
     const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
     const endAtOnce = (reason: EndReason, why?: unknown) => {
       const frame = errorFrame(why)
