@@ -149,6 +149,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
         isBus: true,
         hasNotFoundGrace: true,
         canPoll: true,
+        isMultiplexed: true,
         polling: this.#polling,
         createReader: () => this,
       },

@@ -32,6 +32,8 @@ export interface StreamKind<T> {
   readonly hasNotFoundGrace?: boolean
   /** Reconnecting changes nothing on the server, so the stream may poll. The options of `connectBus` apply. */
   readonly canPoll?: boolean
+  /** The blocks belong to channels, which interpret them. */
+  readonly isMultiplexed?: boolean
   /** What earlier streams have learned about the path. */
   readonly polling?: Polling
   readonly createReader: ReaderFactory<T>
@@ -207,7 +209,8 @@ export class ResumingStream<T> extends BaseStream<T> {
       onBlock: (id, event, data) => {
         if (!isReading()) return
         connection.onBlock(id, event, data)
-        this.readBlock(id, event, data)
+        if (this.#kind.isMultiplexed) this.reader.read(id, event, data)
+        else this.readBlock(id, event, data)
       },
       onTooLarge: (id, event, data) => {
         if (isReading()) this.reader.skip(id, event, data)

@@ -74,6 +74,17 @@ describe('channels', () => {
     expect([store.getSnapshot(), ...statuses]).toEqual([1, 'live'])
   })
 
+  test('that join later complete their replays, each for itself', async () => {
+    const events = site.connect()
+    new Recording(connectBus(events.channel('first'), { lastEventId: 0 }))
+    await pass(100)
+    site.say('a')
+    const late = new Recording(connectBus(events.channel('a'), { lastEventId: 0 }))
+    const store = createStore(events.channel('a'), { ...counter, lastEventId: 0 })
+    await pass(100)
+    expect([late.shown, store.status]).toEqual([[1, 'replay_complete'], 'live'])
+  })
+
   test('open although others keep joining faster than the resolver responds', async () => {
     site.resolve = (name) => new Promise((resolve) => setTimeout(resolve, 200, { bus: site.rooms.get(name) }))
     site.say('first')

@@ -128,10 +128,11 @@ test.each(Object.keys(PATHS))(
           for (const reader of readers) {
             expect(reader.isDone).toBe(true)
             check(reader)
+            const types = reader.frames.map(({ type }) => type)
+            if (types.includes('channel')) expect(types).toContain('replay_complete')
             // A gap must have a reason.
             const mayHaveGap = (published.get(reader.room)?.length as number) > busOptions.ringSize
-            if (!mayHaveGap)
-              expect(reader.frames.map(({ type }) => type)).not.toContain('state_resync_required')
+            if (!mayHaveGap) expect(types).not.toContain('state_resync_required')
           }
           for (const reader of leavers) {
             // Its cursor moves only with the snapshot that it did not wait for.
