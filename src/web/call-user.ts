@@ -1,11 +1,13 @@
 import { hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
 
-/** Calls a user's callback. What it throws is reported: once the head was sent, nobody would catch it. */
+/** Calls a user's callback. What it throws or rejects with is reported: once the head was sent, nobody would catch it. */
 export function callUser<T>(bus: BusLike, callback: ((value: T) => void) | undefined, value: T): void {
+  const report = (error: unknown) => hooksOf(bus).report({ type: 'callback_error', error })
   try {
-    callback?.(value)
+    const result: unknown = callback?.(value)
+    if (result instanceof Promise) result.catch(report)
   } catch (error) {
-    hooksOf(bus).report({ type: 'callback_error', error })
+    report(error)
   }
 }

@@ -9,7 +9,7 @@ import { Hono } from 'hono'
 import Koa from 'koa'
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus, connectChannels } from '../../src/client/index.ts'
-import { BusRegistry } from '../../src/index.ts'
+import { BusRegistry, EventBus } from '../../src/index.ts'
 import { type ServeChannelsOptions, serveChannels } from '../../src/node/index.ts'
 import { channelsResponse } from '../../src/web/index.ts'
 import { Recording } from '../support/channels.ts'
@@ -190,6 +190,16 @@ test('a client that leaves before its channel is resolved is never subscribed', 
   finishResolving()
   await until(() => rooms.size === 1)
   expect([rooms.stats().subscribers, onOpen.mock.calls.length]).toEqual([0, 0])
+})
+
+test.each(['onOpen', 'onClose'])('an async %s that rejects is reported', async (name) => {
+  const onDiagnostic = vi.fn()
+  const error = new Error('broken')
+  const source = { bus: new EventBus({ onDiagnostic }), [name]: () => Promise.reject(error) }
+  const { url } = await listen((req, res) => void serveChannels(() => source, req, res))
+  ;(await openUnread(url + query([['a']]))).destroy()
+  await until(() => onDiagnostic.mock.calls.length > 0)
+  expect(onDiagnostic).toHaveBeenCalledWith({ type: 'callback_error', error })
 })
 
 test('polls reuse their socket', async () => {
