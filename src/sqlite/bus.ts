@@ -10,7 +10,7 @@ import type { BusLike, CloseOptions } from '../core/bus-like.ts'
 import type { Diagnostic } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
 import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
-import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
+import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { checkCloseOptions } from '../core/options.ts'
 import type { EventRing } from '../core/ring.ts'
 import type { StateKeeper, StateText } from '../core/snapshot.ts'
@@ -68,6 +68,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
         return ring.earliestId
       },
       take: (event) => core.deliver(event, this.#retain(event)),
+      takeEphemeral: (event) => core.deliverEphemeral(event),
       end: () => super.end(),
       report: (diagnostic) => core.report(diagnostic),
     }
@@ -112,6 +113,14 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
       return this.#refuse(event, error)
     }
     return event as EventOf<Events>
+  }
+
+  /** Like `EventBus.publishEphemeral`, and reaches every bus with this key. */
+  override publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
+    const event = super.publishEphemeral(input)
+    if (!event) return undefined
+    for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)
+    return event
   }
 
   /** The file does not take an event. */

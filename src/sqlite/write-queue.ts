@@ -11,7 +11,7 @@
  */
 
 import type { BackendDiagnostic } from '../core/diagnostics.ts'
-import type { BusEvent } from '../core/event.ts'
+import type { BusEvent, EphemeralEvent } from '../core/event.ts'
 import { after } from '../util/timer.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
@@ -47,6 +47,8 @@ export interface LogReader {
   readonly earliestId: number
   /** Retains an event that is stored now, and gives it to every subscriber. */
   take(event: BusEvent): void
+  /** Missing on a reader from an earlier copy of the package. */
+  takeEphemeral?(event: EphemeralEvent): void
   /** The log has ended. */
   end(): void
   report(diagnostic: BackendDiagnostic): void

@@ -27,6 +27,15 @@ describe('buses of one key', () => {
     expect(file.open().lastEventId).toBe(4)
   })
 
+  test('share ephemeral events', () => {
+    const file = TestFile.forTest()
+    const buses = [file.open(), file.open()]
+    const onEphemeral = vi.fn()
+    for (const bus of buses) bus.subscribe({ onEphemeral })
+    const event = buses[0]?.publishEphemeral({ type: 'typing' })
+    expect(onEphemeral.mock.calls).toEqual([[event], [event]])
+  })
+
   test('end together', async () => {
     const file = TestFile.forTest()
     const [one, other] = [file.open(), file.open()]
