@@ -91,7 +91,7 @@ export class ChannelStream<T> extends BaseStream<T> {
     this.#unreadLength = data.length + (this.buffer.dropRead() ? 0 : this.#unreadLength)
     this.#hasDelivered ||= id !== undefined && data !== ''
     const isBehind = this.#unreadLength > MAX_UNREAD_LENGTH + data.length
-    this.readBlock(id, event, data)
+    this.readBlock(id && copyOf(id), event && copyOf(event), copyOf(data))
     if (isBehind && this.#isWanted) void this.#pauseUntilRead()
   }
 
@@ -164,4 +164,9 @@ export class ChannelStream<T> extends BaseStream<T> {
     const error = new Error(`the server ${what} the channel ${JSON.stringify(this.#name)}`, { cause })
     return Object.assign(error, { code, channel: this.#name })
   }
+}
+
+/** The parser returns slices, each of which would keep a whole chunk of other channels' traffic in memory. */
+function copyOf(text: string): string {
+  return ` ${text}`.slice(1)
 }

@@ -20,8 +20,11 @@ import { ResumingStream } from './stream.ts'
 const JOIN_DELAY_MS = 10
 /** Nobody waits for a channel that has left. */
 const LEAVE_DELAY_MS = 250
-/** How long a new request waits for the channels of the previous one to open. Constant joins could starve them otherwise. */
-const OPENING_MS = 1000
+/**
+ * How long a new request waits for the channels of the previous one to get ready. It doubles each time that is not enough, or
+ * constant joins would starve a channel with a slow resolver or snapshot.
+ */
+const PATIENCE = { minMs: 1000, maxMs: 8000 }
 
 export class Demultiplexer implements ChannelHub, BlockReader {
   /** The channels have their own. */
@@ -36,7 +39,8 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   /** The channels of the last request by position. Only those that are also in `#served` get blocks. */
   #listed: readonly ChannelMember[] = []
   readonly #served = new Set<ChannelMember>()
-  readonly #unopened = new Set<ChannelMember>()
+  /** Channels that have got nothing yet that would outlast this request. */
+  readonly #unready = new Set<ChannelMember>()
   /** Channels that have left, but that the server is still sending. */
   readonly #abandoned = new Set<ChannelMember>()
   readonly #unflushed = new Set<ChannelMember>()
@@ -44,6 +48,8 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   #stream: ResumingStream<never> | undefined
   #response: Omit<SseOpen, 'cursor'> | undefined
   #requestedAt = 0
+  #patienceMs = PATIENCE.minMs
+  #hasSelected = false
   #syncDueAt = Infinity
   #cancelSync = () => {}
 
@@ -66,7 +72,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
 
   leave(channel: ChannelMember): void {
     if (!this.#wanted.delete(channel)) return
-    this.#unopened.delete(channel)
+    this.#unready.delete(channel)
     if (this.#served.delete(channel)) this.#abandoned.add(channel)
     if (this.#wanted.size === 0) this.#disconnect()
     // The server may be about to end a response that has no channel left, which must not look like a disconnect.
@@ -91,7 +97,11 @@ export class Demultiplexer implements ChannelHub, BlockReader {
 
   read(id: string | undefined, event: string | undefined, data: string): void {
     if (id === undefined && event === MARKER_EVENT) this.#onMarker(data)
-    else this.#receiver()?.onBlock(id, event, data)
+    else if (this.#hasSelected) {
+      const channel = this.#receiver()
+      if (channel && (id !== undefined || event === 'replay_complete')) this.#unready.delete(channel)
+      channel?.onBlock(id, event, data)
+    } else if (id !== undefined || event === 'replay_complete') this.#end(noChannels())
   }
 
   skip(id: string | undefined, event: string | undefined, data: string): void {
@@ -100,6 +110,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
 
   onResponse(response: Omit<SseOpen, 'cursor'>): void {
     this.#response = response
+    this.#hasSelected = false
   }
 
   onCut(): void {
@@ -109,12 +120,11 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   #onMarker(data: string): void {
     if (/^\d+$/.test(data)) {
       this.#selected = this.#listed[Number(data)]
+      this.#hasSelected = true
       return
     }
     const channel = this.#selected as ChannelMember
-    const receiver = this.#receiver()
-    this.#unopened.delete(channel)
-    receiver?.onMarker(data as ChannelMarker, this.#response as SseOpen)
+    this.#receiver()?.onMarker(data as ChannelMarker, this.#response as SseOpen)
     // The server has let go of it, so no new request is needed.
     if (data !== 'open') this.#abandoned.delete(channel)
   }
@@ -142,7 +152,9 @@ export class Demultiplexer implements ChannelHub, BlockReader {
         ...options,
         onRetry: (retry) => {
           callSafely(() => options.onRetry?.(retry))
-          for (const channel of this.#wanted) channel.onConnectionRetry(retry)
+          // A copy, since a callback may open a stream.
+          for (const channel of [...this.#wanted])
+            if (this.#wanted.has(channel)) channel.onConnectionRetry(retry)
         },
       },
       {
@@ -156,15 +168,18 @@ export class Demultiplexer implements ChannelHub, BlockReader {
     )
     this.#stream = stream
     const onEnded = (error?: unknown) => {
-      if (this.#stream !== stream) return
-      this.#wanted.clear()
-      this.#disconnect()
-      for (const channel of this.#channels) channel.onConnectionEnded(error)
+      if (this.#stream === stream) this.#end(error)
     }
     // A callback may have closed the last channel while the first request was made.
     if (this.#wanted.size === 0) this.#disconnect()
     // The stream has no values, but it is only read while somebody waits for one.
     stream.next().then(() => onEnded(), onEnded)
+  }
+
+  #end(error: unknown): void {
+    this.#wanted.clear()
+    this.#disconnect()
+    for (const channel of this.#channels) channel.onConnectionEnded(error)
   }
 
   #disconnect(): void {
@@ -182,7 +197,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
     this.#listed = [...this.#wanted]
     this.#selected = undefined
     this.#abandoned.clear()
-    for (const set of [this.#served, this.#unopened]) {
+    for (const set of [this.#served, this.#unready]) {
       set.clear()
       for (const channel of this.#listed) set.add(channel)
     }
@@ -201,7 +216,17 @@ export class Demultiplexer implements ChannelHub, BlockReader {
     this.#cancelSync()
     this.#syncDueAt = Infinity
     if (this.#served.size === this.#wanted.size && this.#abandoned.size === 0) return
-    const isOpening = this.#unopened.size > 0 && now() - this.#requestedAt < OPENING_MS
-    if (!this.#stream?.handOver(isOpening)) this.#syncIn(JOIN_DELAY_MS)
+    const ageMs = now() - this.#requestedAt
+    const isUnready = this.#unready.size > 0
+    if (!this.#stream?.handOver(isUnready && ageMs < this.#patienceMs)) this.#syncIn(JOIN_DELAY_MS)
+    else if (!isUnready) this.#patienceMs = PATIENCE.minMs
+    else if (ageMs < 2 * this.#patienceMs) this.#patienceMs = Math.min(2 * this.#patienceMs, PATIENCE.maxMs)
   }
+}
+
+function noChannels(): Error {
+  const error = new Error(
+    'the server sent a single stream: use serveChannels or channelsResponse on this route',
+  )
+  return Object.assign(error, { code: 'no_channels' })
 }

@@ -1,8 +1,9 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectBus, connectChannels, connectSse, type SseRetry } from '../../src/client/index.ts'
 import { EventBus } from '../../src/index.ts'
-import { createProjection, createStore } from '../../src/state/index.ts'
+import { createProjection, createStore, type Snapshot } from '../../src/state/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
+import { sseResponse } from '../../src/web/index.ts'
 import { ChannelSite, Recording } from '../support/channels.ts'
 import { pass } from '../support/client-server.ts'
 import { range } from '../support/frames.ts'
@@ -95,6 +96,20 @@ describe('channels', () => {
       await pass(20)
     }
     expect(first.data).toEqual(['first'])
+  })
+
+  test('get a slow snapshot although others keep joining and leaving', async () => {
+    const snapshot = () =>
+      new Promise<Snapshot>((resolve) => setTimeout(resolve, 3000, { data: 7, lastEventId: 0 }))
+    site.resolve = (name) => ({ bus: site.rooms.get(name), ...(name === 'slow' && { snapshot }) })
+    const events = site.connect()
+    const store = createStore(events.channel('slow'), counter)
+    for (const n of range(1, 20)) {
+      const stream = connectBus(events.channel(`${n}`))
+      await pass(500)
+      stream.close()
+    }
+    expect(store.getSnapshot()).toBe(7)
   })
 
   test('all learn of a disconnect, and resume from their cursors', async () => {
@@ -332,6 +347,21 @@ describe('the connection', () => {
       expect([site.subscribers('a'), vi.getTimerCount()]).toEqual([0, 0])
     },
   )
+
+  test('tells each stream of a retry once, even if its callback opens another', async () => {
+    const events = site.connect({ fetch: () => Promise.reject(new TypeError('offline')) })
+    const onRetry = vi.fn(() => {
+      if (onRetry.mock.calls.length < 100) connectBus(events.channel('a'), { onRetry })
+    })
+    connectBus(events.channel('a'), { onRetry })
+    await pass(100)
+    expect(onRetry).toHaveBeenCalledOnce()
+  })
+
+  test('fails at once on a route that serves a single bus', async () => {
+    const events = site.connect({ fetch: faultyFetch((request) => sseResponse(new EventBus(), request)) })
+    await expect(connectBus(events.channel('a')).next()).rejects.toMatchObject({ code: 'no_channels' })
+  })
 
   test('sends fresh headers with each request', async () => {
     let token = 0
