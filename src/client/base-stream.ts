@@ -198,7 +198,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
     if (!onEphemeral) return false
     try {
       const event = JSON.parse(data)
-      if (event.id !== undefined) return false
+      if (event.id !== undefined || typeof event.type !== 'string') return false
       callSafely(() => onEphemeral(event))
       return true
     } catch {

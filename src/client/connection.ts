@@ -23,6 +23,9 @@ const SILENT_MS = 1000
 /** A page that becomes visible waits no longer for a heartbeat that is late by a quarter of the interval. */
 export const OVERDUE_INTERVALS = 1.25
 
+/** A larger first chunk may have left a proxy only because its buffer was full. That of nginx has 4 KiB, headers included. */
+const MAX_UNBUFFERED_BYTES = 2048
+
 export interface ConnectionPlan extends RequestParams {
   readonly isBus: boolean
   /** A response without a byte may be stuck in a proxy, and times out like one without a head. */
@@ -60,6 +63,7 @@ export class SseConnection {
   readonly #requestedAt = now()
   #openedAt = Infinity
   #firstByteAt = Infinity
+  #firstChunkSize = 0
   /** How long the server kept the poll open. */
   #pollOpenMs = 0
   #hasDelivered = false
@@ -91,13 +95,18 @@ export class SseConnection {
     return (this.pollMs ?? 0) > MIN_POLL_MS
   }
 
-  /** Bytes arrived before the server had ended the response, so no proxy buffers it. */
+  /** A few bytes arrived before the server had ended the response, so no proxy buffers it. */
   get hasStreamed(): boolean {
+    if (this.#firstChunkSize > MAX_UNBUFFERED_BYTES) return false
     return this.#firstByteAt - this.#requestedAt < (this.isPoll ? this.#pollOpenMs : Infinity)
   }
 
   get hasTimedOut(): boolean {
     return this.#exchange.hasTimedOut
+  }
+
+  get ageMs(): number {
+    return now() - this.#requestedAt
   }
 
   /** How long the head of the response took; 0 if there was none. */
@@ -177,8 +186,10 @@ export class SseConnection {
     return exchange.read()
   }
 
-  onBytes(): void {
-    if (this.#firstByteAt === Infinity) this.#firstByteAt = now()
+  onBytes(size: number): void {
+    if (this.#firstByteAt < Infinity) return
+    this.#firstByteAt = now()
+    this.#firstChunkSize = size
   }
 
   onBlock(id: string | undefined, event: string | undefined, data: string): void {

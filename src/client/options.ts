@@ -120,8 +120,8 @@ export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOption
    */
   onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
   /**
-   * `true` always uses long polling, and `false` never does. By default, the stream falls back to it when a request times out
-   * without a byte, as behind a proxy that buffers responses, and streams again as soon as that works. GET only.
+   * `true` always uses long polling, and `false` never does. By default, the stream falls back to it when a request times out,
+   * as behind a proxy that buffers responses, and streams again as soon as that works. GET only.
    */
   longPolling?: boolean | undefined
   /**

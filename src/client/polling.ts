@@ -1,7 +1,7 @@
 /**
  * Decides whether the next request of a stream is a poll, and how long the server may hold it.
  *
- * A request that times out without a byte may be stuck in a proxy that buffers whole responses, so polls follow. Each poll
+ * A request that times out may be stuck in a proxy that buffers responses, so polls follow. Each poll
  * also tests the path: if its first bytes arrive before the server has ended it, the next request is a stream again.
  */
 
@@ -31,7 +31,7 @@ export class Polling {
   learnFrom(connection: SseConnection): void {
     this.#isUpToDate = connection.pollResult === 'done'
     if (!this.isAutomatic) return
-    if (connection.hasStreamed) this.#isBuffered = false
-    else if (connection.hasTimedOut) this.#isBuffered = true
+    if (connection.hasTimedOut) this.#isBuffered = true
+    else if (connection.hasStreamed) this.#isBuffered = false
   }
 }

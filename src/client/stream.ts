@@ -10,6 +10,7 @@
  * `FrameBuffer`, from which `next()` takes them.
  */
 
+import { MIN_POLL_MS } from '../protocol/stream-params.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
@@ -180,7 +181,7 @@ export class ResumingStream<T> extends BaseStream<T> {
       await this.buffer.untilWanted()
       const bytes = await connection.read()
       if (!bytes) return
-      connection.onBytes()
+      connection.onBytes(bytes.byteLength)
       parser.feed(bytes)
       this.buffer.serveReaders()
       if (this.#share.allowance === 'stream' || connection.isPoll) continue
@@ -228,12 +229,17 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.buffer.interrupt()
   }
 
-  async #restAfter({ pollResult, responseMs, pollMs }: SseConnection): Promise<void> {
+  async #restAfter({ pollResult, responseMs, pollMs, ageMs }: SseConnection): Promise<void> {
     if (pollResult) {
       this.#retries.schedule.restart()
       this.#retries.schedule.isPathInDoubt = false
     }
-    if (this.#share.allowance !== 'poll' || pollResult === 'more' || this.#hasNewRequest) return
+    if (pollResult === 'more' || this.#hasNewRequest) return
+    if (this.#share.allowance !== 'poll') {
+      // The server takes this long, but a cache in between might respond at once, again and again.
+      if (pollResult && pollMs && ageMs < MIN_POLL_MS) await this.#rest(MIN_POLL_MS - ageMs)
+      return
+    }
     const { minMs, maxMs, responseTimes } = POLL_PAUSE
     await this.#rest(pollMs === 0 ? Math.min(Math.max(minMs, responseTimes * responseMs), maxMs) : minMs)
   }

@@ -107,7 +107,7 @@ export class TabPeers {
 function parseClaim(text: string): (Claim & { readonly id: number }) | undefined {
   try {
     const { id, rank, streams, slowPolls } = JSON.parse(text)
-    return [id, rank, streams, ...slowPolls].every(Number.isFinite)
+    return [id, rank, streams, ...slowPolls].every((value) => Number.isFinite(value) && value >= 0)
       ? { id, rank, streams, slowPolls }
       : undefined
   } catch {

@@ -38,28 +38,34 @@ export class Channel implements Outlet {
   /** Undefined before the channel is resolved, and after it has ended. */
   stream: EventStream<Channel> | undefined
   readonly #host: ChannelHost
+  readonly #entry: ChannelEntry
   /** Markers and frames that precede whatever the stream has. */
   #prelude: Uint8Array[] | undefined
   #isCursorDue = false
   #cancelTimeout: (() => void) | undefined
 
-  constructor(host: ChannelHost, position: number) {
+  constructor(host: ChannelHost, position: number, entry: ChannelEntry) {
     this.#host = host
+    this.#entry = entry
     this.position = position
   }
 
+  /** See `PollProgress`. */
+  get isPending(): boolean {
+    return this.stream?.isPending ?? !this.isFinishing
+  }
+
   /** Asks the resolver. Subscribes synchronously if nothing is a promise. Never rejects. */
-  async resolve(entry: ChannelEntry): Promise<void> {
-    const [name] = entry
+  async resolve(): Promise<void> {
     try {
-      const resolution = this.#host.endpoint.resolve(name)
-      const source = isThenable(resolution) ? await this.#limited(resolution, name) : resolution
+      const resolution = this.#host.endpoint.resolve(this.#entry[0])
+      const source = isThenable(resolution) ? await this.#limited(resolution) : resolution
       if (source === undefined || source === null || source === false) return this.#end('error', 'refused')
       if (source.bus === undefined) throw new TypeError('the resolver must return { bus } or undefined')
-      const bus = isThenable(source.bus) ? await this.#limited(source.bus, name) : source.bus
-      if (!this.isFinishing) this.#open(checkBus(bus), source, entry)
+      const bus = isThenable(source.bus) ? await this.#limited(source.bus) : source.bus
+      if (!this.isFinishing) this.#open(checkBus(bus), source)
     } catch (error) {
-      this.#fail(error, name)
+      this.fail(error)
     } finally {
       this.#cancelTimeout?.()
       this.#cancelTimeout = undefined
@@ -92,6 +98,15 @@ export class Channel implements Outlet {
     this.#end(reason, 'end')
   }
 
+  fail(error: unknown): void {
+    this.#end('error', 'failed')
+    try {
+      Promise.resolve(this.#host.endpoint.onError?.(error, this.#entry[0])).catch(() => {})
+    } catch {
+      // There is no other place to report an error of `onError`.
+    }
+  }
+
   /** Releases everything, and writes nothing more. */
   close(reason: EndReason): void {
     const { stream } = this
@@ -101,16 +116,17 @@ export class Channel implements Outlet {
     stream?.onClosed(reason)
   }
 
-  #limited<T>(promise: PromiseLike<T>, name: string): PromiseLike<T> {
+  #limited<T>(promise: PromiseLike<T>): PromiseLike<T> {
     if (this.isFinishing) return promise
     this.#cancelTimeout ??= after(RESOLVE_TIMEOUT_MS, () => {
       const error = new Error(`the resolver took more than ${RESOLVE_TIMEOUT_MS} ms`)
-      this.#fail(Object.assign(error, { code: 'resolver_timeout' }), name)
+      this.fail(Object.assign(error, { code: 'resolver_timeout' }))
     })
     return promise
   }
 
-  #open(bus: BusLike, source: ChannelSource, [, cursor, wantsEphemeral = false]: ChannelEntry): void {
+  #open(bus: BusLike, source: ChannelSource): void {
+    const [, cursor, wantsEphemeral = false] = this.#entry
     const { endpoint, bytes, isPoll } = this.#host
     const settings = checkSource(source, endpoint.settings)
     // The spread comes last, so that all clients share a hidden class: see `settingsOf`.
@@ -170,15 +186,6 @@ export class Channel implements Outlet {
     this.#prelude ??= []
     this.#prelude.push(chunk)
     this.wake()
-  }
-
-  #fail(error: unknown, name: string): void {
-    this.#end('error', 'failed')
-    try {
-      Promise.resolve(this.#host.endpoint.onError?.(error, name)).catch(() => {})
-    } catch {
-      // There is no other place to report an error of `onError`.
-    }
   }
 
   #end(reason: EndReason, marker: ChannelMarker): void {

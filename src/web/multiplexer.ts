@@ -25,8 +25,6 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   readonly bytes: Bytes
   readonly isPoll: boolean
   readonly #channels: readonly Channel[]
-  /** Until they are resolved. */
-  #entries: readonly ChannelEntry[]
   /** The channels that may have something to write, linked in the order of their turns. */
   #first: Channel | undefined
   #last: Channel | undefined
@@ -48,21 +46,24 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     this.bytes = bytes
     this.isPoll = pollMs !== undefined
     this.pump = createPump(this, endpoint.settings, pollMs, bytes)
-    this.#entries = entries
-    this.#channels = entries.map((_, position) => new Channel(this, position))
+    this.#channels = entries.map((entry, position) => new Channel(this, position, entry))
     this.#openCount = entries.length
   }
 
   get isPending(): boolean {
-    return this.#channels.some(({ stream, isFinishing }) => stream?.isPending ?? !isFinishing)
+    return this.#channels.some(({ isPending }) => isPending)
   }
 
   get hasNews(): boolean {
-    return this.#channels.some(({ stream, isFinishing }) => stream?.hasNews ?? isFinishing)
+    return this.#channels.some(({ stream, isPending }) => !isPending && (stream?.hasNews ?? true))
   }
 
   get isFull(): boolean {
     return this.#channels.some(({ stream }) => stream?.isFull)
+  }
+
+  failPending(error: Error): void {
+    for (const channel of this.#channels) if (channel.isPending) channel.fail(error)
   }
 
   opening(): Uint8Array {
@@ -70,11 +71,9 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   }
 
   onOpened(): void {
-    const entries = this.#entries
-    this.#entries = []
     this.#forgetSignal = onAbort(this.endpoint.settings.signal, () => this.pump.finish('aborted'))
     for (const channel of this.#channels) {
-      if (!channel.isFinishing) void channel.resolve(entries[channel.position] as ChannelEntry)
+      if (!channel.isFinishing) void channel.resolve()
     }
   }
 

@@ -19,10 +19,12 @@ const MAX_PENDING_MS = 5000
 export interface PollProgress {
   /** A replay, a snapshot or a resolver has not finished. */
   readonly isPending: boolean
-  /** Something other than an empty replay was written. */
+  /** Something other than an empty replay was written. If `isPending`, by a channel that is not. */
   readonly hasNews: boolean
   /** The size limit of a poll was reached. */
   readonly isFull: boolean
+  /** Only for channels: fails those that are pending, so that their client retries them with backoff. */
+  failPending?(error: Error): void
 }
 
 /** Creates the pump of a response, which is a poll unless `pollMs` is undefined. */
@@ -77,6 +79,11 @@ class Poll implements Source {
       this.#cancelTimer = after(Math.ceil(remainingMs), this.#wake)
       return undefined
     }
+    if (this.#source.isPending) {
+      const error = new Error(`the channel held up a poll for ${MAX_PENDING_MS} ms`)
+      this.#source.failPending?.(Object.assign(error, { code: 'resolver_timeout' }))
+      return this.next()
+    }
     this.#isOver = true
     return this.#comment(pollEnd(this.#source.isFull ? 'more' : 'done', openMs))
   }
@@ -97,7 +104,7 @@ class Poll implements Source {
   /** How long after its start the response ends, as things stand. */
   #dueMs(): number {
     const { isPending, hasNews, isFull } = this.#source
-    if (isPending) return hasNews ? MAX_PENDING_MS : Infinity
+    if (isPending) return hasNews && this.#source.failPending ? MAX_PENDING_MS : Infinity
     if (isFull) return 0
     return hasNews ? Math.min(this.#waitMs, MIN_POLL_MS) : this.#waitMs
   }

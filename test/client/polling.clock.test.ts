@@ -110,6 +110,42 @@ describe.each(['everything', 'body'] as const)('behind a proxy that buffers %s',
 })
 
 describe('longPolling', () => {
+  test('fails a channel that holds up the events of others, and says so', async () => {
+    const site = new ChannelSite()
+    const onError = vi.fn()
+    const onRetry = vi.fn()
+    site.options = { onError }
+    site.resolve = (name) => (name === 'slow' ? new Promise(() => {}) : { bus: site.rooms.get(name) })
+    site.say('busy')
+    const events = site.connect({ longPolling: true, fetch: faultyFetch(buffering(site.handle)) })
+    const busy = new Recording(connectBus(events.channel('busy'), { lastEventId: 0 }))
+    connectBus(events.channel('slow'), { onRetry })
+    await pass(5100)
+    expect(busy.data).toEqual(['busy'])
+    expect(onError.mock.calls).toMatchObject([[{ code: 'resolver_timeout' }, 'slow']])
+    expect(onRetry.mock.calls).toMatchObject([[{ error: { code: 'channel_failed' } }]])
+  })
+
+  test('waits for a slow snapshot after a resync', async () => {
+    const site = new Site()
+    site.options = {
+      snapshot: () => new Promise((resolve) => setTimeout(resolve, 7000, { data: 7, lastEventId: 0 })),
+    }
+    const reader = site.read({ lastEventId: 'other:1', longPolling: true })
+    await pass(8000)
+    expect(reader.shown).toEqual(['state_resync_required', 'snapshot', 'replay_complete'])
+  })
+
+  test('does not spin if a cache responds at once', async () => {
+    const site = new Site()
+    const headers = { 'content-type': 'text/event-stream' }
+    site.proxy = () => () =>
+      new Response(site.requests.length < 50 ? ': poll\n\n: poll done 250\n\n' : '', { headers })
+    site.read({ longPolling: true })
+    await pass(1000)
+    expect(site.requests).toHaveLength(5)
+  })
+
   test('true polls from the start, in responses of bounded size', async () => {
     const site = new Site()
     const sizes: number[] = []
