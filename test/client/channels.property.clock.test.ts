@@ -34,6 +34,7 @@ const step = fc.oneof(
 const scenario = fc.record({
   steps: fc.array(step, { maxLength: 30, size: 'max' }),
   faults: faultPlans(),
+  endsAtOnce: fc.boolean(),
   ringSize: fc.constantFrom(1, 8, 1000),
   maxQueued: fc.integer({ min: 1, max: 16 }),
 })
@@ -70,7 +71,7 @@ test.each(Object.keys(PATHS))(
   { timeout: 4 * PROPERTY_TIMEOUT },
   (path) =>
     fc.assert(
-      fc.asyncProperty(scenario, async ({ steps, faults, ...busOptions }) => {
+      fc.asyncProperty(scenario, async ({ steps, faults, endsAtOnce, ...busOptions }) => {
         const site = new ChannelSite(busOptions)
         const snapshot = createProjection(site.rooms.get('with a snapshot'), counter)
         site.resolve = (name) => {
@@ -114,8 +115,13 @@ test.each(Object.keys(PATHS))(
               site.options = { signal: connection.signal }
             }
           }
-          for (const name of ROOMS) site.rooms.get(name).end()
           for (const reader of readers) void reader.read(Infinity)
+          if (!endsAtOnce) {
+            const hasCaughtUp = ({ frames }: Reader) => frames.some(({ type }) => type === 'replay_complete')
+            for (let turn = 0; turn < 100 && !readers.every(hasCaughtUp); turn++) await pass(10_000)
+            expect(readers.filter((reader) => !hasCaughtUp(reader))).toEqual([])
+          }
+          for (const name of ROOMS) site.rooms.get(name).end()
           await pass(0)
           for (let turn = 0; turn < 100 && !readers.every(({ isDone }) => isDone); turn++) await pass(10_000)
 
@@ -129,7 +135,6 @@ test.each(Object.keys(PATHS))(
             expect(reader.isDone).toBe(true)
             check(reader)
             const types = reader.frames.map(({ type }) => type)
-            if (types.includes('channel')) expect(types).toContain('replay_complete')
             // A gap must have a reason.
             const mayHaveGap = (published.get(reader.room)?.length as number) > busOptions.ringSize
             if (!mayHaveGap) expect(types).not.toContain('state_resync_required')
