@@ -52,9 +52,9 @@ export function answerSse(
   // Without cursor blocks, a client could miss the events between two polls.
   const pollMs = settings.cursor && settings.cursorBlocks ? request.pollMs : undefined
   const client = {
-    ...readClientCursor(lastEventId, bus.epoch, options.view),
     isPoll: pollMs !== undefined,
     wantsEphemeral: request.param(EPHEMERAL_PARAM) === '1',
+    ...readClientCursor(lastEventId, bus.epoch, options.view),
   }
   const queueSize = maxQueuedParam === undefined ? null : request.query.get(maxQueuedParam)
   const isBad = queueSize !== null && !isQueueSize(queueSize)

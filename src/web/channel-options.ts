@@ -104,14 +104,8 @@ export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSet
   if ((source as SseStreamOptions).format !== undefined) throw new TypeError('a channel cannot have a format')
   const { snapshot, view, filter, from, signal, label, onOpen, onClose } = source
   const own = { snapshot, view, filter, from, signal, label, onOpen, onClose }
-  if (Object.values(own).some((value) => value !== undefined)) return settingsOf(own, closeTimeoutMs)
-  if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = settingsOf(own, closeTimeoutMs)
+  const create = () => checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })
+  if (Object.values(own).some((value) => value !== undefined)) return create()
+  if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = create()
   return plainSettings
-}
-
-function settingsOf(own: SseStreamOptions, closeTimeoutMs: number): StreamSettings {
-  const settings = checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })
-  // V8 in Node 20 creates a hidden class for each object that starts with a spread and adds properties, as `settings` does.
-  // That costs 500 bytes per channel, and an inline cache miss on every read. Copies made this way share one class.
-  return Object.assign({}, settings)
 }

@@ -41,6 +41,7 @@ export class Channel implements Outlet {
   readonly #entry: ChannelEntry
   /** Markers and frames that precede whatever the stream has. */
   #prelude: Uint8Array[] | undefined
+  #isFiltered = false
   #isCursorDue = false
   #cancelTimeout: (() => void) | undefined
 
@@ -81,6 +82,7 @@ export class Channel implements Outlet {
 
   /** Moves the client's cursor past filtered events, as the heartbeat of a stream does. */
   refreshCursor(): void {
+    if (!this.#isFiltered) return
     this.#isCursorDue = true
     this.wake()
   }
@@ -129,8 +131,9 @@ export class Channel implements Outlet {
     const [, cursor, wantsEphemeral = false] = this.#entry
     const { endpoint, bytes, isPoll } = this.#host
     const settings = checkSource(source, endpoint.settings)
-    // The spread comes last, so that all clients share a hidden class: see `settingsOf`.
+    // The spread comes last, so that all clients share a hidden class: see `checkSettings`.
     const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
+    this.#isFiltered = source.filter !== undefined
     const endAtOnce = (reason: EndReason, why?: unknown) => {
       const frame = errorFrame(why)
       if (frame) this.#write(bytes.encode(markerBlock('open') + controlBlock(frame)))

@@ -46,6 +46,8 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   readonly #streams: OpenStreams
   readonly #settings: StreamSettings
   readonly #client: StreamClient
+  /** Copied from `#client`, which a delivery would otherwise have to fetch from memory. */
+  readonly #isPoll: boolean
   readonly #bytes: Bytes
   readonly #encoder: FrameEncoder
   readonly #reader: SubscriptionReader | SnapshotReader
@@ -109,6 +111,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     this.#streams = OpenStreams.of(bus, hooks)
     this.#settings = settings
     this.#client = client
+    this.#isPoll = client.isPoll
     this.#bytes = bytes
     this.#encoder = new FrameEncoder(hooks, settings, bytes)
     this.#startId = this.#reader.subscription.lastDeliveredId
@@ -126,7 +129,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   }
 
   get isFull(): boolean {
-    return this.#client.isPoll && this.pump.bytes >= MAX_POLL_BYTES
+    return this.#isPoll && this.pump.bytes >= MAX_POLL_BYTES
   }
 
   /** See `OpenStreams`. */

@@ -141,7 +141,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
 
   #refreshCursors(): void {
     this.#cursorsRefreshedAt = now()
-    for (const channel of this.#channels) if (channel.stream) channel.refreshCursor()
+    for (const channel of this.#channels) channel.refreshCursor()
   }
 
   #selectorOf({ position }: Channel): Uint8Array {
