@@ -112,8 +112,8 @@ export function serveSse<Events = AnyEvents>(
  * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Resolves and
  * rejects like `serveSse`.
  */
-export function serveChannels<Events = AnyEvents>(
-  resolve: ChannelResolver<Events>,
+export function serveChannels(
+  resolve: ChannelResolver,
   req: NodeRequest,
   res: NodeResponse,
   options: ServeChannelsOptions = {},
@@ -123,7 +123,7 @@ export function serveChannels<Events = AnyEvents>(
     req,
     res,
     () => check('resolve', resolve, 'function'),
-    (request) => answerChannels(resolve as ChannelResolver, request, openBody, options, nodeBytes),
+    (request) => answerChannels(resolve, request, openBody, options, nodeBytes),
   )
 }
 

@@ -29,11 +29,10 @@ export interface ChannelSource<Events = AnyEvents>
  * Decides what a client gets for a name, which is untrusted text of 1 to 1,024 characters. Called for every channel on every
  * connection. Undefined, null or false refuses the channel.
  */
-export type ChannelResolver<Events = AnyEvents> = (
-  name: string,
-) => Resolution<Events> | PromiseLike<Resolution<Events>>
+export type ChannelResolver = (name: string) => Resolution | PromiseLike<Resolution>
 
-type Resolution<Events> = ChannelSource<Events> | undefined | null | false
+// biome-ignore lint/suspicious/noExplicitAny: each channel may have events of another type.
+type Resolution = ChannelSource<any> | undefined | null | false
 
 export interface ServeChannelsOptions
   extends Pick<

@@ -48,19 +48,13 @@ export function sseResponse<Events = AnyEvents>(
  *
  * Rejects only for an invalid argument, with a `TypeError` or `RangeError`.
  */
-export async function channelsResponse<Events = AnyEvents>(
-  resolve: ChannelResolver<Events>,
+export async function channelsResponse(
+  resolve: ChannelResolver,
   request: Request,
   options: ServeChannelsOptions = {},
 ): Promise<Response> {
   const openBody = () => request.body
-  const answer = answerChannels(
-    resolve as ChannelResolver,
-    sseRequestOf(request),
-    openBody,
-    options,
-    webBytes,
-  )
+  const answer = answerChannels(resolve, sseRequestOf(request), openBody, options, webBytes)
   return responseOf('then' in answer ? await answer : answer, request)
 }
 
