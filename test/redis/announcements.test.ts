@@ -93,6 +93,21 @@ describeOnRedis('announcements', () => {
     }
   })
 
+  it('carry ephemeral events within their database only', async () => {
+    const server = shared()
+    const [a, b] = await pair(server.url)
+    const elsewhere = await node(`${server.url}/2`)
+    const heard: string[] = []
+    b.bus.subscribe({ onEphemeral: ({ type }) => heard.push(type) })
+    elsewhere.bus.publishEphemeral({ type: 'elsewhere' })
+    await elsewhere.bus.catchUp()
+    for (const message of ['~0 ', '~0 x {', '~0 x null', '~0 x {"type":"stream_ended"}'])
+      await server.call('SPUBLISH', KEY, message)
+    a.bus.publishEphemeral({ type: 'typing' })
+    await until(() => heard.length > 0)
+    expect(heard).toEqual(['typing'])
+  })
+
   it('show that an older copy has taken over, even if it has as many events again', async () => {
     withoutSweep()
     const server = shared()

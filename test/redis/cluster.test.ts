@@ -10,6 +10,7 @@ import { RedisCluster } from '../support/redis-cluster.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
 import { Follower, last, publish } from '../support/shared-bus.ts'
+import { until } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -41,6 +42,10 @@ describeOnRedis('Redis Cluster', () => {
       const events = []
       for (const { bus } of nodes) events.push(...(await publish(bus, 2)))
       for (const follower of followers) expect((await follower.upTo(last(events))).events).toEqual(events)
+      const onEphemeral = vi.fn()
+      for (const { bus } of nodes) bus.subscribe({ onEphemeral })
+      for (const { bus } of nodes) bus.publishEphemeral({ type: 'typing' })
+      await until(() => onEphemeral.mock.calls.length === nodes.length ** 2)
       expect(nodes.flatMap(({ reports }) => reports)).toEqual([])
     }
     for (const primary of await cluster.primaries()) expect(await primary.call('DBSIZE')).toBeGreaterThan(0)

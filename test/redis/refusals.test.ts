@@ -47,6 +47,18 @@ describeOnRedis('a Redis user', () => {
       },
     )
 
+    it.each(['resetchannels', '-spublish'])(
+      'is told once that ephemeral events stay local, given %s',
+      async (rule) => {
+        const { client } = await user('&*', rule)
+        const { bus, reports } = await node('', { client })
+        for (const data of [1, 2]) bus.publishEphemeral({ type: 'typing', data })
+        await publish(bus, 1)
+        const error = { ...DENIED, message: expect.stringContaining('+@pubsub') }
+        expect(reports).toMatchObject([{ type: 'event_rejected', reason: 'not_stored', error }])
+      },
+    )
+
     it('who may not announce is heard by those who listen for announcements', async () => {
       const { client } = await user('&*', '-spublish')
       const follower = new Follower((await node(shared().url)).bus)

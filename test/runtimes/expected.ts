@@ -86,6 +86,7 @@ export const SCENARIO = {
     during: 1,
     after: 0,
   },
+  channels: { blocks: ['poll', 'open', 'refused', 'e:5', 'poll done'], left: 0 },
 }
 
 export const SERVED = {

@@ -25,6 +25,7 @@ export async function scenario({ root, sse, lastEventId, web }) {
     cursors: cursors(lastEventId),
     response: await response(root, web),
     stream: await stream(root, web),
+    channels: await channels(root, web),
   }
 }
 
@@ -243,6 +244,16 @@ async function stream(root, { sseResponse }) {
   const during = bus.subscriberCount
   await cut.cancel()
   return { opening, event, goodbye, during, after: bus.subscriberCount }
+}
+
+/** The marker, ID or poll comment of each block. */
+async function channels(root, { channelsResponse }) {
+  const bus = busOfFive(root.EventBus)
+  const init = { method: 'POST', headers: { 'sse-poll': '0' }, body: '[["mine","e:4"],["yours"]]' }
+  const resolve = (name) => name === 'mine' && { bus }
+  const text = await (await channelsResponse(resolve, new Request('http://localhost/', init))).text()
+  const blocks = text.match(/(?<=^event: channel\ndata: )[a-z]+|(?<=^id: ).+|(?<=^: )poll( done)?/gm)
+  return { blocks, left: bus.subscriberCount }
 }
 
 /** What arrives until the text ends with `end`; without one, to the end of the stream. */
