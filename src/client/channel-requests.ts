@@ -15,11 +15,6 @@ export class ChannelRequests extends StreamRequests {
     this.#entries = entries
   }
 
-  /** Neither method changes anything on the server. */
-  override get isSafe(): boolean {
-    return true
-  }
-
   protected override complete(url: string, init: RequestInit): [url: string, init: RequestInit] {
     const list = JSON.stringify(this.#entries())
     const withList = withQueryParam(url, CHANNELS_PARAM, list)

@@ -76,7 +76,6 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
     throw new RangeError("method must be 'GET' or 'POST'")
   }
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted } = checkStreamOptions(options)
-  checkBusStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)
   const checkRequests = () => void new StreamRequests(url, options)
   if (!isOnServer) checkRequests()

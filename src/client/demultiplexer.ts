@@ -13,8 +13,8 @@ import { callSafely } from './call-safely.ts'
 import { ChannelRequests } from './channel-requests.ts'
 import type { ChannelHub, ChannelMember } from './channel-stream.ts'
 import type { ConnectBusOptions, SseOpen } from './options.ts'
-import { Polling } from './polling.ts'
-import { ResumingStream } from './stream.ts'
+import { ResumingStream, type StreamKind } from './stream.ts'
+import { busStreamKind } from './stream-source.ts'
 
 /** Channels that join within this time share a request. Each channel adds a millisecond, since the server resolves them all. */
 const JOIN_DELAY_MS = 10
@@ -32,7 +32,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   readonly #url: string | URL
   readonly #options: ConnectBusOptions
   /** Outlives a connection that closes for lack of channels, with what it has learned about the path. */
-  readonly #polling: Polling
+  readonly #kind: StreamKind<never>
   /** Every channel whose stream is not over. */
   readonly #channels = new Set<ChannelMember>()
   readonly #wanted = new Set<ChannelMember>()
@@ -56,7 +56,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   constructor(url: string | URL, options: ConnectBusOptions) {
     this.#url = url
     this.#options = options
-    this.#polling = new Polling(options.longPolling)
+    this.#kind = { ...busStreamKind(options, true), isMultiplexed: true, createReader: () => this }
   }
 
   get retryMs(): number | undefined {
@@ -157,14 +157,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
             if (this.#wanted.has(channel)) channel.onConnectionRetry(retry)
         },
       },
-      {
-        isBus: true,
-        hasNotFoundGrace: true,
-        canPoll: true,
-        isMultiplexed: true,
-        polling: this.#polling,
-        createReader: () => this,
-      },
+      this.#kind,
     )
     this.#stream = stream
     const onEnded = (error?: unknown) => {

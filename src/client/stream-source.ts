@@ -1,9 +1,11 @@
 /** Opens a stream on a URL or on a channel. A program that uses no channels does not bundle their code. */
 
 import type { BaseStream, ReaderFactory } from './base-stream.ts'
+import { joinBudget } from './connection-budget.ts'
 import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
+import { Polling } from './polling.ts'
 import { StreamRequests } from './requests.ts'
-import { ResumingStream } from './stream.ts'
+import { ResumingStream, type StreamKind } from './stream.ts'
 
 /** One channel of `connectChannels`. Pass it in place of a URL. It holds nothing until a stream reads it. */
 export interface Channel {
@@ -35,12 +37,25 @@ export function openBusStream<T>(
   const opener = openerOf(source)
   if (opener) return opener.open(options, createReader)
   const requests = new StreamRequests(source as string | URL, options, true)
-  return new ResumingStream(requests, options, {
+  return new ResumingStream(requests, options, { ...busStreamKind(options, requests.isSafe), createReader })
+}
+
+/**
+ * What `connectBus`, `createStore` and channels add to a stream. Unless repeating its request is safe, it never polls: a POST
+ * every second might cost money. Throws `TypeError` naming the option.
+ */
+export function busStreamKind(
+  options: ConnectBusOptions,
+  isSafe: boolean,
+): Omit<StreamKind<never>, 'createReader'> {
+  const { onEphemeral, longPolling, limitConnections } = checkBusStreamOptions(options)
+  return {
     isBus: true,
     hasNotFoundGrace: true,
-    canPoll: true,
-    createReader,
-  })
+    onEphemeral,
+    polling: isSafe && longPolling !== false ? new Polling(longPolling) : undefined,
+    joinBudget: isSafe && limitConnections ? joinBudget : undefined,
+  }
 }
 
 /** For a stream that opens later. Throws what `openBusStream` would, and returns a source that the caller cannot change. */

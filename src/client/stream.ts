@@ -17,12 +17,12 @@ import { BaseStream, type ReaderFactory } from './base-stream.ts'
 import { type BlockHandler, BlockParser } from './block-parser.ts'
 import { onBrowserWake, type WakeReason } from './browser-wake.ts'
 import { SseConnection } from './connection.ts'
-import { type BudgetShare, joinBudget, SLOW_POLL_MS, UNLIMITED } from './connection-budget.ts'
+import { type BudgetShare, type joinBudget, SLOW_POLL_MS, UNLIMITED } from './connection-budget.ts'
 import { SseHttpError } from './errors.ts'
 import type { EndDetails } from './last-frame.ts'
-import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
+import { type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
 import { onPathAlive } from './path-probe.ts'
-import { Polling } from './polling.ts'
+import type { Polling } from './polling.ts'
 import type { StreamRequests } from './requests.ts'
 import { RetryPolicy } from './retry-policy.ts'
 
@@ -31,12 +31,13 @@ export interface StreamKind<T> {
   readonly isBus: boolean
   /** Whether `notFoundGraceMs` applies. It does not for a protocol in which 404 has a meaning of its own. */
   readonly hasNotFoundGrace?: boolean
-  /** Reconnecting changes nothing on the server, so the stream may poll. The options of `connectBus` apply. */
-  readonly canPoll?: boolean
   /** The blocks belong to channels, which interpret them. */
   readonly isMultiplexed?: boolean
-  /** What earlier streams have learned about the path. */
-  readonly polling?: Polling
+  /** Without it, the stream never falls back to long polling. */
+  readonly polling?: Polling | undefined
+  /** Without it, the stream always has a connection to itself. */
+  readonly joinBudget?: typeof joinBudget | undefined
+  readonly onEphemeral?: ConnectBusOptions['onEphemeral']
   readonly createReader: ReaderFactory<T>
 }
 
@@ -49,8 +50,6 @@ export class ResumingStream<T> extends BaseStream<T> {
   readonly #requests: StreamRequests
   readonly #kind: StreamKind<T>
   readonly #retries: RetryPolicy
-  /** Undefined if the stream never polls. */
-  readonly #polling: Polling | undefined
   #share: BudgetShare = UNLIMITED
   /** The present connection, or the one that was lost last. */
   #connection: SseConnection | undefined
@@ -63,20 +62,16 @@ export class ResumingStream<T> extends BaseStream<T> {
   #forgetBrowser = () => {}
 
   /** Throws `TypeError` or `RangeError` naming the option. */
-  constructor(requests: StreamRequests, options: ConnectBusOptions, kind: StreamKind<T>) {
+  constructor(requests: StreamRequests, options: SseOptions, kind: StreamKind<T>) {
     const checked = checkStreamOptions(options)
-    const { onEphemeral, longPolling, limitConnections } = checkBusStreamOptions(kind.canPoll ? options : {})
-    super(checked, requests.startCursor, kind.createReader, onEphemeral)
+    super(checked, requests.startCursor, kind.createReader, kind.onEphemeral)
     this.#requests = requests
     this.#kind = kind
     this.#retries = new RetryPolicy(kind.hasNotFoundGrace ? checked : { ...checked, notFoundGraceMs: 0 })
-    // Repeating a POST every second might cost money.
-    const canPoll = kind.canPoll && requests.isSafe
-    if (canPoll && longPolling !== false) this.#polling = kind.polling ?? new Polling(longPolling)
     this.#forgetSignal = onAbort(checked.signal, this.close)
     if (this.isOver) return
     this.#forgetBrowser = onBrowserWake((reason) => this.#onBrowserWake(reason))
-    if (canPoll && limitConnections) this.#share = joinBudget(requests.url, () => this.#onAllowanceChange())
+    if (kind.joinBudget) this.#share = kind.joinBudget(requests.url, () => this.#onAllowanceChange())
     void this.#run()
   }
 
@@ -131,19 +126,19 @@ export class ResumingStream<T> extends BaseStream<T> {
         await this.#rest(Infinity)
         continue
       }
-      const pollMs = allowance === 'stream' ? this.#polling?.waitMs(this.#hasNewRequest) : 0
+      const pollMs = allowance === 'stream' ? this.#kind.polling?.waitMs(this.#hasNewRequest) : 0
       this.#hasNewRequest = false
       const connection = new SseConnection(this.#requests, this.options, {
         isBus: this.#kind.isBus,
         pollMs,
-        expectsOpening: this.#polling?.isAutomatic === true,
+        expectsOpening: this.#kind.polling?.isAutomatic === true,
         wantsEphemeral: this.onEphemeral !== undefined,
       })
       this.#connection = connection
       const error = await this.#readToEnd(connection)
       if (this.isOver) return
       if (connection.isFinal) return this.end(error)
-      this.#polling?.learnFrom(connection)
+      this.#kind.polling?.learnFrom(connection)
       if (connection.isHandedOver) await this.#restAfter(connection)
       else {
         this.onDisconnected()
@@ -229,8 +224,8 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.buffer.interrupt()
   }
 
-  async #restAfter({ pollResult, responseMs, pollMs, ageMs }: SseConnection): Promise<void> {
-    if (pollResult) {
+  async #restAfter({ pollResult, hasWorked, responseMs, pollMs, ageMs }: SseConnection): Promise<void> {
+    if (pollResult || hasWorked) {
       this.#retries.schedule.restart()
       this.#retries.schedule.isPathInDoubt = false
     }
