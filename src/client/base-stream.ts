@@ -6,8 +6,8 @@
  */
 
 import { EPHEMERAL_EVENT } from '../protocol/stream-params.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { asyncDispose } from '../util/dispose.ts'
-import { callSafely } from './call-safely.ts'
 import { FrameBuffer } from './frame-buffer.ts'
 import type { EndDetails } from './last-frame.ts'
 import type { ConnectBusOptions, SseBlock, SseOpen, StreamOptions } from './options.ts'

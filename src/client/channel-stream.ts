@@ -6,10 +6,10 @@
  */
 
 import type { ChannelEntry, ChannelMarker } from '../protocol/channels.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { now } from '../util/timer.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
-import { callSafely } from './call-safely.ts'
 import { WORKING_MS } from './connection.ts'
 import { type EndDetails, endingOf, type StreamEnding } from './last-frame.ts'
 import type { ConnectBusOptions, SseOpen, StreamOptions } from './options.ts'
@@ -23,7 +23,7 @@ const MAX_CURSOR_LENGTH = 128
 
 /** The shared connection, as a channel sees it. */
 export interface ChannelHub {
-  /** The server's `retry:`, or the option. */
+  /** The server's `retry:`, if it has sent one. */
   readonly retryMs: number | undefined
   /** The channel is wanted from now on. */
   join(channel: ChannelMember): void

@@ -1,5 +1,5 @@
 import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
-import { check, checkName, option } from '../util/check.ts'
+import { checkName, option, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
@@ -124,13 +124,4 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
     return { name, [OPENER]: opener } as Channel
   }
   return { channel, close, [dispose]: close } as ChannelConnection
-}
-
-/** Ignoring one of these would silently drop credentials or a cursor. */
-function rejectOptions(options: object, names: readonly string[], why: string): void {
-  for (const name of names) {
-    if ((check('options', options, 'object') as Record<string, unknown>)[name] !== undefined) {
-      throw new TypeError(`${name} ${why}`)
-    }
-  }
 }

@@ -6,10 +6,10 @@
  */
 
 import { type ChannelEntry, type ChannelMarker, MARKER_EVENT } from '../protocol/channels.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after, now } from '../util/timer.ts'
 import type { BlockReader } from './base-stream.ts'
-import { callSafely } from './call-safely.ts'
 import { ChannelRequests } from './channel-requests.ts'
 import type { ChannelHub, ChannelMember } from './channel-stream.ts'
 import type { ConnectBusOptions, SseOpen } from './options.ts'

@@ -3,11 +3,11 @@
  * No entry exports this file. `./fetch` imports single modules instead, which keeps the SSE parser out of its bundle.
  */
 
+export { callSafely } from '../util/call-safely.ts'
 export { abortError, abortReason, throwIfAborted } from './abort.ts'
 export { backoff } from './backoff.ts'
 export type { BaseStream, BlockReader, BlockReports, SseStream } from './base-stream.ts'
 export { onBrowserWake, type WakeReason } from './browser-wake.ts'
-export { callSafely } from './call-safely.ts'
 export { OVERDUE_INTERVALS } from './connection.ts'
 export { CursorTracker, type ResyncData } from './cursor-tracker.ts'
 export { blockTooLarge, SseHttpError } from './errors.ts'

@@ -5,10 +5,10 @@
  * to repeat at all is for the client to decide.
  */
 
+import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after, now } from '../util/timer.ts'
 import { onBrowserWake } from './browser-wake.ts'
-import { callSafely } from './call-safely.ts'
 import { isFinalStatus } from './refusal.ts'
 import { type ConnectionResult, type RetryOptions, RetrySchedule } from './retry-schedule.ts'
 

@@ -19,6 +19,8 @@
  * - `#judgedId`: the last live event that was queued or filtered. Only later ones are taken.
  */
 
+import { callSafely } from '../util/call-safely.ts'
+import { isThenable } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { onAbort } from '../util/on-abort.ts'
 import type { BusCore } from './bus-core.ts'
@@ -224,13 +226,10 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     if (!onEphemeral || this.closed || this.isBehind || this.#level() >= WARNING_LEVEL) return
     // The filter is user code, and may have ended the subscription.
     if ((filter && !this.passes(event as unknown as BusEvent)) || this.closed) return
-    const report = (error: unknown) => this.#core.report({ type: 'callback_error', error })
-    try {
-      const result: unknown = onEphemeral(event)
-      if (result instanceof Promise) result.catch(report)
-    } catch (error) {
-      report(error)
-    }
+    callSafely(
+      () => onEphemeral(event),
+      (error) => this.#core.report({ type: 'callback_error', error }),
+    )
   }
 
   evict(): void {
@@ -259,7 +258,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       // Callers have looked whether there is a filter, which is cheaper than this call.
       const verdict: unknown = (filter as NonNullable<typeof filter>)(event)
       if (typeof verdict === 'boolean') return verdict
-      if (typeof (verdict as PromiseLike<unknown> | null)?.then !== 'function') return Boolean(verdict)
+      if (!isThenable(verdict)) return Boolean(verdict)
       // A promise is truthy, so an async permission check would let every event through.
       Promise.resolve(verdict).catch(() => {})
       throw new TypeError('filter must be synchronous, but it returned a promise')

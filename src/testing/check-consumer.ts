@@ -1,14 +1,14 @@
 import { type Arbitrary, constantFrom, nat, record } from 'fast-check'
 import { EventBus } from '../core/bus.ts'
 import type { PublishInput } from '../core/event.ts'
-import { check, option, wrongType } from '../util/check.ts'
+import { check, isThenable, option, wrongType } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { type SseStreamOptions, sseResponse } from '../web/index.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
 import { assertProperty, type CheckParameters, nextTurn, type Trial } from './property.ts'
 import { checkArbitrary, faultPlans } from './scenarios.ts'
-import { countOf, isEqual, isThenable, show } from './values.ts'
+import { countOf, isEqual, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 export interface ConsumerSubject<Events extends readonly PublishInput[], Result> {

@@ -1,10 +1,10 @@
 /** Checks what one consumer received against what was published. */
 
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
-import { check, option, wrongType } from '../util/check.ts'
+import { check, isThenable, option, wrongType } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { ConsumerPosition } from './position.ts'
-import { isEqualOverJson, isThenable, show } from './values.ts'
+import { isEqualOverJson, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 /** An event or a control frame. A `snapshot` frame may have the ID of the last event in its state. */

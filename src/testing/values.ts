@@ -49,10 +49,6 @@ export function isEqualOverJson(received: unknown, sent: unknown): boolean {
   }
 }
 
-export function isThenable(value: unknown): boolean {
-  return typeof (value as PromiseLike<unknown> | undefined)?.then === 'function'
-}
-
 function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice(8, -1)
 }

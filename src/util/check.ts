@@ -67,6 +67,19 @@ export function checkSignal(signal: AbortSignal | undefined): void {
   }
 }
 
+export function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
+  return typeof (value as PromiseLike<T> | null | undefined)?.then === 'function'
+}
+
+/** Throws a `TypeError` if one of these options is set. For options that it would be unsafe to ignore. */
+export function rejectOptions(options: object, names: readonly string[], why: string): void {
+  for (const name of names) {
+    if ((check('options', options, 'object') as Record<string, unknown>)[name] !== undefined) {
+      throw new TypeError(`${name} ${why}`)
+    }
+  }
+}
+
 /** One of the `options`, checked; `fallback` where it is left out. */
 export function option<
   O extends object,

@@ -1,7 +1,7 @@
 /** The options of a channel endpoint, and of one of its channels. */
 
 import type { AnyEvents, BusLike } from '../index.ts'
-import { check, option } from '../util/check.ts'
+import { check, option, rejectOptions } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
 
@@ -83,11 +83,11 @@ export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOp
   check('resolve', resolve, 'function')
   warnOfMisspelledOptions(options, ENDPOINT_OPTIONS)
   // Ignoring one of these would show every client everything.
-  for (const name of ['filter', 'snapshot', 'format']) {
-    if ((check('options', options, 'object') as Record<string, unknown>)[name] !== undefined) {
-      throw new TypeError(`${name} is not an option of the connection: see what the resolver may return`)
-    }
-  }
+  rejectOptions(
+    options,
+    ['filter', 'snapshot', 'format'],
+    'is not an option of the connection: see what the resolver may return',
+  )
   const { settings, headers } = checkServerOptions(options)
   const maxChannels = option(options, 'maxChannels', 'number', 1000)
   const onError = option(options, 'onError', 'function')

@@ -6,7 +6,8 @@
 import type { BusLike } from '../index.ts'
 import { type ChannelEntry, type ChannelMarker, markerBlock } from '../protocol/channels.ts'
 import type { EndReason } from '../stream/byte-pump.ts'
-import { checkBus } from '../util/check.ts'
+import { callSafely } from '../util/call-safely.ts'
+import { checkBus, isThenable } from '../util/check.ts'
 import { after } from '../util/timer.ts'
 import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
 import { callUser } from './call-user.ts'
@@ -102,11 +103,7 @@ export class Channel implements Outlet {
 
   fail(error: unknown): void {
     this.#end('error', 'failed')
-    try {
-      Promise.resolve(this.#host.endpoint.onError?.(error, this.#entry[0])).catch(() => {})
-    } catch {
-      // There is no other place to report an error of `onError`.
-    }
+    callSafely(() => this.#host.endpoint.onError?.(error, this.#entry[0]))
   }
 
   /** Releases everything, and writes nothing more. */
@@ -197,8 +194,4 @@ export class Channel implements Outlet {
     this.close(reason)
     this.#host.onChannelEnded(reason)
   }
-}
-
-function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
-  return typeof (value as PromiseLike<T> | null | undefined)?.then === 'function'
 }
