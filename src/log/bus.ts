@@ -8,7 +8,6 @@ import { attachHooks } from '../core/bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from '../core/bus-like.ts'
 import type { BusStats } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
-import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import {
   type AnyEvents,
   controlFrame,
@@ -30,17 +29,15 @@ import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { Backend } from './backend.ts'
+import { storedJsonOf } from './entries.ts'
 import { EphemeralRelay } from './ephemeral-relay.ts'
-import { eventTooLarge, invalidLog } from './errors.ts'
+import { invalidLog } from './errors.ts'
 import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
 import { PublishQueue } from './publish-queue.ts'
 import { LogReplay } from './replay.ts'
 import type { SharedLog } from './shared-log.ts'
 import { LogSubscription } from './subscription.ts'
 import { LogTail } from './tail.ts'
-
-/** The beginning of the JSON of an event that has no id yet. */
-const NO_ID = '{"id":0,'
 
 /**
  * Opens a bus on a shared log, and owns the handle from then on: closing the bus closes it, as does a failure to open.
@@ -353,15 +350,15 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     if (this.#tail.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
       return this.#core.reject(rejection('ids_exhausted', draft.type))
     }
-    const json = envelopeJson(draft)
-    const { maxEventBytes } = this.#options
-    // A character takes at most three bytes, so most events need no measuring.
-    if (json.length * 3 > maxEventBytes && sizeOf(draft) > maxEventBytes) {
+    let json: string
+    try {
+      json = storedJsonOf(draft, this.#options.maxEventBytes)
+    } catch (error) {
       this.#core.reject(rejection('too_large', draft.type))
-      throw eventTooLarge(sizeOf(draft), maxEventBytes)
+      throw error
     }
     try {
-      const event = await this.#queue.publish(`{${json.slice(NO_ID.length)}`)
+      const event = await this.#queue.publish(json)
       if (event === undefined) return undefined
       this.#published++
       if (this.#tail.isFollowing) this.#reportAvailable()

@@ -1,10 +1,10 @@
-/** Turns what a driver returns into events and bounds. Another program may have written it, so nothing is taken on trust. */
+/** Converts between events and what a driver stores. Another program may have written that, so nothing is taken on trust. */
 
-import { draftOf, type Rejection, rejection } from '../core/draft.ts'
-import { stamp } from '../core/encoding-cache.ts'
+import { type Draft, draftOf, type Rejection, rejection } from '../core/draft.ts'
+import { envelopeJson, sizeOf, stamp } from '../core/encoding-cache.ts'
 import type { BusEvent } from '../core/event.ts'
 import { cursorText, readCursor } from '../protocol/cursor.ts'
-import { invalidLog } from './errors.ts'
+import { eventTooLarge, invalidLog } from './errors.ts'
 import type { LogBounds, LogEntry } from './shared-log.ts'
 
 /** The entries of an epoch are those that carry its name, and those up to `inheritedId`. */
@@ -12,6 +12,19 @@ export type EpochBounds = Pick<LogBounds, 'epoch' | 'inheritedId'>
 
 export function isOfEpoch(entry: LogEntry, { epoch, inheritedId }: EpochBounds): boolean {
   return entry.epoch === epoch || entry.id <= inheritedId
+}
+
+/** The beginning of the JSON of an event that has no id yet. */
+const NO_ID = '{"id":0,'
+
+/** The JSON of a measured draft, without the ID. Throws a `RangeError` with `code: 'event_too_large'`. */
+export function storedJsonOf(draft: Draft, maxEventBytes: number): string {
+  const json = envelopeJson(draft)
+  // A character takes at most three bytes, so most events need no measuring.
+  if (json.length * 3 > maxEventBytes && sizeOf(draft) > maxEventBytes) {
+    throw eventTooLarge(sizeOf(draft), maxEventBytes)
+  }
+  return `{${json.slice(NO_ID.length)}`
 }
 
 /** An event as every process has it: after a JSON round trip. */

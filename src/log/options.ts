@@ -35,3 +35,10 @@ export function checkLogOptions(options: LogBusOptions) {
   const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
   return { ...shared, timeoutMs, maxEventBytes }
 }
+
+/** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */
+const SPARE_ENTRIES = 1000
+
+export function maxEntriesOf(ringSize: number): number {
+  return ringSize + SPARE_ENTRIES
+}

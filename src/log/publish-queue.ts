@@ -18,14 +18,12 @@ import { runSoon } from '../util/run-soon.ts'
 import { after, now, sleep } from '../util/timer.ts'
 import { retryDelay } from './backend.ts'
 import { checkId, parseEvent } from './entries.ts'
-import type { CheckedLogOptions } from './options.ts'
+import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
 import type { LogTail, Restart } from './tail.ts'
 
 const MAX_BATCH_EVENTS = 500
 /** In characters. A longer event is a batch of its own. */
 const MAX_BATCH_LENGTH = 1_000_000
-/** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */
-const SPARE_ENTRIES = 1000
 /** Events that may wait for an unavailable backend. */
 const MAX_WAITING = 10_000
 
@@ -219,7 +217,7 @@ export class PublishQueue {
     if (publishes[0]?.json === undefined) return log.end(epoch)
     const { ringSize, maxRingBytes: maxBytes } = this.#options
     const events = publishes.map(({ json }) => json as string)
-    return log.append({ epoch, dedupKey, afterId, events, maxEntries: ringSize + SPARE_ENTRIES, maxBytes })
+    return log.append({ epoch, dedupKey, afterId, events, maxEntries: maxEntriesOf(ringSize), maxBytes })
   }
 
   /** The reply serves as a hint, so a publish never depends on the driver's. */

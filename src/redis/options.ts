@@ -1,5 +1,6 @@
 /** The options of a bus on Redis, checked, with every default filled in. */
 
+import { checkTtl } from '../log/expiry.ts'
 import type { LogBusOptions } from '../log/options.ts'
 import { check, checkName, option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -34,8 +35,6 @@ const REDIS_OPTIONS: OptionNames<Omit<RedisBusOptions, keyof LogBusOptions>> = {
 }
 
 const MAX_KEY_LENGTH = 65_536
-/** A renewal may come late. */
-const MIN_TTL_MS = 3000
 
 export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 
@@ -45,13 +44,7 @@ export function checkRedisOptions(options: RedisBusOptions) {
   const client = check('client', check('options', options, 'object').client, 'object')
   checkClient(client)
   const key = fullKey(keyPrefixOf(client) + option(options, 'prefix', 'string', ''), options.key)
-  const ttlMs = option(options, 'ttlMs', 'number', 0, 0)
-  return {
-    client,
-    key,
-    // Redis has no `Infinity`, nor times that are longer than its clock.
-    ttlMs: ttlMs === 0 || ttlMs > Number.MAX_SAFE_INTEGER ? 0 : Math.max(ttlMs, MIN_TTL_MS),
-  }
+  return { client, key, ttlMs: checkTtl(options) }
 }
 
 /** Keys often come from users, so callers need a code to tell a bad one from their own mistakes. */

@@ -1,5 +1,6 @@
 /** The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
 
+import { Renewals } from '../log/expiry.ts'
 import type {
   LogBatch,
   LogBounds,
@@ -9,7 +10,6 @@ import type {
   LogState,
   SharedLog,
 } from '../log/shared-log.ts'
-import { after, settlesWithin } from '../util/timer.ts'
 import { Deployment } from './deployment.ts'
 import { broadcastPrefix, type StreamEntry, toLogEntry } from './entries.ts'
 import { classify } from './errors.ts'
@@ -18,11 +18,6 @@ import { PageSize } from './page-size.ts'
 import { scripts } from './scripts.ts'
 import { RedisStates } from './states.ts'
 import type { WatchedStream } from './watched-stream.ts'
-
-/** So that one renewal may fail, and the next may be late. */
-const RENEWALS_PER_TTL = 3
-/** How long `close` waits for a server that is silent. */
-const LAST_RENEWAL_MS = 1000
 
 type SyncReply = [
   epoch: string,
@@ -38,14 +33,15 @@ export class RedisLog implements SharedLog {
   readonly classify = classify
   readonly #options: CheckedRedisOptions
   readonly #pageSize = new PageSize()
+  readonly #renewals: Renewals
   // Set by `watch`, which is called first.
   #deployment!: Deployment
   #stream!: WatchedStream
   #follower!: LogFollower
-  #cancelRenewal: (() => void) | undefined
 
   constructor(options: CheckedRedisOptions) {
     this.#options = options
+    this.#renewals = new Renewals(options.ttlMs, () => this.#renew())
   }
 
   watch(follower: LogFollower): void {
@@ -84,10 +80,7 @@ export class RedisLog implements SharedLog {
     }
     this.#stream.onSync(bounds)
     this.#link?.reader.include(this.#stream)
-    if (ttlMs > 0 && !this.#cancelRenewal) {
-      this.#states.renew()
-      this.#renewLater()
-    }
+    if (this.#renewals.start()) this.#states.renew()
     return bounds
   }
 
@@ -140,12 +133,7 @@ export class RedisLog implements SharedLog {
   }
 
   async close(): Promise<void> {
-    const wasRenewing = this.#cancelRenewal !== undefined
-    this.#cancelRenewal?.()
-    // A sync in flight must not start the renewals again.
-    this.#cancelRenewal = () => {}
-    // The time to live counts from now.
-    if (wasRenewing) await settlesWithin(LAST_RENEWAL_MS, this.#renew())
+    await this.#renewals.stop()
     this.#deployment.unwatch(this.#stream, this.#follower)
   }
 
@@ -157,18 +145,10 @@ export class RedisLog implements SharedLog {
     return new RedisStates(this.#deployment, this.#options.key, this.#options.ttlMs)
   }
 
-  #renewLater(): void {
-    this.#cancelRenewal = after(Math.floor(this.#options.ttlMs / RENEWALS_PER_TTL), () => {
-      void this.#renew()
-      this.#renewLater()
-    })
-  }
-
-  /** Never rejects. After an outage, the next sync renews the stream. */
-  async #renew(): Promise<void> {
+  #renew(): Promise<unknown> {
     const { key, ttlMs } = this.#options
     this.#states.renew()
-    await this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`]).catch(() => {})
+    return this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`])
   }
 
   #run(operation: 'sync' | 'end', ...args: (string | number)[]): Promise<unknown> {

@@ -1,0 +1,27 @@
+/** Lets drivers share connections between clients that have the same settings. */
+
+const serials = /* @__PURE__ */ new WeakMap<object, number>()
+let lastSerial = 0
+
+/**
+ * Returns the same text for equal settings. Data compares by value. Functions, instances of classes and objects with methods
+ * of a credentials provider compare by identity, since their behavior is unknown. Keys named `ignored` do not count.
+ */
+export function identityOfSettings(settings: unknown, ignored?: string): string {
+  const comparable = (value: unknown): unknown => {
+    if (Object(value) !== value) return value
+    if (value instanceof Uint8Array) return value.join()
+    if (Array.isArray(value)) return value.map(comparable)
+    const object = value as object
+    const isData = Object.getPrototypeOf(object) === Object.prototype
+    // A provider's methods may depend on `this`.
+    if (isData && !('credentials' in object || 'subscribe' in object)) {
+      return Object.entries(object).flatMap(([name, part]) =>
+        name === ignored ? [] : [name, comparable(part)],
+      )
+    }
+    if (!serials.has(object)) serials.set(object, ++lastSerial)
+    return { serial: serials.get(object) }
+  }
+  return JSON.stringify(comparable(settings))
+}
