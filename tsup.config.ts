@@ -12,6 +12,7 @@ const entry = {
   acp: 'src/acp/index.ts',
   log: 'src/log/index.ts',
   redis: 'src/redis/index.ts',
+  postgres: 'src/postgres/index.ts',
   sqlite: 'src/sqlite/index.ts',
   mcp: 'src/mcp/index.ts',
   router: 'src/router/index.ts',
@@ -39,7 +40,7 @@ export default defineConfig({
   format: ['esm', 'cjs'],
   target: 'es2022',
   platform: 'neutral',
-  loader: { '.lua': 'text' },
+  loader: { '.lua': 'text', '.sql': 'text' },
   external: [/^node:/],
   // The package asks for nothing to be installed: the one parser it stands on is in `client`, with its notice.
   noExternal: ['eventsource-parser'],

@@ -1,10 +1,10 @@
 import { defineConfig } from 'vitest/config'
 
-/** A script of Redis is imported as its text, as the build does it. */
-const lua = {
-  name: 'lua',
+/** Lua and SQL files are imported as their text, as in the build. */
+const scripts = {
+  name: 'scripts',
   transform: (code: string, id: string) =>
-    id.endsWith('.lua') ? `export default ${JSON.stringify(code)}` : undefined,
+    /\.(lua|sql)$/.test(id) ? `export default ${JSON.stringify(code)}` : undefined,
 }
 
 /** Real clients through hundreds of cuts, and processes that die: seconds each. */
@@ -19,8 +19,8 @@ const OTHER_FOLDERS = 'test/{package,runtimes,demo,hosts,agents}/**'
  */
 const CLOCK_TESTS = 'test/**/*.clock.test.ts'
 
-/** Files that start `redis-server`. */
-const REDIS_TESTS = ['test/{redis,compatibility}/**', 'test/**/*redis.test.ts']
+/** Files that start Redis or PostgreSQL. */
+const SERVER_TESTS = ['test/{redis,postgres,compatibility}/**', 'test/**/*{redis,postgres}.test.ts']
 
 /** Files that take about three seconds or more. */
 const SLOW_TESTS = [
@@ -37,11 +37,11 @@ const SLOW_TESTS = [
 const excludedFromUnit = (mode: string): string[] => [
   OTHER_FOLDERS,
   LONG_FETCH_TESTS,
-  ...(mode === 'fast' ? [...REDIS_TESTS, ...SLOW_TESTS] : []),
+  ...(mode === 'fast' ? [...SERVER_TESTS, ...SLOW_TESTS] : []),
 ]
 
 export default defineConfig(({ mode }) => ({
-  plugins: [lua],
+  plugins: [scripts],
   test: {
     // Vitest leaves one core free by default: of two, that is half. Many tests wait for a server most of the time.
     maxWorkers: '100%',

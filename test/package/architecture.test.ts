@@ -23,6 +23,7 @@ const MAY_IMPORT: Record<string, string[]> = {
   acp: [...FOUNDATION, 'last-event-id', 'session', 'web', 'client'],
   log: FOUNDATION,
   redis: [...FOUNDATION, 'log'],
+  postgres: [...FOUNDATION, 'log'],
   sqlite: FOUNDATION,
   router: FOUNDATION,
   fetch: [...FOUNDATION, 'client'],

@@ -36,6 +36,7 @@ const SURFACE: Record<string, string[]> = {
   '/session': ['ResumableSession', 'SessionRegistry', 'wsTransport'],
   '/acp': ['AcpClientError', 'createAcpBridge', 'createAcpHttpStream', 'createAcpWebSocketStream'],
   '/log': ['BackendUnavailableError', 'createLogBus'],
+  '/postgres': ['BackendUnavailableError', 'POSTGRES_SCHEMA_SQL', 'createPostgresBus'],
   '/redis': ['BackendUnavailableError', 'createRedisBus'],
   '/sqlite': ['SqliteBusError', 'createSqliteBus'],
   '/mcp': ['EventRejectedError', 'createEventStore'],

@@ -22,7 +22,7 @@ const programs = [
     name,
     spec,
     folder: folderOf('.servers', name),
-    binary: spec.split('=')[0],
+    binary: spec.split('=')[0].replace('postgresql', 'postgres'),
   })),
 ]
 

@@ -13,14 +13,16 @@ const manifest = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json
 /** `node-22` and so on: the newest Node.js of that version. */
 export const NODES = manifest.nodes.map((version) => `node-${version}`)
 
+/** The other packages are named after their programs. */
+const programOf = (spec: string) => spec.split('=')[0]?.replace('postgresql', 'postgres')
+
 const BINARIES = new Map([
   ['bun', 'node_modules/@oven/bun-linux-x64/bin/bun'],
   ['deno', 'node_modules/@deno/linux-x64-glibc/deno'],
   ['workerd', 'node_modules/@cloudflare/workerd-linux-64/bin/workerd'],
   ...manifest.nodes.map((version) => [`node-${version}`, `node_modules/.nodes/${version}/bin/node`] as const),
-  // Each of these packages is named after its program.
   ...Object.entries(manifest.servers).map(
-    ([name, spec]) => [name, `node_modules/.servers/${name}/bin/${spec.split('=')[0]}`] as const,
+    ([name, spec]) => [name, `node_modules/.servers/${name}/bin/${programOf(spec)}`] as const,
   ),
 ])
 

@@ -12,7 +12,7 @@ const HERE = fileURLToPath(new URL('..', import.meta.url))
 /** Within `node_modules`, so that programs find the packages that are not bundled. */
 const CACHE = join(HERE, '..', 'node_modules', '.cache', 'resumable-bus')
 /** Bundling them takes longer than the rest of a program. */
-const EXTERNAL = ['redis', 'ioredis', 'libsql']
+const EXTERNAL = ['redis', 'ioredis', 'libsql', 'pg']
 
 /**
  * The bundles that this worker has made, by the paths of their programs. Test files share a worker, so a bundle stays for the
@@ -38,7 +38,7 @@ async function bundle(path: string): Promise<string> {
     format: 'cjs',
     target: 'node20',
     external: EXTERNAL,
-    loader: { '.lua': 'text' },
+    loader: { '.lua': 'text', '.sql': 'text' },
     logLevel: 'error',
   })
   // Another worker may be starting the same program.

@@ -2,7 +2,8 @@
 
 import { Cluster, type ClusterOptions } from 'ioredis'
 import { createCluster } from 'redis'
-import { freePort, RedisServer } from './redis-server.ts'
+import { freePort } from './free-port.ts'
+import { RedisServer } from './redis-server.ts'
 import { untilAsync } from './until.ts'
 
 const HOST = '127.0.0.1'

@@ -5,11 +5,11 @@
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createClient } from 'redis'
 import { afterAll, beforeAll, beforeEach, describe, onTestFinished } from 'vitest'
+import { freePort } from './free-port.ts'
 import { within } from './until.ts'
 
 const BINARY = process.env.REDIS_SERVER ?? 'redis-server'
@@ -220,23 +220,5 @@ export class RedisServer {
     // A paused process takes nothing but this.
     child.kill(signal)
     await within(over, `redis-server to end at ${signal}`)
-  }
-}
-
-/** A port that was handed out looks free until its server has started, and while that is down. */
-const handedOut = new Set<number>()
-
-/** Out of the range that the system gives to connections, so that it is still free at a restart. */
-export async function freePort(): Promise<number> {
-  for (;;) {
-    const port = 20_000 + Math.floor(Math.random() * 10_000)
-    const isFree = await new Promise<boolean>((resolve) => {
-      const probe = createServer()
-      probe.once('error', () => resolve(false))
-      probe.listen(port, '127.0.0.1', () => probe.close(() => resolve(true)))
-    })
-    if (!isFree || handedOut.has(port)) continue
-    handedOut.add(port)
-    return port
   }
 }

@@ -1,0 +1,45 @@
+/** Sorts the errors of PostgreSQL into those that pass and those that only an operator can fix. */
+
+import type { LogErrorKind } from '../log/shared-log.ts'
+
+type RefusalCode = 'permission_denied' | 'database_not_found' | 'schema_too_new' | 'backend_unsupported'
+
+/** PostgreSQL refuses something, and will refuse it again. */
+export class PostgresRefusal extends Error {
+  readonly code: RefusalCode
+
+  constructor(code: RefusalCode, message: string, cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause })
+    this.code = code
+  }
+}
+
+const REFUSALS: readonly [sqlState: RegExp, code: RefusalCode, advice: string][] = [
+  [
+    /^42501/,
+    'permission_denied',
+    'the role needs USAGE on the schema resumable_bus, or CREATE on the database to install it',
+  ],
+  [/^28/, 'permission_denied', 'check the user and password of the pool'],
+  [/^3D000/, 'database_not_found', 'create it, or check the settings of the pool'],
+  [/^0A000/, 'backend_unsupported', 'use another server or database'],
+]
+
+/** Gives an error of PostgreSQL a code if it is permanent, and returns any other as it is. */
+export function explain(error: unknown): unknown {
+  const [, code, advice] = REFUSALS.find(([sqlState]) => sqlState.test(sqlStateOf(error))) ?? []
+  return code ? new PostgresRefusal(code, `${(error as Error).message} (${advice})`, error) : error
+}
+
+export function classify(error: unknown): LogErrorKind {
+  if (error instanceof PostgresRefusal || (error as { code?: unknown } | null)?.code === 'invalid_key')
+    return 'fatal'
+  // A connection may fail (08) or be terminated (57P) after the commit.
+  return /^(08|57P|$)/.test(sqlStateOf(error)) ? 'unknown' : 'rejected'
+}
+
+/** Empty for errors that the server did not send, such as `EPIPE`. */
+export function sqlStateOf(error: unknown): string {
+  const { code, severity } = (error ?? {}) as { code?: unknown; severity?: unknown }
+  return severity && typeof code === 'string' ? code : ''
+}

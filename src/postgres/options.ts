@@ -1,0 +1,77 @@
+/** The options of a bus on PostgreSQL, checked, with every default filled in. */
+
+import { utf8 } from '../core/encoding-cache.ts'
+import { checkTtl } from '../log/expiry.ts'
+import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
+import { check, checkName, option } from '../util/check.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { checkPool, type PostgresPool } from './pool.ts'
+
+export interface PostgresBusOptions extends LogBusOptions {
+  /**
+   * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
+   * sent on it, so it may be exhausted or ended.
+   */
+  pool: PostgresPool
+  /**
+   * A pool whose connections support `LISTEN`, if those of `pool` go through a transaction pooler. Default: `pool`. Where `LISTEN`
+   * does not work, the process polls for events and receives no ephemeral events.
+   */
+  listenPool?: PostgresPool | undefined
+  /**
+   * Appended to `prefix`. Buses with the same key share events across all processes. At most 1,024 bytes of valid Unicode
+   * without NUL, including the prefix.
+   */
+  key: string
+  /** A prefix for every key. SQL functions take the key with its prefix. Default: none. */
+  prefix?: string | undefined
+  /**
+   * Milliseconds until the log is deleted after its last bus closes and its last event; at least 3,000. Default: 0 (never). An
+   * open bus renews it three times per period, so a short one costs writes for every open bus.
+   */
+  ttlMs?: number | undefined
+}
+
+const POSTGRES_OPTIONS: OptionNames<Omit<PostgresBusOptions, keyof LogBusOptions>> = {
+  pool: true,
+  listenPool: true,
+  key: true,
+  prefix: true,
+  ttlMs: true,
+}
+
+/** A key and the name of a state must fit into one index entry, and an escaped key into a notification. */
+const MAX_NAME_BYTES = 1024
+/** About 3,000 years. PostgreSQL's timestamps end before `Number.MAX_SAFE_INTEGER` milliseconds have passed. */
+const MAX_TTL_MS = 1e14
+
+export type CheckedPostgresOptions = ReturnType<typeof checkPostgresOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkPostgresOptions(options: PostgresBusOptions) {
+  warnOfMisspelledOptions(options, POSTGRES_OPTIONS)
+  const { pool, listenPool = pool, key } = check('options', options, 'object')
+  const { ringSize, maxRingBytes, maxEventBytes } = checkLogOptions(options)
+  return {
+    pool: checkPool('pool', pool),
+    listenPool: checkPool('listenPool', listenPool),
+    key: checkKey('key', key, option(options, 'prefix', 'string', '')),
+    ttlMs: Math.min(checkTtl(options), MAX_TTL_MS),
+    ringSize,
+    maxRingBytes,
+    maxEventBytes,
+  }
+}
+
+/** Keys often come from users, so callers need a code to tell a bad one from their own mistakes. */
+export function checkKey(option: string, name: string, prefix = ''): string {
+  try {
+    const key = checkName('prefix', prefix + checkName(option, name))
+    if (key.includes('\0')) throw new RangeError(`${option} must not contain NUL`)
+    if (utf8(key).length > MAX_NAME_BYTES)
+      throw new RangeError(`${option} must have at most ${MAX_NAME_BYTES} bytes`)
+    return key
+  } catch (error) {
+    throw Object.assign(error as Error, { code: 'invalid_key' })
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * The part of `pg` that the driver uses. It opens its own connections with the settings of the user's pool. Borrowing them would
+ * deadlock once every client of the pool is in a transaction that waits for a bus.
+ */
+
+import { identityOfSettings } from '../log/settings-identity.ts'
+import { wrongType } from '../util/check.ts'
+import { explain } from './errors.ts'
+
+/** A `Pool` of `pg`. */
+export interface PostgresPool {
+  readonly totalCount: number
+  connect(): unknown
+}
+
+/** Resolves with the rows. Every value is text, whatever type parsers the application has installed. */
+export type Query = (text: string, values?: readonly unknown[]) => Promise<string[][]>
+
+export interface Client {
+  /** The process ID that the server announced. A proxy announces another one. */
+  readonly processID?: number
+  query(config: object): Promise<{ rows: string[][] }>
+  on(event: 'notification', listener: (message: { channel: string; payload: string }) => void): void
+  on(event: 'error', listener: (error: unknown) => void): void
+  release(destroy?: boolean): void
+  unref?(): void
+}
+
+export interface Pool {
+  readonly options: { readonly max: number; readonly password?: unknown }
+  readonly Client: unknown
+  connect(): Promise<Client>
+  end(): Promise<void>
+  on(event: 'connect' | 'error', listener: (client: Client) => void): void
+  listeners(event: 'connect'): ((client: Client) => void)[]
+}
+
+/** A connection or a query that takes longer is given up. */
+const SILENCE_MS = 15_000
+/** Also ends idle connections to a server that went silent, before a request can pick one. */
+const IDLE_MS = 10_000
+
+const AS_TEXT = { getTypeParser: () => String }
+
+/** Throws `TypeError`. */
+export function checkPool(name: string, pool: PostgresPool): Pool {
+  const { options, Client, listeners } = (pool ?? {}) as Partial<Pool>
+  if (options && Client && listeners) return pool as unknown as Pool
+  throw wrongType(name, 'a Pool of pg', pool)
+}
+
+/** Equal for pools whose connections are interchangeable. */
+export function identityOf(pool: Pool): string {
+  return identityOfSettings([settingsOf(pool), pool.listeners('connect')])
+}
+
+/** A new pool with the same settings and `connect` listeners, and at most `max` connections. */
+export function copyOf(pool: Pool, max: number): Pool {
+  const copy = new (baseClassOf(pool))({
+    fallback_application_name: 'resumable-bus',
+    ...settingsOf(pool),
+    min: 0,
+    max: Math.min(max, pool.options.max),
+    connectionTimeoutMillis: SILENCE_MS,
+    query_timeout: SILENCE_MS,
+    idleTimeoutMillis: IDLE_MS,
+    allowExitOnIdle: true,
+    binary: false,
+  })
+  // Without listeners, a lost connection would crash the process. The query on it rejects anyway.
+  copy.on('error', () => {})
+  copy.on('connect', (client) => client.on('error', () => {}))
+  for (const listener of pool.listeners('connect')) copy.on('connect', listener)
+  return copy
+}
+
+/** Rejects with a `PostgresRefusal` if the failure is permanent. So does the result of `queryOn`. */
+export function connect(pool: Pool): Promise<Client> {
+  return pool.connect().catch((error) => Promise.reject(explain(error)))
+}
+
+export function queryOn(client: Client): Query {
+  // Unnamed statements, which work through every pooler.
+  return (text, values) =>
+    client.query({ text, values, rowMode: 'array', types: AS_TEXT }).then(
+      ({ rows }) => rows,
+      (error) => Promise.reject(explain(error)),
+    )
+}
+
+function settingsOf({ options, Client }: Pool): object {
+  // The password is not enumerable.
+  return { ...options, password: options.password, Client }
+}
+
+/** The constructor of an application's subclass may take other arguments. */
+function baseClassOf(pool: Pool): new (settings: object) => Pool {
+  let base: object = pool
+  for (let next = Object.getPrototypeOf(pool); next && 'connect' in next; next = Object.getPrototypeOf(next))
+    base = next
+  return base.constructor as new (
+    settings: object,
+  ) => Pool
+}

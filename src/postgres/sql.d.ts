@@ -1,0 +1,5 @@
+/** An SQL file is imported as its text. */
+declare module '*.sql' {
+  const sql: string
+  export default sql
+}

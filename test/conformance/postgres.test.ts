@@ -1,0 +1,47 @@
+import pg from 'pg'
+import { afterAll, beforeAll } from 'vitest'
+import { createPostgresBus, type PostgresBus } from '../../src/postgres/index.ts'
+import { describeWithDatabases, node, uniqueName } from '../support/postgres-bus.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
+import { describeSharedLog } from './shared-log-suite.ts'
+import { describeBus } from './suite.ts'
+
+describeWithDatabases('PostgreSQL', (databases) => {
+  let pool: pg.Pool
+  // Keeps the connections open between the tests.
+  let idle: PostgresBus
+
+  beforeAll(async () => {
+    pool = new pg.Pool({ connectionString: await databases.create() })
+    idle = await createPostgresBus({ pool, key: 'idle' })
+  })
+
+  afterAll(() => idle.close())
+
+  describeBus('the bus on PostgreSQL', {
+    supports: ['ring figures', 'several nodes'],
+    open: async (options) => {
+      const shared = { pool, key: uniqueName(), ...options }
+      const buses: PostgresBus[] = []
+      const another = async () => {
+        const bus = await createPostgresBus(shared)
+        buses.push(bus)
+        return bus
+      }
+      const close = async () => void (await Promise.all(buses.map((bus) => bus.close({ drain: false }))))
+      return { bus: await another(), another, close }
+    },
+  })
+})
+
+describeOnPostgres('PostgreSQL', () => {
+  describeSharedLog('a server of its own', async () => {
+    const server = await PostgresServer.start()
+    return {
+      node: (options) => node(server.url, options),
+      kill: () => server.kill(),
+      up: () => server.up(),
+      backup: () => server.backup(),
+    }
+  })
+})

@@ -1,0 +1,91 @@
+/** Databases, pools and buses for tests on PostgreSQL. */
+
+import pg from 'pg'
+import { afterAll, beforeAll, describe, onTestFinished } from 'vitest'
+import { createPostgresBus, type PostgresBus, type PostgresBusOptions } from '../../src/postgres/index.ts'
+import { describeOnPostgres, PostgresServer } from './postgres-server.ts'
+import { type Node, openNode } from './shared-bus.ts'
+
+export const KEY = 'room'
+
+/** A running server, on which the tests create and drop databases and roles. Without it, they start one. */
+const { DATABASE_URL } = process.env
+
+let serial = 0
+export const uniqueName = () => `resumable_bus_test_${process.pid}_${++serial}`
+
+export interface Databases {
+  /** Creates an empty database that is dropped with the suite, and returns its URL. */
+  create(options?: string): Promise<string>
+}
+
+/** A suite whose tests need databases, but no control over the server. */
+export function describeWithDatabases(name: string, tests: (databases: Databases) => void): void {
+  const suite = () => {
+    let server: PostgresServer | undefined
+    const names: string[] = []
+    const serverUrl = () => server?.url ?? (DATABASE_URL as string)
+    beforeAll(async () => {
+      if (!DATABASE_URL) server = await PostgresServer.startForFile()
+    }, 60_000)
+    afterAll(async () => {
+      if (server) await server.end()
+      else for (const name of names) await sql(serverUrl(), `drop database ${name} with (force)`)
+    }, 60_000)
+    tests({
+      async create(options = '') {
+        const name = uniqueName()
+        await sql(serverUrl(), `create database ${name} ${options}`)
+        names.push(name)
+        return Object.assign(new URL(serverUrl()), { pathname: name }).href
+      },
+    })
+  }
+  if (DATABASE_URL) describe(name, { timeout: 60_000 }, suite)
+  else describeOnPostgres(name, suite)
+}
+
+/** One query, on a connection of its own. */
+export async function sql(url: string, text: string, values?: unknown[]): Promise<pg.QueryResultRow[]> {
+  const client = new pg.Client(url)
+  client.on('error', () => {})
+  await client.connect()
+  try {
+    return (await client.query(text, values)).rows
+  } finally {
+    await client.end()
+  }
+}
+
+/** A connected client that is ended after the test. */
+export async function clientOf(url: string): Promise<pg.Client> {
+  const client = new pg.Client(url)
+  client.on('error', () => {})
+  await client.connect()
+  onTestFinished(() => client.end())
+  return client
+}
+
+/** A pool that is ended after the test. Its buses share connections with no others, as if they were in another process. */
+export function poolOf(url: string, settings: pg.PoolConfig = {}): pg.Pool {
+  const pool = new pg.Pool({ connectionString: url, application_name: uniqueName(), ...settings })
+  pool.on('error', () => {})
+  onTestFinished(() => (pool.ending ? undefined : pool.end()))
+  return pool
+}
+
+export interface PostgresNode extends Node {
+  readonly bus: PostgresBus
+}
+
+/** A bus with connections of its own, unless it is given a pool. Closed after the test. */
+export async function node(url: string, options: Partial<PostgresBusOptions> = {}): Promise<PostgresNode> {
+  const { pool = poolOf(url), key = KEY } = options
+  // Connects first, so that a short timeout is not spent on that.
+  const first = options.timeoutMs
+    ? await createPostgresBus({ ...options, pool, key, timeoutMs: 0 })
+    : undefined
+  const opened = await openNode((all) => createPostgresBus({ ...all, pool, key }), options)
+  await first?.close()
+  return opened as PostgresNode
+}
