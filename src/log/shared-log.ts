@@ -95,7 +95,8 @@ export interface SharedLog {
   /**
    * Returns the bounds. Atomically starts `freshEpoch` first if the log does not exist, or if it has `seen.epoch` but has lost
    * events: its last ID is below `seen.lastId`, or that entry has another `dedupKey`. A trimmed entry is no loss.
-   * The new epoch keeps the remaining entries, and the end if there is one. `maxBytes` is for `firstIdWithinBytes`.
+   * The new epoch keeps the remaining entries, and the end if there is one. A backend may choose another unique name for it.
+   * `maxBytes` is for `firstIdWithinBytes`.
    */
   sync(seen: LogPosition, freshEpoch: string, maxBytes: number): Promise<LogBounds>
   /**

@@ -14,7 +14,7 @@ const CLEANUP_EVERY_MS = 5000
 const LOGS_PER_CLEANUP = 20
 /** How long closing waits for a server that is silent. */
 const CLOSE_MS = 1000
-/** Raised by `lock_log` in schema.sql. */
+/** Raised by `require_read_committed` in schema.sql. */
 const NOT_READ_COMMITTED = 'RB001'
 
 const databases = /* @__PURE__ */ new Map<string, Database>()

@@ -125,8 +125,8 @@ export class Listener {
     const ping = async () => {
       await checkSchema(query)
       const [[current] = []] = await query('select resumable_bus.channel()')
-      if (current !== channel)
-        throw new Error('the schema was replaced, or listenPool leads to another database')
+      if (channel && current === channel) return
+      throw new Error('the schema was restored or reset, or listenPool leads to another database')
     }
     await ping()
 

@@ -34,6 +34,19 @@ create function resumable_bus.random_name() returns text language sql as $$
   select right(replace(gen_random_uuid()::text, '-', ''), 15)
 $$;
 
+-- Where the data is. Data that has moved to another table, cluster or timeline may be an older copy, with IDs that clients have seen
+-- on other events.
+create function resumable_bus.origin() returns text language plpgsql as $$
+declare
+  table_id text := to_regclass('resumable_bus.settings')::oid;
+begin
+  return concat_ws(':', table_id, (pg_control_system()).system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8));
+exception when insufficient_privilege or feature_not_supported or object_not_in_prerequisite_state then
+  -- Managed services may withhold these.
+  return table_id;
+end $$;
+
+-- The row is missing after a schema-only restore, or a TRUNCATE of all tables, until a bus connects.
 create table resumable_bus.settings (
   singleton boolean primary key default true check (singleton),
   -- Retention for keys that no bus has opened.
@@ -41,8 +54,7 @@ create table resumable_bus.settings (
   ttl interval check (ttl between '1 second' and '1000 years'),
   -- Secret, since LISTEN and NOTIFY need no privilege.
   channel text not null default 'resumable_bus_' || replace(gen_random_uuid()::text, '-', ''),
-  -- Where the data was when a bus last connected. See connect().
-  origin text not null default ''
+  origin text not null default resumable_bus.origin()
 );
 insert into resumable_bus.settings default values;
 
@@ -106,6 +118,13 @@ create function resumable_bus.lock_of(key text) returns integer language sql imm
 create function resumable_bus.is_read_committed() returns boolean language sql stable as $$
   select current_setting('transaction_isolation') in ('read committed', 'read uncommitted')
 $$;
+
+create function resumable_bus.require_read_committed() returns void language plpgsql as $$
+begin
+  if not is_read_committed() then
+    raise sqlstate 'RB001' using message = 'this function of resumable_bus must run under READ COMMITTED';
+  end if;
+end $$;
 
 -- See notifications.ts for the format.
 create function resumable_bus.notify(payload text) returns void language plpgsql as $$
@@ -172,16 +191,14 @@ declare
   log resumable_bus.logs;
   lines text;
 begin
-  if not is_read_committed() then
-    raise sqlstate 'RB001' using message = 'this function of resumable_bus must run under READ COMMITTED';
-  end if;
+  perform require_read_committed();
   perform pg_advisory_xact_lock(1919055219, lock_of(log_key));
   select * into log from logs where key = log_key for update;
   if not found then
     -- Like a bus, it keeps 1,000 spare events for processes that lag.
     insert into logs (key, max_entries, ttl, expires_at)
-    select log_key, ring_size + 1000, ttl, clock_timestamp() + ttl from settings where singleton
-    returning * into strict log;
+    select log_key, coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl from (select) as one left join settings on singleton
+    returning * into log;
   end if;
   while exists (select from queued where key = log_key) loop
     -- So many events of the maximum size fit into one text value.
@@ -333,38 +350,32 @@ begin
   return greatest(numbered, expire(max_logs)) = max_logs;
 end $$;
 
--- Starts a new epoch in every log, which keeps its events. Every client then resyncs once.
+-- Starts a new epoch in every log, which keeps its events. Running processes reconnect when they find that the channel has changed.
 create function resumable_bus.reset_epochs() returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
 begin
+  perform require_read_committed();
+  update settings set origin = default, channel = default where singleton;
   perform pg_advisory_xact_lock(1919055219, number) from generate_series(0, 1023) as number;
   update logs set epoch = random_name(), inherited_id = last_id where true;
 end $$;
 
 ---- Functions for the driver. Those that lock a log give up soon, so that one stuck key does not occupy all connections.
 
--- Data that has moved to another table, cluster or timeline may be an older copy, with IDs that clients have seen on other events.
 create function resumable_bus.connect() returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
-declare
-  here text := 'logs'::regclass::oid;
 begin
   if pg_is_in_recovery() then
     raise read_only_sql_transaction using message = 'the server is a standby, and resumable_bus needs the primary';
   end if;
-  begin
-    here := concat_ws(':', here, (pg_control_system()).system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8));
-  exception when insufficient_privilege or feature_not_supported or object_not_in_prerequisite_state then
-    -- Managed services may withhold these.
-  end;
-  -- The row is missing after a TRUNCATE of all tables, as test suites do.
   insert into settings default values on conflict do nothing;
-  update settings set origin = here where origin <> here;
+  perform from settings where origin <> origin() for update;
   if found then perform reset_epochs(); end if;
 end $$;
 
+-- Null if connect() is due, as after a failover behind a pooler, which no client connection notices.
 create function resumable_bus.channel() returns text
-language sql stable security definer set search_path = resumable_bus, pg_temp as 'select channel from settings';
+language sql security definer set search_path = resumable_bus, pg_temp as 'select channel from settings where origin = origin()';
 
 create function resumable_bus.has_lost(log resumable_bus.logs, seen_id bigint, seen_dedup_key text) returns boolean
 language plpgsql as $$

@@ -20,7 +20,7 @@ export interface ProjectionOptions<State, Event = BusEvent> {
    */
   save?: ((snapshot: PlacedSnapshot<State>) => unknown) | undefined
   /**
-   * Persists the state under this name on a SQLite or Redis bus, so that it survives restarts. The name must be unique
+   * Persists the state under this name on a persistent bus, so that it survives restarts. The name must be unique
    * per bus; change it when the behavior of `reduce` changes. `load` is then called only if the stored state is missing
    * or too old.
    */

@@ -76,7 +76,7 @@ export function createProjection<State, Event = BusEvent>(
     if (options.save) throw new TypeError('storeAs cannot be combined with save')
     checkName('storeAs', options.storeAs as string)
     if (!('keepState' in bus || 'loadState' in bus)) {
-      throw new TypeError('storeAs requires a SQLite or Redis bus')
+      throw new TypeError('storeAs requires a SQLite, PostgreSQL or Redis bus')
     }
   }
   if (options.initial === undefined) throw new TypeError('initial must be a JSON value, such as null')

@@ -2,6 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { resumingFetch } from '../../src/fetch/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { codeOf, textReader } from '../support/fetch-answers.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
 import { Program } from '../support/programs.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { until } from '../support/until.ts'
@@ -13,12 +14,11 @@ interface Said {
   readonly stopped?: true
 }
 
-/** Two processes on one Redis, behind a path that gives each request to the other one than the last. */
-async function pair() {
-  const redis = await RedisServer.start()
+/** Two processes on one server, behind a path that gives each request to the other one than the last. */
+async function pairOn({ url }: { readonly url: string }) {
   const said: Said[] = []
   const start = async () => {
-    const program = await Program.start('fetch/programs/answers.ts', redis.url)
+    const program = await Program.start('fetch/programs/answers.ts', url)
     const { port } = await program.said<{ port: number }>()
     program.onMessage((message) => said.push(message as Said))
     return { program, proxy: await chaosProxy(port) }
@@ -49,7 +49,9 @@ const ask = (words: number, everyMs: number, more: RequestInit = {}) => ({
 
 const textOf = (words: number) => Array.from({ length: words }, (_, word) => `${word} `).join('')
 
-describeOnRedis('several processes', () => {
+function severalProcesses(start: () => Promise<{ readonly url: string }>): void {
+  const pair = async () => pairOn(await start())
+
   test('go on with each other’s answers', async () => {
     const { client, calls, cut } = await pair()
     const response = await client('/chat', ask(400, 5))
@@ -109,4 +111,7 @@ describeOnRedis('several processes', () => {
     expect(await Promise.all(codes)).toEqual(['writer_lost', 'writer_lost'])
     expect(Date.now() - before).toBeLessThan(10_000)
   })
-})
+}
+
+describeOnRedis('several processes on Redis', () => severalProcesses(() => RedisServer.start()))
+describeOnPostgres('several processes on PostgreSQL', () => severalProcesses(() => PostgresServer.start()))

@@ -19,6 +19,9 @@ const FRAMEWORKS = [
   'koa',
   'compression',
   'redis',
+  'pg',
+  'drizzle-orm',
+  'kysely',
   'libsql',
   'ws',
   '@agentclientprotocol/sdk',
@@ -35,6 +38,7 @@ const FRAMEWORKS = [
 ]
 const TYPES = [
   '@redis',
+  '@types/pg',
   '@types/node',
   'undici-types',
   '@types/express',

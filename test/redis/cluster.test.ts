@@ -5,11 +5,11 @@ import { createRedisBus, type RedisClient } from '../../src/redis/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { checkBus } from '../../src/testing/index.ts'
 import { range } from '../support/frames.ts'
-import { node, withoutSweep } from '../support/redis-bus.ts'
+import { node } from '../support/redis-bus.ts'
 import { RedisCluster } from '../support/redis-cluster.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
-import { Follower, last, publish } from '../support/shared-bus.ts'
+import { Follower, last, publish, withoutSweep } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 120_000 })

@@ -4,9 +4,10 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, onTestFinished } from 'vitest'
 import { createPostgresBus, type PostgresBus, type PostgresBusOptions } from '../../src/postgres/index.ts'
 import { describeOnPostgres, PostgresServer } from './postgres-server.ts'
-import { type Node, openNode } from './shared-bus.ts'
+import { type Follower, type Node, openNode } from './shared-bus.ts'
 
 export const KEY = 'room'
+export const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const
 
 /** A running server, on which the tests create and drop databases and roles. Without it, they start one. */
 const { DATABASE_URL } = process.env
@@ -72,6 +73,23 @@ export function poolOf(url: string, settings: pg.PoolConfig = {}): pg.Pool {
   pool.on('error', () => {})
   onTestFinished(() => (pool.ending ? undefined : pool.end()))
   return pool
+}
+
+/** The ID of the last event that the client can see. */
+export async function lastIdOf(client: pg.Client | pg.Pool, key = KEY): Promise<number> {
+  const { rows } = await client.query('select resumable_bus.cursor($1)', [key])
+  return Number(rows[0].cursor.split(':').at(-1))
+}
+
+/** Publishes in SQL. */
+export async function say(client: pg.Client | pg.Pool, data: unknown, key = KEY): Promise<void> {
+  await client.query("select resumable_bus.publish($1, 'said', $2)", [key, JSON.stringify(data)])
+}
+
+/** The data of a follower's events, once it has the one with this ID. */
+export async function heard(follower: Follower, id: number): Promise<unknown[]> {
+  await follower.upTo({ id, v: 1, type: '', data: null })
+  return follower.events.map(({ data }) => data)
 }
 
 export interface PostgresNode extends Node {

@@ -1,7 +1,7 @@
 /** PostgreSQL and PgBouncer of a test's own: on a free port, in a temporary directory, and ended after the test. */
 
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
-import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { chownSync, existsSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -57,7 +57,8 @@ process.once('exit', () => {
 })
 
 function newDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), 'resumable-bus-postgres-'))
+  // The other user may have no access to root's TMPDIR.
+  const directory = mkdtempSync(join(USER ? '/tmp' : tmpdir(), 'resumable-bus-postgres-'))
   if (USER) chownSync(directory, USER.uid, USER.gid)
   directories.add(directory)
   return directory
@@ -74,7 +75,7 @@ function copyFiles(from: string, to: string): void {
   rmSync(join(to, 'postmaster.pid'), { force: true })
 }
 
-const toolOf = (name: string) => join(dirname(POSTGRES as string), name)
+const toolOf = (name: string) => join(dirname(realpathSync(POSTGRES as string)), name)
 
 /** `initdb` takes several times as long as a copy. */
 let template: string | undefined

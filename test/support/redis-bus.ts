@@ -2,8 +2,6 @@
 
 import { Redis, type RedisOptions } from 'ioredis'
 import { createClient } from 'redis'
-import { onTestFinished } from 'vitest'
-import { joinSweep, leaveSweep } from '../../src/log/sweep.ts'
 import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../src/redis/index.ts'
 import { meddled } from './redis-client.ts'
 import type { RedisServer } from './redis-server.ts'
@@ -80,11 +78,4 @@ export async function lagging(
       bus.catchUp().catch(() => {})
     },
   })
-}
-
-/** Fills the periodic check with so many others that no bus opened from now on gets its turn, so only hints bring events. */
-export function withoutSweep(): void {
-  const others = Array.from({ length: 50_000 }, () => ({ onChange() {} }))
-  for (const other of others) joinSweep(other)
-  onTestFinished(() => others.forEach(leaveSweep))
 }

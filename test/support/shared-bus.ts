@@ -3,6 +3,7 @@
 import { onTestFinished } from 'vitest'
 import type { BusEvent, Frame, StateResyncRequired, SubscribeOptions } from '../../src/index.ts'
 import type { LogBus, LogBusOptions, LogDiagnostic } from '../../src/log/index.ts'
+import { joinSweep, leaveSweep } from '../../src/log/sweep.ts'
 import { Ledger } from './ledger.ts'
 import { until } from './until.ts'
 
@@ -165,4 +166,11 @@ export function saidBy(name: string, events: readonly BusEvent[]): number[] {
   return events
     .map(({ data }) => data as { by?: string; n?: number } | null)
     .flatMap((data) => (data?.by === name && data.n !== undefined ? [data.n] : []))
+}
+
+/** Fills the periodic check with so many others that no bus opened from now on gets its turn, so only hints bring events. */
+export function withoutSweep(): void {
+  const others = Array.from({ length: 50_000 }, () => ({ onChange() {} }))
+  for (const other of others) joinSweep(other)
+  onTestFinished(() => others.forEach(leaveSweep))
 }

@@ -1,14 +1,25 @@
-/** One process of a server behind `resumable`, whose runs are on Redis. It says each call of its handler. */
+/** One process of a server behind `resumable`, whose runs are on Redis or PostgreSQL. It says each call of its handler. */
 
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import pg from 'pg'
 import { createClient } from 'redis'
 import { resumable } from '../../../src/fetch/index.ts'
 import { toNodeHandler } from '../../../src/node/index.ts'
+import { createPostgresBus } from '../../../src/postgres/index.ts'
 import { createRedisBus } from '../../../src/redis/index.ts'
 
 const [, , url = ''] = process.argv
-const client = createClient({ url })
+const backend = url.startsWith('redis:')
+  ? { client: createClient({ url }) }
+  : { pool: new pg.Pool({ connectionString: url }) }
+
+function open(key: string) {
+  const options = { key, ttlMs: 60_000 }
+  return backend.client
+    ? createRedisBus({ client: backend.client, ...options })
+    : createPostgresBus({ pool: backend.pool, ...options })
+}
 
 const answer = resumable(
   async (request) => {
@@ -25,7 +36,7 @@ const answer = resumable(
     })
     return new Response(body, { status: 201, headers: { 'x-process': `${process.pid}` } })
   },
-  { open: (key) => createRedisBus({ client, key, ttlMs: 60_000 }), nameOf: () => 'chat' },
+  { open, nameOf: () => 'chat' },
 )
 
 const server = createServer(

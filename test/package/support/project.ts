@@ -40,7 +40,9 @@ export function entriesOf(project: Project): string[] {
 
 /** The entries that promise to run on every runtime. */
 export function neutralEntriesOf(project: Project): string[] {
-  return entriesOf(project).filter((entry) => !['/node', '/redis', '/sqlite', '/testing'].includes(entry))
+  return entriesOf(project).filter(
+    (entry) => !['/node', '/postgres', '/redis', '/sqlite', '/testing'].includes(entry),
+  )
 }
 
 /** One packed project for the tests of a file, removed afterwards. */

@@ -21,7 +21,7 @@ import { ROOT } from './project.ts'
 export const CODE: Record<string, string> = { ts: 'mts', tsx: 'tsx', js: 'mjs', cjs: 'cjs' }
 
 /** The languages of fences that are not compiled. Any other language, or none, is a mistake in the page. */
-export const PROSE = ['sh', 'text', 'json', 'html', 'http', 'nginx', 'yaml', 'dockerfile']
+export const PROSE = ['sh', 'sql', 'text', 'json', 'html', 'http', 'nginx', 'yaml', 'dockerfile']
 
 export const GIVEN: Record<string, string> = {
   bus: "declare const bus: import('resumable-bus').EventBus",
