@@ -5,12 +5,10 @@
  * the others. The baseline needs Redis 7.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from 'redis'
-import { BusRegistry } from '../dist/index.js'
 import { createRedisBus } from '../dist/redis.js'
 import { startPrivateRedis } from './harness/redis-server.mjs'
-import { fail, PAYLOAD, retainedMemory } from './harness/tools.mjs'
+import { INPUT, prepareRooms, roomsOfBuses } from './harness/rooms.mjs'
 
 const one = { name: '1 room', connect: connectBuses, count: 1 }
 const many = { name: '10,000 rooms', connect: connectBuses, count: 10_000, measuresIdle: true }
@@ -50,7 +48,7 @@ export default {
       subject: many,
       pick: ({ heapBytes }) => heapBytes,
     },
-    { title: '… Redis memory', unit: 'bytes', subject: many, pick: ({ redisBytes }) => redisBytes },
+    { title: '… Redis memory', unit: 'bytes', subject: many, pick: ({ serverBytes }) => serverBytes },
     {
       title: 'Opening a room, 2,000 at a time',
       unit: 'µs',
@@ -61,123 +59,32 @@ export default {
   ],
 }
 
-const EVENTS_PER_SECOND = 200
-const EVENTS_PER_SAMPLE = 400
-const WARM_UP_EVENTS = 3000
-const OPENED_AT_ONCE = 2000
-const IDLE_MS = 5000
-/** A prime, so that consecutive events go to distant rooms and every room gets its turn. */
-const STRIDE = 7919
-
-const INPUT = { type: 'message', data: PAYLOAD }
-
 async function prepare({ connect, count, measuresIdle }) {
   const { url, stop } = await startPrivateRedis()
   // The harness sends SIGTERM to a contender that has timed out.
   process.on('exit', stop).on('SIGTERM', () => process.exit(1))
+  const usage = await meterOf(url)
+  return prepareRooms({ count, measuresIdle, usage, connect: (options) => connect({ url, ...options }) })
+}
+
+async function meterOf(url) {
   const server = await createClient({ url }).connect()
-  const deliveries = new Deliveries(count)
-  const rooms = await connect({ url, count, onEvent: (room, id) => deliveries.add(room, id) })
-
-  await rooms.open(0)
-  for (let sent = 1; sent <= WARM_UP_EVENTS; sent++) {
-    await Promise.all([rooms.publish(0), deliveries.reach(sent)])
-  }
-  const opening = count > 1 ? await openOtherRooms(rooms, count, server) : {}
-  const idleCommands = measuresIdle ? await idleCommandsPerSecond(server) : undefined
-  return {
-    sample: async () => ({
-      ...opening,
-      idleCommands,
-      cpuUs: await cpuPerEvent(rooms, count, deliveries, server),
-    }),
+  let readings = 0
+  return async () => {
+    const info = String(await server.sendCommand(['INFO', 'cpu', 'memory', 'stats']))
+    const field = (name) => Number(new RegExp(`^${name}:(\\S+)`, 'm').exec(info)[1])
+    return {
+      cpuUs: (field('used_cpu_user') + field('used_cpu_sys')) * 1e6,
+      bytes: field('used_memory'),
+      // Each `INFO` counts itself after its reply.
+      commands: field('total_commands_processed') - readings++,
+    }
   }
 }
 
-/** Opens every room but the first, and returns the cost of one. */
-async function openOtherRooms(rooms, count, server) {
-  const heapBefore = retainedMemory().heapUsed
-  const redisBefore = (await usageOf(server)).bytes
-  const start = performance.now()
-  for (let first = 1; first < count; first += OPENED_AT_ONCE) {
-    const length = Math.min(OPENED_AT_ONCE, count - first)
-    await Promise.all(Array.from({ length }, (_, offset) => rooms.open(first + offset)))
-  }
-  const openUs = ((performance.now() - start) * 1000) / (count - 1)
-  const redisBytes = ((await usageOf(server)).bytes - redisBefore) / (count - 1)
-  return { openUs, redisBytes, heapBytes: (retainedMemory().heapUsed - heapBefore) / (count - 1) }
-}
-
-async function idleCommandsPerSecond(server) {
-  const before = await usageOf(server)
-  const start = performance.now()
-  await sleep(IDLE_MS)
-  // The first `INFO` counts itself only after its reply.
-  const commands = (await usageOf(server)).commands - before.commands - 1
-  return (commands * 1000) / (performance.now() - start)
-}
-
-/** Includes the background work of the open rooms during the sample, and the timer that paces the events. */
-async function cpuPerEvent(rooms, count, deliveries, server) {
-  const first = deliveries.total
-  const pending = [deliveries.reach(first + EVENTS_PER_SAMPLE)]
-  const redisBefore = await usageOf(server)
-  const nodeBefore = process.cpuUsage()
-  const start = performance.now()
-  for (let n = 0; n < EVENTS_PER_SAMPLE; n++) {
-    const earlyMs = start + (n * 1000) / EVENTS_PER_SECOND - performance.now()
-    if (earlyMs > 0) await sleep(earlyMs)
-    pending.push(rooms.publish(((first + n) * STRIDE) % count))
-  }
-  await Promise.all(pending)
-  const { user, system } = process.cpuUsage(nodeBefore)
-  return (user + system + (await usageOf(server)).cpuUs - redisBefore.cpuUs) / EVENTS_PER_SAMPLE
-}
-
-async function usageOf(server) {
-  const info = String(await server.sendCommand(['INFO', 'cpu', 'memory', 'stats']))
-  const field = (name) => Number(new RegExp(`^${name}:(\\S+)`, 'm').exec(info)[1])
-  return {
-    cpuUs: (field('used_cpu_user') + field('used_cpu_sys')) * 1e6,
-    bytes: field('used_memory'),
-    commands: field('total_commands_processed'),
-  }
-}
-
-/** Counts what the subscribers receive, and checks the order in each room. */
-class Deliveries {
-  total = 0
-  #lastIds
-  #awaited
-
-  constructor(rooms) {
-    this.#lastIds = new Uint32Array(rooms)
-  }
-
-  add(room, id) {
-    const expected = ++this.#lastIds[room]
-    if (id !== expected) fail(`room ${room}: expected event ${expected}, got ${id}`)
-    if (++this.total === this.#awaited?.total) this.#awaited.resolve()
-  }
-
-  /** Must be called before that many have arrived. */
-  reach(total) {
-    return new Promise((resolve) => {
-      this.#awaited = { total, resolve }
-    })
-  }
-}
-
-function connectBuses({ url, count, onEvent }) {
+function connectBuses({ url, ...options }) {
   const client = createClient({ url })
-  const registry = new BusRegistry({ maxBuses: count, create: (key) => createRedisBus({ client, key }) })
-  async function follow(room, events) {
-    for await (const { id } of events) onEvent(room, id)
-  }
-  return {
-    open: async (room) => void follow(room, (await registry.get(`room:${room}`)).subscribe()),
-    publish: async (room) => (await registry.get(`room:${room}`)).publish(INPUT),
-  }
+  return roomsOfBuses({ ...options, create: (key) => createRedisBus({ client, key }) })
 }
 
 const APPEND_AND_ANNOUNCE = `

@@ -3,7 +3,7 @@
 import { once } from 'node:events'
 import { createClient } from 'redis'
 import { createRedisBus } from '../dist/redis.js'
-import { forkCompanion } from './harness/tools.mjs'
+import { forkCompanion, medianUs } from './harness/tools.mjs'
 
 const bus = { name: 'Redis bus', open: openBus }
 const bare = { name: 'Bare `XADD` and `XREAD`', open: openCommands }
@@ -77,12 +77,12 @@ async function throughput(contender, count) {
 
 /** From the call to a loop of the same process, one event at a time; the median. */
 function localLatency(contender, count) {
-  return median(count, () => contender.deliver())
+  return medianUs(count, () => contender.deliver())
 }
 
 /** Half the median round trip to another process. */
 async function remoteLatency(contender, count) {
-  return (await median(count, () => contender.roundTrip())) / 2
+  return (await medianUs(count, () => contender.roundTrip())) / 2
 }
 
 /** A stream of `count` chunks to ten readers, from its first chunk to the last reader's end. */
@@ -91,17 +91,6 @@ async function streamDuration(contender, count) {
   const lengths = await contender.stream(count, 10)
   if (lengths.some((length) => length !== count)) throw new Error(`chunks read: ${lengths}`)
   return performance.now() - start
-}
-
-async function median(count, take) {
-  const times = []
-  for (let i = 0; i < count; i++) {
-    const start = performance.now()
-    await take()
-    times.push(performance.now() - start)
-  }
-  times.sort((a, b) => a - b)
-  return times[count >> 1] * 1000
 }
 
 // Keys expire, in case the server outlives the run.

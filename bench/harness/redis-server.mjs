@@ -1,7 +1,6 @@
 import { spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { createServer } from 'node:net'
 import { fileURLToPath } from 'node:url'
+import { freePort } from './tools.mjs'
 
 /**
  * Starts a private Redis, unless `REDIS_URL` names a server.
@@ -16,11 +15,7 @@ export async function startRedis() {
  * @returns {Promise<{ url: string, stop(): void }>}
  */
 export async function startPrivateRedis() {
-  const probe = createServer().listen(0, '127.0.0.1')
-  await once(probe, 'listening')
-  const { port } = probe.address()
-  await once(probe.close(), 'close')
-
+  const port = await freePort()
   const child = spawn(
     process.env.REDIS_SERVER ?? 'redis-server',
     ['--port', `${port}`, '--bind', '127.0.0.1', '--save', ''],

@@ -1,6 +1,8 @@
 /** Utilities that benchmarks use inside a contender's process. */
 import { fork } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
+import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
@@ -33,6 +35,27 @@ export function temporaryDatabase() {
   const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-bench-'))
   process.on('exit', () => rmSync(folder, { recursive: true, force: true }))
   return join(folder, 'events.db')
+}
+
+/** A port that is free on loopback. */
+export async function freePort() {
+  const probe = createServer().listen(0, '127.0.0.1')
+  await once(probe, 'listening')
+  const { port } = probe.address()
+  await once(probe.close(), 'close')
+  return port
+}
+
+/** The median duration of `count` consecutive calls. */
+export async function medianUs(count, take) {
+  const times = []
+  for (let i = 0; i < count; i++) {
+    const start = performance.now()
+    await take()
+    times.push(performance.now() - start)
+  }
+  times.sort((a, b) => a - b)
+  return times[count >> 1] * 1000
 }
 
 /** @type {(reason: unknown) => never} */
