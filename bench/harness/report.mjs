@@ -2,7 +2,7 @@
 import { availableParallelism, cpus, totalmem } from 'node:os'
 
 /** Any other section follows these. */
-const SECTION_ORDER = ['Event bus', 'Memory', 'HTTP', 'ACP', 'SQLite', 'Redis', 'Router']
+const SECTION_ORDER = ['Event bus', 'Memory', 'HTTP', 'ACP', 'SQLite', 'Redis', 'PostgreSQL', 'Router']
 
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
