@@ -36,7 +36,7 @@ function findProgram() {
 
 export async function runPostgres({ program }) {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1))
-  const directory = mkdtempSync(join(tmpdir(), 'resumable-bus-bench-'))
+  const directory = mkdtempSync(join(USER ? '/tmp' : tmpdir(), 'resumable-bus-bench-'))
   const toolOf = (name) => join(dirname(program), name)
   const asOwner = { ...USER, cwd: directory }
   let child

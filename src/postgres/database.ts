@@ -1,10 +1,11 @@
 /** What the buses of a process share for one database: the connections and the cleanup. It lasts while one of them is open. */
 
 import { after, settlesWithin } from '../util/timer.ts'
+import { Connection, type Query } from './connection.ts'
 import { sqlStateOf } from './errors.ts'
 import { type KeyWatcher, Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
-import { connect, copyOf, identityOf, type Pool, type Query, queryOn } from './pool.ts'
+import { copyOf, identityOf, type Pool } from './pool.ts'
 import { isSchemaMissing } from './schema.ts'
 
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
@@ -14,7 +15,7 @@ const CLEANUP_EVERY_MS = 5000
 const LOGS_PER_CLEANUP = 20
 /** How long closing waits for a server that is silent. */
 const CLOSE_MS = 1000
-/** Raised by `require_read_committed` in schema.sql. */
+/** Raised by `refuse_isolation_level` in schema.sql. */
 const NOT_READ_COMMITTED = 'RB001'
 
 const databases = /* @__PURE__ */ new Map<string, Database>()
@@ -63,8 +64,7 @@ export class Database {
   /** Runs one statement in a transaction of its own. */
   readonly query: Query = async (text, values) => {
     const setsIsolation = this.#setsIsolation
-    const client = await connect(this.#pool)
-    const query = queryOn(client)
+    const { client, query } = await Connection.from(this.#pool)
     try {
       // Not for the session, which a pooler would pass on to other clients.
       if (setsIsolation) await query('begin isolation level read committed')

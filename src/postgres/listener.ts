@@ -7,8 +7,9 @@ import { freshEpoch } from '../core/options.ts'
 import { retryDelay } from '../log/backend.ts'
 import type { LogFollower } from '../log/shared-log.ts'
 import { after, now, settlesWithin } from '../util/timer.ts'
+import { Connection, type Query } from './connection.ts'
 import { NotificationReader, type Watcher } from './notifications.ts'
-import { type Client, connect, type Pool, type Query, queryOn } from './pool.ts'
+import type { Pool } from './pool.ts'
 import { checkSchema, prepareSchema } from './schema.ts'
 
 const PING_EVERY_MS = 5000
@@ -93,33 +94,30 @@ export class Listener {
 
   /** Resolves with the error that ended the connection. */
   async #followUntilFailure(): Promise<unknown> {
-    let client: Client | undefined
+    let connection: Connection
     try {
-      const connected = await connect(this.#pool)
-      client = connected
-      if (this.#isClosed) return undefined
-      return await new Promise((resolve) => {
-        const stopped = new AbortController()
-        const stop = (error: unknown) => {
-          stopped.abort()
-          resolve(error)
-        }
-        this.#interrupt = stop
-        connected.on('error', stop)
-        this.#follow(connected, stopped.signal).catch(stop)
-      })
+      connection = await Connection.from(this.#pool)
     } catch (error) {
       return error
-    } finally {
-      // A silent server never confirms the disconnect, which must not keep the process alive.
-      client?.unref?.()
-      client?.release(true)
     }
+    const { client } = connection
+    const stopped = new AbortController()
+    const error = await new Promise((resolve) => {
+      this.#interrupt = resolve
+      client.on('error', resolve)
+      if (this.#isClosed) resolve(undefined)
+      else this.#follow(connection, stopped.signal).catch(resolve)
+    })
+    stopped.abort()
+    // A silent server never confirms the disconnect, which must not keep the process alive.
+    client.unref?.()
+    client.release(true)
+    return error
   }
 
   /** Never resolves. After `stopped`, its next query fails. */
-  async #follow(client: Client, stopped: AbortSignal): Promise<never> {
-    const query = queryOn(client)
+  async #follow(connection: Connection, stopped: AbortSignal): Promise<never> {
+    const { client, query } = connection
     await prepareSchema(this.#query)
     const [[channel] = []] = await this.#query('select resumable_bus.channel()')
     const ping = async () => {
@@ -130,7 +128,7 @@ export class Listener {
     }
     await ping()
 
-    const isPolling = !(await this.#canListen(client))
+    const isPolling = !(await this.#canListen(connection))
     if (!isPolling) {
       const reader = new NotificationReader((key) => this.#keys.get(key)?.watchers ?? [])
       client.on('notification', ({ payload }) => reader.read(payload))
@@ -156,10 +154,8 @@ export class Listener {
    * A transaction pooler accepts `LISTEN`, but leaves it on a server connection that other clients use. So the test is on a channel
    * that is never used again.
    */
-  async #canListen(client: Client): Promise<boolean> {
-    const query = queryOn(client)
-    const [[processId] = []] = await query('select pg_backend_pid()')
-    if (Number(processId) === client.processID) return true
+  async #canListen({ client, query, isDirect }: Connection): Promise<boolean> {
+    if (isDirect) return true
     const probe = `resumable_bus_probe_${freshEpoch()}`
     const heard = new Promise((resolve) => client.on('notification', resolve))
     await listen(query, probe)

@@ -5,7 +5,6 @@
 
 import { identityOfSettings } from '../log/settings-identity.ts'
 import { wrongType } from '../util/check.ts'
-import { explain } from './errors.ts'
 
 /** A `Pool` of `pg`. */
 export interface PostgresPool {
@@ -13,11 +12,7 @@ export interface PostgresPool {
   connect(): unknown
 }
 
-/** Resolves with the rows. Every value is text, whatever type parsers the application has installed. */
-export type Query = (text: string, values?: readonly unknown[]) => Promise<string[][]>
-
 export interface Client {
-  /** The process ID that the server announced. A proxy announces another one. */
   readonly processID?: number
   query(config: object): Promise<{ rows: string[][] }>
   on(event: 'notification', listener: (message: { channel: string; payload: string }) => void): void
@@ -39,8 +34,6 @@ export interface Pool {
 const SILENCE_MS = 15_000
 /** Also ends idle connections to a server that went silent, before a request can pick one. */
 const IDLE_MS = 10_000
-
-const AS_TEXT = { getTypeParser: () => String }
 
 /** Throws `TypeError`. */
 export function checkPool(name: string, pool: PostgresPool): Pool {
@@ -72,20 +65,6 @@ export function copyOf(pool: Pool, max: number): Pool {
   copy.on('connect', (client) => client.on('error', () => {}))
   for (const listener of pool.listeners('connect')) copy.on('connect', listener)
   return copy
-}
-
-/** Rejects with a `PostgresRefusal` if the failure is permanent. So does the result of `queryOn`. */
-export function connect(pool: Pool): Promise<Client> {
-  return pool.connect().catch((error) => Promise.reject(explain(error)))
-}
-
-export function queryOn(client: Client): Query {
-  // Unnamed statements, which work through every pooler.
-  return (text, values) =>
-    client.query({ text, values, rowMode: 'array', types: AS_TEXT }).then(
-      ({ rows }) => rows,
-      (error) => Promise.reject(explain(error)),
-    )
 }
 
 function settingsOf({ options, Client }: Pool): object {

@@ -75,7 +75,7 @@ create table resumable_bus.logs (
 create index on resumable_bus.logs (expires_at) where expires_at is not null;
 
 create table resumable_bus.events (
-  key text collate "C" references resumable_bus.logs on delete cascade,
+  key text collate "C",
   id bigint,
   bytes_before bigint not null,
   epoch text not null,
@@ -84,6 +84,15 @@ create table resumable_bus.events (
   body text not null,
   primary key (key, id)
 );
+
+-- Instead of a foreign key, whose check would slow down every publish.
+create function resumable_bus.delete_events() returns trigger language plpgsql set enable_seqscan = off as $$
+begin
+  delete from resumable_bus.events where key = old.key;
+  return null;
+end $$;
+
+create trigger delete_events after delete on resumable_bus.logs for each row execute function resumable_bus.delete_events();
 
 create table resumable_bus.states (
   key text collate "C" references resumable_bus.logs on delete cascade,
@@ -119,11 +128,9 @@ create function resumable_bus.is_read_committed() returns boolean language sql s
   select current_setting('transaction_isolation') in ('read committed', 'read uncommitted')
 $$;
 
-create function resumable_bus.require_read_committed() returns void language plpgsql as $$
+create function resumable_bus.refuse_isolation_level() returns void language plpgsql as $$
 begin
-  if not is_read_committed() then
-    raise sqlstate 'RB001' using message = 'this function of resumable_bus must run under READ COMMITTED';
-  end if;
+  raise sqlstate 'RB001' using message = 'this function of resumable_bus must run under READ COMMITTED';
 end $$;
 
 -- See notifications.ts for the format.
@@ -191,10 +198,12 @@ declare
   log resumable_bus.logs;
   lines text;
 begin
-  perform require_read_committed();
+  if not is_read_committed() then perform refuse_isolation_level(); end if;
   perform pg_advisory_xact_lock(1919055219, lock_of(log_key));
   select * into log from logs where key = log_key for update;
   if not found then
+    -- Left by a TRUNCATE of "logs", which fires no trigger.
+    delete from events where key = log_key;
     -- Like a bus, it keeps 1,000 spare events for processes that lag.
     insert into logs (key, max_entries, ttl, expires_at)
     select log_key, coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl from (select) as one left join settings on singleton
@@ -354,7 +363,7 @@ end $$;
 create function resumable_bus.reset_epochs() returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
 begin
-  perform require_read_committed();
+  if not is_read_committed() then perform refuse_isolation_level(); end if;
   update settings set origin = default, channel = default where singleton;
   perform pg_advisory_xact_lock(1919055219, number) from generate_series(0, 1023) as number;
   update logs set epoch = random_name(), inherited_id = last_id where true;

@@ -1,5 +1,5 @@
+import type { Query } from './connection.ts'
 import { PostgresRefusal, sqlStateOf } from './errors.ts'
-import type { Query } from './pool.ts'
 import sql from './schema.sql'
 
 /**

@@ -86,6 +86,20 @@ describeWithDatabases('the schema', (databases) => {
     expect(await bus.publish({ type: 'said' })).toMatchObject({ id: 2 })
   })
 
+  it.each(['delete from resumable_bus.logs', 'truncate resumable_bus.logs cascade'])(
+    'starts a log over after %s',
+    async (statement) => {
+      const url = await databases.create()
+      const { bus } = await node(url)
+      const follower = new Follower(bus)
+      await publish(bus, 3)
+      await sql(url, statement)
+      await say(poolOf(url), 'new')
+      await until(() => follower.events.length === 4)
+      expect([follower.reasons, follower.events[3]]).toMatchObject([['epoch_reset'], { id: 1, data: 'new' }])
+    },
+  )
+
   it('is refused and left alone if a later version wrote it', async () => {
     const url = await databases.create()
     const { bus, reports } = await node(url)

@@ -156,7 +156,7 @@ describeWithDatabases('an event in a transaction', (databases) => {
       }
       await Promise.all(range(1, 8).map(write))
 
-      // Only SERIALIZABLE may refuse a commit, as it may any.
+      // PostgreSQL may refuse any SERIALIZABLE commit.
       const mayFail = level === 'serializable' || level === 'every level'
       expect(errors.filter((code) => !(mayFail && code === '40001'))).toEqual([])
       for (const { key, bus, follower } of rooms) {

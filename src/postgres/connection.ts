@@ -1,0 +1,60 @@
+import { explain } from './errors.ts'
+import type { Client, Pool } from './pool.ts'
+
+/**
+ * Resolves with the rows. Every value is text, whatever type parsers the application has installed. Rejects with a
+ * `PostgresRefusal` if the failure is permanent.
+ */
+export type Query = (text: string, values?: readonly unknown[]) => Promise<string[][]>
+
+const AS_TEXT = { getTypeParser: () => String }
+
+const connections = /* @__PURE__ */ new WeakMap<Client, Connection>()
+
+/** A client of a pool that the driver owns. */
+export class Connection {
+  readonly client: Client
+  /** No proxy is in between, so the session keeps its state. */
+  isDirect = false
+  /** The names of the prepared statements, by their text. */
+  readonly #names = new Map<string, string>()
+
+  /** The caller releases the client. Rejects like a query. */
+  static async from(pool: Pool): Promise<Connection> {
+    let client: Client | undefined
+    try {
+      client = await pool.connect()
+      return connections.get(client) ?? (await new Connection(client).#identify())
+    } catch (error) {
+      client?.release(true)
+      throw explain(error)
+    }
+  }
+
+  private constructor(client: Client) {
+    this.client = client
+  }
+
+  readonly query: Query = async (text, values) => {
+    // Prepared statements save a tenth of a publish, but do not work through every pooler.
+    const name = this.isDirect && values ? this.#nameOf(text) : undefined
+    try {
+      return (await this.client.query({ name, text, values, rowMode: 'array', types: AS_TEXT })).rows
+    } catch (error) {
+      throw explain(error)
+    }
+  }
+
+  /** A proxy announces a process ID of its own. */
+  async #identify(): Promise<this> {
+    const [[processId] = []] = await this.query('select pg_backend_pid()')
+    this.isDirect = Number(processId) === this.client.processID
+    connections.set(this.client, this)
+    return this
+  }
+
+  #nameOf(text: string): string {
+    if (!this.#names.has(text)) this.#names.set(text, `resumable_bus_${this.#names.size}`)
+    return this.#names.get(text) as string
+  }
+}
