@@ -8,7 +8,7 @@ const MAX_DOUBLINGS = 40
  * lost from coming back all at once; at the cap it is taken off instead. The result is never below the base, which the server
  * may have asked for, nor above the cap.
  */
-export function backoff(baseMs: number, maxMs: number, failures: number): number {
+export function backoff(baseMs: number, maxMs: number, failures: number, jitter = Math.random()): number {
   const longest = Math.min(maxMs, 1.5 * baseMs * 2 ** Math.min(failures, MAX_DOUBLINGS))
-  return Math.round(Math.max(Math.min(baseMs, maxMs), (longest * (2 + Math.random())) / 3))
+  return Math.round(Math.max(Math.min(baseMs, maxMs), (longest * (2 + jitter)) / 3))
 }

@@ -25,6 +25,8 @@ const MAX_CURSOR_LENGTH = 128
 export interface ChannelHub {
   /** The server's `retry:`, if it has sent one. */
   readonly retryMs: number | undefined
+  /** Shared, so that channels that fail together also rejoin together. */
+  readonly jitter: number
   /** The channel is wanted from now on. */
   join(channel: ChannelMember): void
   /** The channel gets no more blocks until it joins again. */
@@ -57,7 +59,7 @@ export class ChannelStream<T> extends BaseStream<T> {
     super(options, startCursor, createReader, onEphemeral)
     this.#name = name
     this.#hub = hub
-    this.#retries = new RetryPolicy(options)
+    this.#retries = new RetryPolicy({ ...options, jitter: hub.jitter })
     this.#forgetSignal = onAbort(options.signal, this.close)
   }
 

@@ -27,6 +27,7 @@ const LEAVE_DELAY_MS = 250
 const PATIENCE = { minMs: 1000, maxMs: 8000 }
 
 export class Demultiplexer implements ChannelHub, BlockReader {
+  readonly jitter = Math.random()
   /** The channels have their own. */
   readonly needsNoCursor = true
   readonly #url: string | URL

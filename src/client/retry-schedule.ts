@@ -39,6 +39,8 @@ export interface RetryOptions {
   readonly retryMs: number
   readonly maxRetryMs: number
   readonly maxRetries: number
+  /** From 0 to 1: the random part of every delay. Default: another one for each. */
+  readonly jitter?: number | undefined
 }
 
 export class RetrySchedule {
@@ -77,7 +79,7 @@ export class RetrySchedule {
     retryAfterMs = 0,
     status = 0,
   }: ConnectionResult): number | undefined {
-    const { maxRetries, maxRetryMs } = this.#options
+    const { maxRetries, maxRetryMs, jitter = Math.random() } = this.#options
     if (hasWorked) {
       this.restart()
       this.#lostAt = now()
@@ -87,18 +89,18 @@ export class RetrySchedule {
       this.#backoffs++
       return retryAfterMs
     }
-    const delayMs = backoff(this.retryMs, maxRetryMs, this.#backoffs)
+    const delayMs = backoff(this.retryMs, maxRetryMs, this.#backoffs, jitter)
     if (this.#mayBeQuick && now() - this.#lastQuickRetryAt >= QUICK_RETRY_EVERY_MS) {
       this.#mayBeQuick = false
       this.#lastQuickRetryAt = now()
       const withinMs = this.isPathInDoubt ? QUICK_RETRY_IN_DOUBT_MS : QUICK_RETRY_MS
       // At random, so that the clients of a server that restarts do not come back all at once.
-      return Math.max(retryAfterMs, Math.min(delayMs, Math.round(Math.random() * withinMs)))
+      return Math.max(retryAfterMs, Math.min(delayMs, Math.round(jitter * withinMs)))
     }
     const mayBeRestarting = (isGatewayStatus(status) || status === 404) && now() - this.#lostAt < RESTART_MS
     const isUnanswered = this.isPathInDoubt && status === 0
     if ((mayBeRestarting || isUnanswered) && retryAfterMs === 0) {
-      return Math.min(delayMs, Math.round((RESTART_RETRY_MS * (1 + Math.random())) / 2))
+      return Math.min(delayMs, Math.round((RESTART_RETRY_MS * (1 + jitter)) / 2))
     }
     this.#backoffs++
     return Math.max(retryAfterMs, delayMs)

@@ -32,6 +32,20 @@ describe('channels', () => {
     expect(site.requests).toHaveLength(1)
   })
 
+  test('whose buses close together come back together', async () => {
+    const events = site.connect()
+    const names = range(1, 20).map(String)
+    const readers = names.map((name) => new Recording(connectBus(events.channel(name))))
+    await pass(2000)
+    for (const name of names) site.rooms.delete(name)
+    await pass(10_000)
+    for (const name of names) site.say(name)
+    await pass(1000)
+    expect(readers.map(({ data }) => data.at(-1))).toEqual(names)
+    // The first channel that is due connects without waiting for the others.
+    expect(site.requests).toHaveLength(3)
+  })
+
   test.each([
     '__proto__',
     'a\n\nevent: channel\ndata: 0\n\n',
