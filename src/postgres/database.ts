@@ -5,7 +5,7 @@ import { Connection, type Query } from './connection.ts'
 import { sqlStateOf } from './errors.ts'
 import { type KeyWatcher, Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
-import { copyOf, identityOf, type Pool } from './pool.ts'
+import { type Client, copyOf, identityOf, type Pool } from './pool.ts'
 import { isSchemaMissing } from './schema.ts'
 
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
@@ -24,6 +24,7 @@ export class Database {
   readonly #identity: string
   readonly #pool: Pool
   readonly #listener: Listener
+  readonly #busyClients = new Set<Client>()
   /** Set if the default isolation level is stricter. Each query then takes two more round trips. */
   #setsIsolation = false
   #hasWarned = false
@@ -59,21 +60,24 @@ export class Database {
     this.#cancelCleanup = undefined
     const endRequests = this.#outbox.idle.then(() => this.#pool.end())
     await settlesWithin(CLOSE_MS, Promise.all([this.#listener.close(), endRequests]))
+    // Their queries would keep the process alive until they time out.
+    for (const client of this.#busyClients) void client.end()
   }
 
   /** Runs one statement in a transaction of its own. */
   readonly query: Query = async (text, values) => {
     const setsIsolation = this.#setsIsolation
     const { client, query } = await Connection.from(this.#pool)
+    this.#busyClients.add(client)
     try {
       // Not for the session, which a pooler would pass on to other clients.
       if (setsIsolation) await query('begin isolation level read committed')
       const rows = await query(text, values)
       if (setsIsolation) await query('commit')
-      client.release()
+      this.#release(client)
       return rows
     } catch (error) {
-      client.release(true)
+      this.#release(client, true)
       if (isSchemaMissing(error)) this.#listener.restart(error)
       if (setsIsolation || sqlStateOf(error) !== NOT_READ_COMMITTED) throw error
       this.#setsIsolation = true
@@ -93,6 +97,11 @@ export class Database {
       'LISTEN does not work on this connection, probably because of a transaction pooler. This process polls for events and ' +
       'receives no ephemeral events. Pass a direct connection as listenPool'
     return Object.assign(new Error(message), { code: 'listen_unavailable' })
+  }
+
+  #release(client: Client, destroy = false): void {
+    this.#busyClients.delete(client)
+    client.release(destroy)
   }
 
   #cleanUpLater(): void {

@@ -14,21 +14,27 @@ export class PostgresRefusal extends Error {
   }
 }
 
-const REFUSALS: readonly [sqlState: RegExp, code: RefusalCode, advice: string][] = [
+/** The patterns match `<SQLSTATE> <message>`. Errors of `pg` and of PgBouncer have no SQLSTATE of their own. */
+const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [
   [
     /^42501/,
     'permission_denied',
     'the role needs USAGE on the schema resumable_bus, or CREATE on the database to install it',
   ],
-  [/^28/, 'permission_denied', 'check the user and password of the pool'],
-  [/^3D000/, 'database_not_found', 'create it, or check the settings of the pool'],
+  [
+    /^28|^ SASL: .*password|^08P01 .*authentication failed/,
+    'permission_denied',
+    'check the user and password of the pool',
+  ],
+  [/^3D000|^08P01 no such database/, 'database_not_found', 'create it, or check the settings of the pool'],
   [/^0A000/, 'backend_unsupported', 'use another server or database'],
 ]
 
 /** Gives an error of PostgreSQL a code if it is permanent, and returns any other as it is. */
 export function explain(error: unknown): unknown {
-  const [, code, advice] = REFUSALS.find(([sqlState]) => sqlState.test(sqlStateOf(error))) ?? []
-  return code ? new PostgresRefusal(code, `${(error as Error).message} (${advice})`, error) : error
+  const message = (error as Error | undefined)?.message
+  const [, code, advice] = REFUSALS.find(([pattern]) => pattern.test(`${sqlStateOf(error)} ${message}`)) ?? []
+  return code ? new PostgresRefusal(code, `${message} (${advice})`, error) : error
 }
 
 export function classify(error: unknown): LogErrorKind {

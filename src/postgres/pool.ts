@@ -18,12 +18,14 @@ export interface Client {
   on(event: 'notification', listener: (message: { channel: string; payload: string }) => void): void
   on(event: 'error', listener: (error: unknown) => void): void
   release(destroy?: boolean): void
+  connect(callback: (error?: unknown) => void): void
+  end(): unknown
   unref?(): void
 }
 
 export interface Pool {
   readonly options: { readonly max: number; readonly password?: unknown }
-  readonly Client: unknown
+  readonly Client: new (settings: object) => Client
   connect(): Promise<Client>
   end(): Promise<void>
   on(event: 'connect' | 'error', listener: (client: Client) => void): void
@@ -52,6 +54,7 @@ export function copyOf(pool: Pool, max: number): Pool {
   const copy = new (baseClassOf(pool))({
     fallback_application_name: 'resumable-bus',
     ...settingsOf(pool),
+    Client: endingOnFailure(pool.Client),
     min: 0,
     max: Math.min(max, pool.options.max),
     connectionTimeoutMillis: SILENCE_MS,
@@ -65,6 +68,18 @@ export function copyOf(pool: Pool, max: number): Pool {
   copy.on('connect', (client) => client.on('error', () => {}))
   for (const listener of pool.listeners('connect')) copy.on('connect', listener)
   return copy
+}
+
+/** `pg` leaves the socket open if the login fails on its side, as without a password. Retries would then fill the server. */
+function endingOnFailure(Base: Pool['Client']): Pool['Client'] {
+  return class extends Base {
+    override connect(callback: (error?: unknown) => void): void {
+      super.connect((error) => {
+        callback(error)
+        if (error) void this.end()
+      })
+    }
+  }
 }
 
 function settingsOf({ options, Client }: Pool): object {

@@ -103,7 +103,9 @@ create table resumable_bus.states (
   primary key (key, name)
 );
 
--- Unlogged, since no row outlives its transaction.
+-- The next two are unlogged, since no row outlives its transaction.
+create unlogged table resumable_bus.transactions (tx xid8 primary key default pg_current_xact_id());
+
 create unlogged table resumable_bus.pending (
   tx xid8 default pg_current_xact_id(),
   n bigint generated always as identity,
@@ -177,11 +179,15 @@ create function resumable_bus.store(log resumable_bus.logs, batch_key text, line
 language plpgsql as $$
 declare
   after_id bigint := log.last_id;
+  bodies text[] := string_to_array(lines, E'\n');
+  -- These would be trimmed at once.
+  skipped integer := greatest(cardinality(bodies) - log.max_entries, 0);
   line text;
   header text;
 begin
   if log.ended then return log; end if;
-  foreach line in array string_to_array(lines, E'\n') loop
+  log.last_id := log.last_id + skipped;
+  foreach line in array bodies[skipped + 1:] loop
     log.last_id := log.last_id + 1;
     insert into events values (log.key, log.last_id, log.total_bytes, log.epoch, batch_key || '.' || log.last_id - after_id, line);
     log.total_bytes := log.total_bytes + octet_length(line) + length('"id":,' || log.last_id);
@@ -209,14 +215,17 @@ begin
     select log_key, coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl from (select) as one left join settings on singleton
     returning * into log;
   end if;
-  while exists (select from queued where key = log_key) loop
-    -- So many events of the maximum size fit into one text value.
-    with taken as (
-      delete from queued where key = log_key and n = any (array(select n from queued where key = log_key order by n limit 50))
-      returning n, body)
-    select string_agg(body, E'\n' order by n) into lines from taken;
-    log := store(log, random_name(), lines);
-  end loop;
+  if exists (select from queued where key = log_key) then
+    -- In parts of about 100 MB, since a text value is limited to 1 GB.
+    for lines in
+      select string_agg(body, E'\n' order by n)
+      from (select n, body, sum(octet_length(body)) over (order by n) / 100000000 as part from queued where key = log_key) as sized
+      group by part order by part
+    loop
+      log := store(log, random_name(), lines);
+    end loop;
+    delete from queued where key = log_key;
+  end if;
   return log;
 end $$;
 
@@ -239,8 +248,15 @@ declare
   batch record;
   batches integer := 0;
 begin
-  -- The trigger of the first event has handled all of them.
-  if not exists (select from pending where tx = new.tx and n = new.n) then return null; end if;
+  -- Queues itself once more, behind the application's deferred checks. These may wait for another transaction or publish to
+  -- further keys, which must not happen under the locks. It also outlasts SET CONSTRAINTS ALL IMMEDIATE this way.
+  if tg_op = 'INSERT' then
+    set constraints commit_pending deferred;
+    update transactions set tx = tx where tx = new.tx;
+    return null;
+  end if;
+
+  delete from transactions where tx = new.tx;
   perform pg_advisory_xact_lock(1919055219, number)
   from (select distinct lock_of(key) as number from pending where tx = new.tx order by 1) as locks;
 
@@ -266,19 +282,18 @@ begin
   return null;
 end $$;
 
-create constraint trigger commit_pending after insert on resumable_bus.pending
+create constraint trigger commit_pending after insert or update on resumable_bus.transactions
 deferrable initially deferred for each row execute function resumable_bus.commit_pending();
 -- Also under session_replication_role = replica, which bulk loaders set.
-alter table resumable_bus.pending enable always trigger commit_pending;
+alter table resumable_bus.transactions enable always trigger commit_pending;
 
 -- Adds a valid event to the transaction. Returns false, and adds nothing, if the log has ended.
 create function resumable_bus.stage(log_key text, event_json text) returns boolean
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 begin
   if exists (select from logs where key = log_key and ended) then return false; end if;
-  -- After SET CONSTRAINTS ALL IMMEDIATE, the trigger would take its locks now.
-  set constraints commit_pending deferred;
   insert into pending (key, body) values (log_key, event_json);
+  insert into transactions default values on conflict do nothing;
   return true;
 end $$;
 
@@ -289,6 +304,7 @@ create function resumable_bus.publish(key text, type text, data text default nul
 language plpgsql set search_path = resumable_bus, pg_temp as $$
 declare
   body text;
+  members text;
 begin
   if key is null or octet_length(key) not between 1 and 1024 then
     raise invalid_parameter_value using message = 'resumable_bus.publish: key must have 1 to 1024 bytes';
@@ -309,7 +325,8 @@ begin
     if array(select json_object_keys(extra::json)) && '{id,v,type,data}' then
       raise invalid_parameter_value using message = 'resumable_bus.publish: extra must not contain id, v, type or data';
     end if;
-    body := body || coalesce(',' || substring(extra from '^\s*\{\s*(".*)\}\s*$'), '');
+    members := btrim(right(left(btrim(extra, E' \t\r\n'), -1), -1), E' \t\r\n');
+    if members <> '' then body := body || ',' || members; end if;
   end if;
   -- Valid JSON has line breaks only as white space.
   body := replace(body || '}', E'\n', ' ');

@@ -41,7 +41,9 @@ describeWithDatabases('the tables', (databases) => {
       expect(await rowsOf(url)).toBe(10 + SPARE)
       await bus.close()
       await client.query(SAY_MANY)
-      expect([await rowsOf(url), await rowsOf(url, 'pending')]).toEqual([10 + SPARE, 0])
+      expect(
+        await Promise.all(['events', 'pending', 'transactions'].map((table) => rowsOf(url, table))),
+      ).toEqual([10 + SPARE, 0, 0])
       await node(url, { ringSize: 5 })
       expect(await rowsOf(url)).toBe(5 + SPARE)
     })
@@ -70,15 +72,19 @@ describeWithDatabases('the tables', (databases) => {
       },
     )
 
-    it('and a subscriber is told what one large transaction has pushed out', async () => {
-      const { url, client } = await installed()
-      const follower = new Follower((await node(url, { ringSize: 10 })).bus)
-      await client.query(
-        "select resumable_bus.publish('room', 'said', n::text) from generate_series(1, 1500) n",
-      )
-      expect(await heard(follower, 1500)).toEqual(range(1501 - 10 - SPARE, 1500))
-      expect(follower.reasons).toEqual(['ring_evicted'])
-    })
+    it.each(['read committed', 'repeatable read'])(
+      'and a subscriber is told what one large transaction has pushed out: %s',
+      async (level) => {
+        const { url, client } = await installed()
+        const { bus } = await node(url, { ringSize: 10 })
+        const follower = new Follower(bus)
+        await heard(follower, (await publish(bus, 3)).length)
+        await client.query(`begin isolation level ${level};
+        select resumable_bus.publish('room', 'said', n::text) from generate_series(4, 20000) n; commit`)
+        expect((await heard(follower, 20_000)).slice(3)).toEqual(range(20_001 - 10 - SPARE, 20_000))
+        expect([follower.reasons, await rowsOf(url)]).toEqual([['ring_evicted'], 10 + SPARE])
+      },
+    )
   })
 
   it('stay within maxRingBytes for SQL', async () => {

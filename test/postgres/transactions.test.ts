@@ -17,7 +17,7 @@ import {
 import { Program } from '../support/programs.ts'
 import { runs } from '../support/runs.ts'
 import { Follower, withoutSweep } from '../support/shared-bus.ts'
-import { until } from '../support/until.ts'
+import { until, untilAsync } from '../support/until.ts'
 
 const WRITERS = 3
 const ROOMS = 2
@@ -186,14 +186,58 @@ describeWithDatabases('an event in a transaction', (databases) => {
     expect(bus.lastEventId).toBe(ids.length)
   })
 
-  it('holds up nobody after SET CONSTRAINTS ALL IMMEDIATE', async () => {
+  it.each(['before', 'after'])('holds up nobody with SET CONSTRAINTS ALL IMMEDIATE %s it', async (when) => {
     const { key, bus, follower } = await room()
     const client = await clientOf(url)
-    await client.query('begin; set constraints all immediate')
+    await client.query('begin')
+    if (when === 'before') await client.query('set constraints all immediate')
     await say(client, 'second', key)
+    if (when === 'after')
+      await client.query(
+        'savepoint s; set constraints all immediate; rollback to s; set constraints all immediate',
+      )
     await bus.publish({ type: 'said', data: 'first' })
     await client.query('commit')
     expect(await heard(follower, 2)).toEqual(['first', 'second'])
+  })
+
+  it('holds up nobody while its commit waits for a deferred foreign key', async () => {
+    const { key, follower } = await room()
+    const [child, parent] = [await clientOf(url), await clientOf(url)]
+    await parent.query('create table children (parent integer references rows deferrable initially deferred)')
+    await parent.query('insert into rows (id) values (0)')
+    await parent.query('begin; select from rows where id = 0 for update')
+    await child.query('begin')
+    await say(child, 'child', key)
+    const committing = child.query('insert into children values (0); commit')
+    const waiting =
+      'select from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid))'
+    await untilAsync(async () => (await parent.query(waiting)).rowCount === 1, 'the commit to wait')
+    await say(parent, 'parent', key)
+    await Promise.all([parent.query('commit'), committing])
+    expect(await heard(follower, 2)).toEqual(['parent', 'child'])
+  })
+
+  it('may come from a deferred trigger, in any order of keys', async () => {
+    const rooms = [await room(), await room()]
+    await sql(
+      url,
+      `create table notes (key text);
+      create function announce() returns trigger language plpgsql as $$
+        begin perform resumable_bus.publish(new.key, 'said'); return null; end $$;
+      create constraint trigger announce after insert on notes deferrable initially deferred for each row execute function announce()`,
+    )
+    const write = async (writer: number) => {
+      const client = await clientOf(url)
+      for (let n = 0; n < 50; n++) {
+        await client.query('begin')
+        await say(client, null, rooms[writer % 2]?.key)
+        await client.query('insert into notes values ($1)', [rooms[(writer + 1) % 2]?.key])
+        await client.query('commit')
+      }
+    }
+    await Promise.all(range(1, 4).map(write))
+    for (const { follower } of rooms) expect(await heard(follower, 200)).toHaveLength(200)
   })
 
   it('holds up only its own key if it is numbered early', async () => {
@@ -202,7 +246,7 @@ describeWithDatabases('an event in a transaction', (databases) => {
     const client = await clientOf(url)
     await client.query('begin')
     await say(client, 1, 'stuck')
-    await client.query('set constraints all immediate')
+    await client.query('set constraints all immediate; set constraints all immediate')
     const waiting = stuck.bus.publish({ type: 'said', data: 3 })
     expect(await other.bus.publish({ type: 'said' })).toMatchObject({ id: 1 })
     await say(client, 2, 'stuck')

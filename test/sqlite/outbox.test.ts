@@ -34,6 +34,7 @@ function start(path: string, diesAt = Infinity) {
   isArmed = true
   return {
     bus,
+    commit,
     hasDied: () => writes >= diesAt,
     rows: (table: string) => real.prepare(`select * from ${table}`).all() as { text: string }[],
     say: (text: string, check = () => {}) =>
@@ -74,6 +75,7 @@ describe('the outbox recipe', () => {
     const app = start(TestFile.forTest().path)
     app.say('one')
     expect(() => app.say('two', () => JSON.parse('not JSON'))).toThrow(SyntaxError)
+    expect(() => app.commit((async () => ({ type: 'said' })) as never)).toThrow('must not be async')
     app.say('three')
     expect(await replayOf(app.bus)).toEqual(['one', 'three'])
     expect(app.rows('messages').map(({ text }) => text)).toEqual(['one', 'three'])

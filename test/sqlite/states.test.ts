@@ -170,5 +170,7 @@ test('an initial state is not stored, since the next version may have another on
 })
 
 test('storeAs is refused on a bus that has no file', () => {
-  expect(() => createProjection(new EventBus(), { ...sum, storeAs: 'sum' })).toThrow(/a SQLite, PostgreSQL or Redis bus/)
+  expect(() => createProjection(new EventBus(), { ...sum, storeAs: 'sum' })).toThrow(
+    /a SQLite, PostgreSQL or Redis bus/,
+  )
 })

@@ -92,6 +92,8 @@ function emptyCluster(): string {
     '--no-sync',
   ]
   execFileSync(toolOf('initdb'), [...options, template], { ...USER, cwd: template, stdio: 'pipe' })
+  const logins = ['host all with_password 127.0.0.1/32 scram-sha-256', 'host all all 127.0.0.1/32 trust']
+  writeFileSync(join(template, 'pg_hba.conf'), `${logins.join('\n')}\n`)
   return template
 }
 
@@ -124,6 +126,7 @@ async function stopProgram(child: ChildProcess | undefined, signal: NodeJS.Signa
   await within(over, `the server to end at ${signal}`, 30_000)
 }
 
+/** Trusts every role except `with_password`. */
 export class PostgresServer {
   readonly port: number
   readonly #directory = newDirectory()
