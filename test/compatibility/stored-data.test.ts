@@ -1,4 +1,4 @@
-/** Data that commit 5110485 wrote, by `fixtures/write.mjs`, is read by the current source. */
+/** Data that earlier versions wrote, by `fixtures/write.mjs`, is read by the current source. */
 
 import { cpSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -7,11 +7,15 @@ import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { resumable } from '../../src/fetch/index.ts'
 import type { BusLike, Frame } from '../../src/index.ts'
+import { createPostgresBus } from '../../src/postgres/index.ts'
 import { createRedisBus } from '../../src/redis/index.ts'
 import { createSqliteBus } from '../../src/sqlite/index.ts'
 import { createProjection } from '../../src/state/index.ts'
+import { poolOf, sql } from '../support/postgres-bus.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { TestDatabase } from '../support/sqlite-database.ts'
+import writtenToPostgres from './fixtures/postgres-v1/written.json'
 import written from './fixtures/v1/written.json'
 
 type Open = (key: string, options?: { ringSize: number }) => Promise<BusLike>
@@ -122,5 +126,26 @@ describeOnRedis('Redis data of format 1', () => {
     const { url } = await RedisServer.start('--dir', copyFixtures())
     const client = createClient({ url })
     return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
+  })
+})
+
+describeOnPostgres('PostgreSQL tables of format 1', () => {
+  async function load(): Promise<Open> {
+    const server = await PostgresServer.start()
+    await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures/postgres-v1/bus.dump')])
+    // As if the tables had always been here. A restore would start new epochs.
+    await sql(server.url, 'update resumable_bus.settings set origin = default')
+    const pool = poolOf(server.url)
+    return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
+  }
+
+  testStoredData(writtenToPostgres.postgres, load)
+
+  test('events from SQL are there, also one that had no ID yet', async () => {
+    const bus = await (await load())('sql')
+    expect(await replayOf(bus, bus.epoch)).toMatchObject([
+      { id: 1, data: 1 },
+      { id: 2, data: 2 },
+    ])
   })
 })

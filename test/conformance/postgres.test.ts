@@ -34,7 +34,7 @@ describeWithDatabases('PostgreSQL', (databases) => {
   })
 })
 
-describeOnPostgres('PostgreSQL', () => {
+describeOnPostgres('outages and failovers of PostgreSQL', () => {
   describeSharedLog('a server of its own', async () => {
     const server = await PostgresServer.start()
     return {

@@ -5,7 +5,7 @@ import { chownSync, existsSync, mkdtempSync, readdirSync, realpathSync, rmSync, 
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { describe, onTestFinished } from 'vitest'
+import { afterAll, describe, onTestFinished } from 'vitest'
 import { freePort } from './free-port.ts'
 import { within } from './until.ts'
 
@@ -30,7 +30,11 @@ const USER = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined
 
 function describeIf(isThere: boolean, missing: string, name: string, tests: () => void): void {
   if (!isThere) console.warn(`Skipped "${name}": ${missing}`)
-  describe.skipIf(!isThere)(name, { timeout: 60_000 }, tests)
+  describe.skipIf(!isThere)(name, { timeout: 60_000 }, () => {
+    // Vitest ends its workers without an `exit` event.
+    afterAll(removeTemplate)
+    tests()
+  })
 }
 
 /** A suite that starts servers. Without PostgreSQL, it is skipped with a notice. */
@@ -79,6 +83,11 @@ const toolOf = (name: string) => join(dirname(realpathSync(POSTGRES as string)),
 
 /** `initdb` takes several times as long as a copy. */
 let template: string | undefined
+
+function removeTemplate(): void {
+  if (template) removeDirectory(template)
+  template = undefined
+}
 
 function emptyCluster(): string {
   if (template) return template
