@@ -165,10 +165,8 @@ export class Listener {
 
   async #poll(query: Query): Promise<void> {
     const marks = Array.from(this.#keys.values(), ({ mark }) => mark)
-    for (const [key, mark] of await query('select * from resumable_bus.poll($1, $2)', [
-      [...this.#keys.keys()],
-      marks,
-    ])) {
+    const changes = await query('select * from resumable_bus.poll($1, $2)', [[...this.#keys.keys()], marks])
+    for (const [key, mark] of changes) {
       const watched = this.#keys.get(key as string)
       if (!watched) continue
       watched.mark = mark as string
