@@ -3,13 +3,16 @@
  * that are there already stay. Without conda it installs nothing, and the tests say what they miss.
  *
  *   node test/runtimes/install-conda.mjs [name …]    such as node-22 or valkey; by default all that package.json names
+ *
+ * PROGRAMS_FOLDER names another destination.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 
 const { nodes, servers } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
-const folderOf = (...path) => join(import.meta.dirname, 'node_modules', ...path)
+const { PROGRAMS_FOLDER = join(import.meta.dirname, 'node_modules') } = process.env
+const folderOf = (...path) => join(PROGRAMS_FOLDER, ...path)
 
 const programs = [
   ...nodes.map((version) => ({
