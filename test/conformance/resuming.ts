@@ -124,7 +124,7 @@ export function resuming({ open, busWith, has }: World): void {
       expect(await read(subscription, 6)).toEqual([complete(0), ...range(3, 7)])
     })
 
-    it('a gap that is told ends where live begins', async () => {
+    it('a gap that is told ends where the replay or live begins', async () => {
       const bus = await busWith(3, { ringSize: 3 })
       const subscription = bus.subscribe({ lastEventId: 0 })
       await publish(bus, 5)
@@ -132,8 +132,12 @@ export function resuming({ open, busWith, has }: World): void {
       if (first === 1) expect(await read(subscription, 3)).toEqual([2, 3, complete(3, 3)])
       else {
         expect(has('lasting replay')).toBe(false)
-        expect(first).toEqual(resync('ring_evicted', 0, 4, { epoch: bus.epoch }))
-        expect(await read(subscription, 1)).toEqual([complete(0)])
+        // A backend with several connections may check the cursor between any two of the publishes.
+        const next = (first as Record<string, unknown>).earliestAvailableId as number
+        expect([2, 3, 4]).toContain(next)
+        expect(first).toEqual(resync('ring_evicted', 0, next, { epoch: bus.epoch }))
+        const rest = next === 4 ? [complete(0)] : [...range(next, 3), complete(4 - next, 3)]
+        expect(await read(subscription, rest.length)).toEqual(rest)
       }
       expect(await read(subscription, 5)).toEqual(range(4, 8))
     })
