@@ -15,6 +15,16 @@ export class BackendUnavailableError extends Error {
   }
 }
 
+/** The backend refuses something, and will refuse it again. */
+export class Refusal<Code extends string> extends Error {
+  readonly code: Code
+
+  constructor(code: Code, message: string, cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause })
+    this.code = code
+  }
+}
+
 export function eventTooLarge(bytes: number, limit: number): RangeError {
   const error = new RangeError(`the event has ${bytes} bytes of JSON, but maxEventBytes is ${limit}`)
   return Object.assign(error, { code: 'event_too_large' })

@@ -1,18 +1,11 @@
 /** Sorts the errors of PostgreSQL into those that pass and those that only an operator can fix. */
 
+import { Refusal } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'
 
 type RefusalCode = 'permission_denied' | 'database_not_found' | 'schema_too_new' | 'backend_unsupported'
 
-/** PostgreSQL refuses something, and will refuse it again. */
-export class PostgresRefusal extends Error {
-  readonly code: RefusalCode
-
-  constructor(code: RefusalCode, message: string, cause?: unknown) {
-    super(message, cause === undefined ? undefined : { cause })
-    this.code = code
-  }
-}
+export class PostgresRefusal extends Refusal<RefusalCode> {}
 
 /** The patterns match `<SQLSTATE> <message>`. Errors of `pg` and of PgBouncer have no SQLSTATE of their own. */
 const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [

@@ -2,8 +2,9 @@
 
 import { utf8 } from '../core/encoding-cache.ts'
 import { checkTtl } from '../log/expiry.ts'
+import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
-import { check, checkName, option } from '../util/check.ts'
+import { check, option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkPool, type PostgresPool } from './pool.ts'
 
@@ -63,15 +64,11 @@ export function checkPostgresOptions(options: PostgresBusOptions) {
   }
 }
 
-/** Keys often come from users, so callers need a code to tell a bad one from their own mistakes. */
+/** Throws `TypeError` or `RangeError` with `code: 'invalid_key'`. */
 export function checkKey(option: string, name: string, prefix = ''): string {
-  try {
-    const key = checkName('prefix', prefix + checkName(option, name))
+  return checkPrefixedKey(option, name, prefix, (key) => {
     if (key.includes('\0')) throw new RangeError(`${option} must not contain NUL`)
     if (utf8(key).length > MAX_NAME_BYTES)
       throw new RangeError(`${option} must have at most ${MAX_NAME_BYTES} bytes`)
-    return key
-  } catch (error) {
-    throw Object.assign(error as Error, { code: 'invalid_key' })
-  }
+  })
 }

@@ -1,18 +1,11 @@
 /** Sorts the errors of Redis into those that pass and those that only an operator can fix. */
 
+import { Refusal } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'
 
 type RefusalCode = 'permission_denied' | 'key_conflict' | 'backend_unsupported' | 'event_too_large'
 
-/** Redis refuses something, and will refuse it again. */
-export class RedisRefusal extends Error {
-  readonly code: RefusalCode
-
-  constructor(code: RefusalCode, message: string, cause?: unknown) {
-    super(message, cause === undefined ? undefined : { cause })
-    this.code = code
-  }
-}
+export class RedisRefusal extends Refusal<RefusalCode> {}
 
 /** Scripts of Redis 7.0 report a denied command without `NOPERM`, and without its name. */
 const DENIED = /^NOPERM|^ERR (ACL failure|The user executing the script)/

@@ -1,8 +1,9 @@
 /** The options of a bus on Redis, checked, with every default filled in. */
 
 import { checkTtl } from '../log/expiry.ts'
+import { checkPrefixedKey } from '../log/keys.ts'
 import type { LogBusOptions } from '../log/options.ts'
-import { check, checkName, option } from '../util/check.ts'
+import { check, option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 import { isReservedKey } from './states.ts'
@@ -43,20 +44,13 @@ export function checkRedisOptions(options: RedisBusOptions) {
   warnOfMisspelledOptions(options, REDIS_OPTIONS)
   const client = check('client', check('options', options, 'object').client, 'object')
   checkClient(client)
-  const key = fullKey(keyPrefixOf(client) + option(options, 'prefix', 'string', ''), options.key)
+  const prefix = keyPrefixOf(client) + option(options, 'prefix', 'string', '')
+  const key = checkPrefixedKey('key', options.key, prefix, checkKeyLimits)
   return { client, key, ttlMs: checkTtl(options) }
 }
 
-/** Keys often come from users, so callers need a code to tell a bad one from their own mistakes. */
-function fullKey(prefix: string, name: string): string {
-  try {
-    const key = checkName('prefix', prefix + checkName('key', name))
-    if (key.length > MAX_KEY_LENGTH)
-      throw new RangeError(`key must have at most ${MAX_KEY_LENGTH} characters`)
-    if (isReservedKey(key))
-      throw new RangeError('key must not end in :states{…}, which is reserved for stored states')
-    return key
-  } catch (error) {
-    throw Object.assign(error as Error, { code: 'invalid_key' })
-  }
+function checkKeyLimits(key: string): void {
+  if (key.length > MAX_KEY_LENGTH) throw new RangeError(`key must have at most ${MAX_KEY_LENGTH} characters`)
+  if (isReservedKey(key))
+    throw new RangeError('key must not end in :states{…}, which is reserved for stored states')
 }
