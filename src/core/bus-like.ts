@@ -95,8 +95,8 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
    */
   tryNext(): F | undefined
   /**
-   * For adapters: callback form of `next()`. The callback runs synchronously inside `publish`, so it must be fast and
-   * must not throw.
+   * For adapters: callback form of `next()`. The callback runs synchronously inside `publish`, in the publisher's async
+   * context, so it must be fast and must not throw.
    */
   receive(resolve: (result: IteratorResult<F, undefined>) => void, reject: (error: unknown) => void): void
   /** @deprecated Internal. Returns a frame's encoding cache. */

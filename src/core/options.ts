@@ -1,5 +1,6 @@
 /** The options of a bus and of its subscribers, checked, with every default filled in. */
 
+import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, drains, option, wrongType } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
@@ -95,7 +96,7 @@ export function checkBusOptions(options: EventBusOptions) {
     maxQueuedBytes,
     measured: Math.min(maxRingBytes, maxQueuedBytes) < Infinity,
     startAfterId: option(options, 'startAfterId', 'number', 0, 0, Number.MAX_SAFE_INTEGER),
-    onDiagnostic: option(options, 'onDiagnostic', 'function'),
+    onDiagnostic: bindContext(option(options, 'onDiagnostic', 'function')),
   }
 }
 
@@ -111,6 +112,7 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
   }
   const onEvicted = option(options, 'onEvicted', 'string', 'end')
   if (!ON_EVICTED.test(onEvicted)) throw new RangeError("onEvicted must be 'end' or 'resume'")
+  const filter = option(options, 'filter', 'function') as Filter | undefined
   return {
     lastEventId,
     /** How many of the retained events `from` asks for. */
@@ -120,10 +122,12 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     signal,
     maxSize: option(options, 'maxQueued', 'number', bus.maxQueued),
     maxBytes,
-    filter: option(options, 'filter', 'function') as Filter | undefined,
+    filter,
+    /** Where the filter runs. It is not bound, since it may carry an index. */
+    filterContext: filter && captureContext(),
     warnings: option(options, 'warnings', 'boolean', true),
     onEvicted,
-    onEphemeral: option(options, 'onEphemeral', 'function'),
+    onEphemeral: bindContext(option(options, 'onEphemeral', 'function')),
     label: option(options, 'label', 'string'),
   }
 }

@@ -19,6 +19,7 @@
  * - `#judgedId`: the last live event that was queued or filtered. Only later ones are taken.
  */
 
+import type { AsyncContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { isThenable } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
@@ -256,7 +257,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     if (event === this.#refused) return true
     try {
       // Callers have looked whether there is a filter, which is cheaper than this call.
-      const verdict: unknown = (filter as NonNullable<typeof filter>)(event)
+      const verdict: unknown = (this.#options.filterContext as AsyncContext)(filter as Filter, event)
       if (typeof verdict === 'boolean') return verdict
       if (!isThenable(verdict)) return Boolean(verdict)
       // A promise is truthy, so an async permission check would let every event through.

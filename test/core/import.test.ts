@@ -91,7 +91,7 @@ describe('the core entry', () => {
       `${code}
       result = (async () => {
         const bus = new core.EventBus({ epoch: 'e', maxRingBytes: 10000 })
-        const subscription = bus.subscribe()
+        const subscription = bus.subscribe({ filter: () => true })
         bus.publish({ type: 'a', data: 'ä€' })
         bus.publish({ type: 'b' })
         const resumed = bus.subscribe({ lastEventId: 1 })
@@ -107,7 +107,11 @@ describe('the core entry', () => {
   })
 
   it('imports nothing of Node and nothing from outside', () => {
-    expect(code).not.toMatch(/\bnode:|\brequire\(|\bBuffer\b|\bprocess\b/)
+    expect(code).not.toMatch(/\bnode:|\brequire\(|\bBuffer\b/)
+    // The optional lookup of the async context, which the test above runs without.
+    expect(code.match(/\bprocess\b.*/g)).toEqual([
+      'process?.getBuiltinModule?.("async_hooks")?.AsyncResource;',
+    ])
     for (const input of inputs) expect(input).toMatch(/^src\/(index|core\/|util\/|protocol\/)/)
   })
 })

@@ -1,0 +1,62 @@
+/**
+ * Runs users' callbacks in the async context of the call that registered them. Otherwise a callback that reads the current user
+ * from `AsyncLocalStorage` would see whoever published the event.
+ *
+ * The runtime's facility is looked up at run time, so nothing here imports Node. Without one, callbacks run in their caller's
+ * context.
+ */
+
+/** Calls `callback` in a captured context, and returns its result. */
+export type AsyncContext = <Args extends unknown[], Result>(
+  callback: (...args: Args) => Result,
+  ...args: Args
+) => Result
+
+interface AsyncHooks {
+  readonly AsyncResource?: new (
+    type: string,
+  ) => { runInAsyncScope(callback: unknown, self: unknown, ...args: unknown[]): never }
+}
+
+interface Runtime {
+  readonly process?: { getBuiltinModule?(id: string): AsyncHooks | undefined }
+  /** A global in the edge runtime of Next.js. */
+  readonly AsyncLocalStorage?: { snapshot?(): AsyncContext }
+}
+
+let capture: (() => AsyncContext) | undefined
+
+const callDirectly: AsyncContext = (callback, ...args) => callback(...args)
+
+function findCapture(): () => AsyncContext {
+  const runtime = globalThis as Runtime
+  try {
+    // Not `AsyncLocalStorage.snapshot()`, which takes microseconds on Node 20.
+    const Resource = runtime.process?.getBuiltinModule?.('async_hooks')?.AsyncResource
+    if (Resource) {
+      return () => {
+        const resource = new Resource('resumable-bus')
+        return (callback, ...args) => resource.runInAsyncScope(callback, undefined, ...args)
+      }
+    }
+  } catch {
+    // Edge runtimes have a `process` whose methods throw.
+  }
+  const snapshot = runtime.AsyncLocalStorage?.snapshot
+  return snapshot ? snapshot.bind(runtime.AsyncLocalStorage) : () => callDirectly
+}
+
+/** The caller's async context. It stays in memory for as long as the result does. */
+export function captureContext(): AsyncContext {
+  capture ??= findCapture()
+  return capture()
+}
+
+/** Returns a function that calls `callback` in the caller's async context, or undefined if there is no callback. */
+export function bindContext<Callback extends ((...args: never[]) => unknown) | undefined>(
+  callback: Callback,
+): Callback {
+  if (callback === undefined) return callback
+  const context = captureContext()
+  return ((...args: never[]) => context(callback, ...args)) as Callback
+}
