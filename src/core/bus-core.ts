@@ -34,6 +34,8 @@ export interface CoreOptions {
 
 export class BusCore implements BusHooks {
   flush: () => void = nothingToFlush
+  /** Called when `hasReaders` may have changed. */
+  onReadersChange: (() => void) | undefined
   readonly subscribers = new Set<Subscriber>()
   readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */
@@ -74,6 +76,11 @@ export class BusCore implements BusHooks {
     this.#leaveBudget = this.#budget?.add(ring)
   }
 
+  /** Whether a subscriber or a listener, such as a projection, follows the bus. */
+  get hasReaders(): boolean {
+    return this.subscribers.size > 0 || this.#eventListeners.size > 0
+  }
+
   joinBudget(budget: HistoryBudget): void {
     if (this.#budget) return
     this.#budget = budget
@@ -104,7 +111,11 @@ export class BusCore implements BusHooks {
 
   onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void {
     this.#eventListeners.add(callback)
-    return () => this.#eventListeners.delete(callback)
+    this.onReadersChange?.()
+    return () => {
+      this.#eventListeners.delete(callback)
+      this.onReadersChange?.()
+    }
   }
 
   cacheOf(frame: Frame): EncodingCache {
@@ -127,6 +138,7 @@ export class BusCore implements BusHooks {
   add(subscriber: Subscriber, filter: Filter | undefined): void {
     this.subscribers.add(subscriber)
     if (this.subscribers.size === 1) this.#noteUse()
+    this.onReadersChange?.()
     const createIndex = filter?.busIndex
     if (createIndex) {
       const index = this.#indexes.get(createIndex) ?? createIndex()
@@ -147,13 +159,14 @@ export class BusCore implements BusHooks {
       this.#unindexedList = undefined
     }
     if (this.subscribers.size === 0) this.#noteUse()
+    this.onReadersChange?.()
   }
 
   /** Offers an event to the subscribers that it concerns, after the events that are being fanned out already. */
   deliver(event: BusEvent, bytes: number): void {
     if (this.#isBusy) this.#tasks.push(() => this.#fanOut(event, bytes))
     // Nobody listens, as while every client is away. Worth a tenth of a publish.
-    else if (this.subscribers.size === 0 && this.#eventListeners.size === 0) {
+    else if (!this.hasReaders) {
       this.fannedOutId = event.id
       this.#noteUse()
     } else {

@@ -108,6 +108,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     this.#tail = tail
     this.#queue = queue
     this.#ended = tail.hasEnded
+    core.onReadersChange = () => tail.setIdle(this.#ended || !core.hasReaders)
     tail.listener = {
       onEvent(event, bytes, dedupKey) {
         core.deliver(event, bytes)
@@ -396,6 +397,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
   #finish(): void {
     if (this.#ended) return
     this.#ended = true
+    this.#tail.setIdle(true)
     this.#core.closeAll(true)
   }
 

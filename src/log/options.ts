@@ -18,11 +18,18 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
    * connection.
    */
   maxEventBytes?: number | undefined
+  /**
+   * Period of the safety check, a request that finds changes whose notification was lost. It runs only while the bus has a
+   * subscriber or a projection. Default: 1,000 ms; at least 100. With `Infinity` there is none, and such a change is found with
+   * the next event, resume or `catchUp`.
+   */
+  checkIntervalMs?: number | undefined
 }
 
 const LOG_OPTIONS: OptionNames<Omit<LogBusOptions, keyof EventBusOptions>> = {
   timeoutMs: true,
   maxEventBytes: true,
+  checkIntervalMs: true,
 }
 
 export type CheckedLogOptions = ReturnType<typeof checkLogOptions>
@@ -32,8 +39,9 @@ export function checkLogOptions(options: LogBusOptions) {
   warnOfMisspelledOptions(options, LOG_OPTIONS)
   const timeoutMs = option(options, 'timeoutMs', 'number', 10_000, 0) || Infinity
   const maxEventBytes = option(options, 'maxEventBytes', 'number', 16 * 2 ** 20)
+  const checkIntervalMs = option(options, 'checkIntervalMs', 'number', 1000, 100)
   const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
-  return { ...shared, timeoutMs, maxEventBytes }
+  return { ...shared, timeoutMs, maxEventBytes, checkIntervalMs }
 }
 
 /** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */

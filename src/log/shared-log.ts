@@ -104,12 +104,21 @@ export interface SharedLog {
    * last ID and appends nothing. Returns `'epoch'` if the log is gone or has another epoch, and `'ended'` if it has ended.
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
-  /** Returns the oldest stored entries with `afterId < id <= toId`, in order. Any page size will do; empty if there are none. */
+  /**
+   * Returns the oldest stored entries with `afterId < id <= toId`, in order; empty if there are none. Any page size works, but
+   * each replay holds its page in memory, so keep it to about 1 MiB or one entry.
+   */
   read(afterId: number, toId: number): Promise<readonly LogEntry[]>
   /** Marks the log as ended, unless it is gone or has another epoch. Idempotent. */
   end(epoch: string): Promise<'epoch' | 'ended'>
-  /** Called once, first. Without it, events of other processes arrive with the next periodic `sync`. */
+  /** Called once, first. Without it, events of other processes arrive with the next safety check. */
   watch?(follower: LogFollower): void
+  /**
+   * Called with false when the bus gets its first reader, and with true when the last one leaves. A handle starts idle. While
+   * it is idle, the driver should send no periodic requests for it, such as pings or polls, and may stop its hints. If hints
+   * may have been missed, call `onChange` when they flow again. Must not throw.
+   */
+  setIdle?(isIdle: boolean): void
   /**
    * For `publishEphemeral`. Passes one line of text, up to 65 KiB, to `onBroadcast` of every follower of this log, at most once
    * and without storing it. Without this method, ephemeral events stay in their process.

@@ -1,42 +1,67 @@
 /**
- * Finds changes that no hint announced: a lost hint, a deleted log, a writer that sends none. The buses of a process take turns,
- * so the cost is fixed and only the delay grows with their number.
+ * The periodic safety check. It finds changes that no hint announced: a lost hint, a deleted log, a writer that sends none.
+ * Buses with the same period share one timer. At most 100 of them are checked in a second, so the cost is bounded and only the
+ * delay grows with their number.
  */
 
 import { after } from '../util/timer.ts'
 
-const SWEEP_EVERY_MS = 1000
-const BUSES_PER_SWEEP = 100
+const LONGEST_TICK_MS = 1000
+const CHECKS_PER_TICK = 100
 
 interface Swept {
   onChange(): void
 }
 
-const members = /* @__PURE__ */ new Set<Swept>()
-/** An iterator over a set follows its changes. */
-let turns: Iterator<Swept, undefined> | undefined
-let cancelSweep: (() => void) | undefined
+class Sweep {
+  /** The tick at which each member is due, the earliest first. */
+  readonly #due = new Map<Swept, number>()
+  readonly #ticksPerPeriod: number
+  readonly #tickMs: number
+  #tick = 0
+  #cancelTick: () => void
 
-export function joinSweep(member: Swept): void {
-  members.add(member)
-  cancelSweep ??= after(SWEEP_EVERY_MS, sweep)
+  constructor(periodMs: number) {
+    this.#ticksPerPeriod = Math.ceil(periodMs / LONGEST_TICK_MS)
+    this.#tickMs = Math.ceil(periodMs / this.#ticksPerPeriod)
+    this.#cancelTick = after(this.#tickMs, () => this.#run())
+  }
+
+  add(member: Swept): void {
+    if (!this.#due.has(member)) this.#due.set(member, this.#tick + this.#ticksPerPeriod)
+  }
+
+  /** Returns whether that was the last member, which stops the sweep. */
+  delete(member: Swept): boolean {
+    this.#due.delete(member)
+    if (this.#due.size > 0) return false
+    this.#cancelTick()
+    return true
+  }
+
+  #run(): void {
+    this.#tick++
+    this.#cancelTick = after(this.#tickMs, () => this.#run())
+    let left = Math.ceil((CHECKS_PER_TICK * this.#tickMs) / LONGEST_TICK_MS)
+    for (const [member, dueTick] of this.#due) {
+      if (dueTick > this.#tick || left-- === 0) break
+      this.#due.delete(member)
+      this.add(member)
+      member.onChange()
+    }
+  }
 }
 
-export function leaveSweep(member: Swept): void {
-  members.delete(member)
-  if (members.size > 0) return
-  cancelSweep?.()
-  cancelSweep = turns = undefined
+const sweeps = /* @__PURE__ */ new Map<number, Sweep>()
+
+/** Does nothing for a member, or if the period is `Infinity`. */
+export function joinSweep(member: Swept, periodMs: number): void {
+  if (periodMs === Infinity) return
+  const sweep = sweeps.get(periodMs) ?? new Sweep(periodMs)
+  sweeps.set(periodMs, sweep)
+  sweep.add(member)
 }
 
-function sweep(): void {
-  cancelSweep = after(SWEEP_EVERY_MS, sweep)
-  for (let left = Math.min(members.size, BUSES_PER_SWEEP); left > 0; left--) nextMember()?.onChange()
-}
-
-function nextMember(): Swept | undefined {
-  const member = turns?.next().value
-  if (member) return member
-  turns = members.values()
-  return turns.next().value
+export function leaveSweep(member: Swept, periodMs: number): void {
+  if (sweeps.get(periodMs)?.delete(member)) sweeps.delete(periodMs)
 }

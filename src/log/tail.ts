@@ -67,6 +67,7 @@ export class LogTail implements LogFollower {
   /** Set if a sync is due. */
   #waiters: Waiter[] | undefined
   #isBusy = false
+  #isIdle = true
   #failures = 0
   #cancelRetry: (() => void) | undefined
 
@@ -138,11 +139,20 @@ export class LogTail implements LogFollower {
     return new Promise((resolve) => (schedule ?? afterTurn)(resolve))
   }
 
+  /** A bus that nobody reads needs no safety check: whoever resumes on it, or publishes to it, asks the log. */
+  setIdle(isIdle: boolean): void {
+    if (isIdle === this.#isIdle || this.backend.isClosed) return
+    this.#isIdle = isIdle
+    if (isIdle) leaveSweep(this, this.#options.checkIntervalMs)
+    else joinSweep(this, this.#options.checkIntervalMs)
+    this.backend.log.setIdle?.(isIdle)
+  }
+
   close(): Promise<void> {
     this.isFollowing = false
     this.listener = undefined
     this.#cancelRetry?.()
-    leaveSweep(this)
+    this.setIdle(true)
     this.window.ring.clear()
     return this.backend.close()
   }
@@ -207,10 +217,7 @@ export class LogTail implements LogFollower {
       for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
       await this.#readToLastId()
       this.#failures = 0
-      if (this.hasEnded) {
-        leaveSweep(this)
-        this.listener?.onEnd()
-      }
+      if (this.hasEnded) this.listener?.onEnd()
       for (const waiter of waiters) waiter.resolve()
     } catch (error) {
       const { backend } = this
@@ -238,7 +245,6 @@ export class LogTail implements LogFollower {
     if (!this.bounds) {
       const head = ended ? Math.max(lastId - ENDED_LOG_PRELOAD, earliestId - 1) : lastId
       this.window = new EventWindow(this.#options, bounds, head)
-      joinSweep(this)
     } else if (epoch !== this.epoch) this.#restart('epoch_reset', bounds, earliestId)
     else if (firstId > this.head + 1) this.#restart('ring_evicted', bounds, firstId)
     this.bounds = bounds
