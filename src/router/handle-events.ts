@@ -9,13 +9,12 @@
 import { hooksOf } from '../core/bus-hooks.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, StateResyncRequired } from '../index.ts'
-import { afterTurn } from '../util/after-turn.ts'
+import { captureContext } from '../util/async-context.ts'
 import { check, checkBus, option } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
-import { now } from '../util/timer.ts'
 import {
   FIRST_TICKET,
   type GroupMember,
@@ -25,6 +24,7 @@ import {
 } from './handler-group.ts'
 import { type EventPattern, parseEventPattern, patternFilter } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
+import { TurnShare } from './turn-share.ts'
 
 /** Events dropped before a handler received them: IDs `from` to `to`, inclusive. */
 export interface Gap {
@@ -92,7 +92,11 @@ export interface HandlerSubscription {
    * before its first `await`, that call is not awaited. Idempotent; never rejects.
    */
   readonly close: () => Promise<void>
-  /** Every event up to this ID was handled or did not match. Pass it as `lastEventId` to resume. */
+  /**
+   * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId` to resume.
+   *
+   * It never passes a call that closing aborted: one that was running, and then rejected or had taken its `signal`.
+   */
   readonly position: number
   /**
    * True after `close`, or once the bus has ended and the handler has received the last event. Initially true on a
@@ -106,7 +110,8 @@ export interface HandlerSubscription {
  * Calls `handler` for each matching event, right after the publishing code and never inside `publish`. A returned
  * promise is awaited before the next event. Errors are reported, and processing continues.
  *
- * Yields to the event loop about every 10 ms. A slow handler does not delay other subscribers and is never evicted: it
+ * Runs in the caller's async context. Yields to the event loop about every 10 ms, or later while many handlers together fall
+ * behind. A slow handler does not delay other subscribers and is never evicted: it
  * catches up from its queue and then the ring buffer, and events no longer retained are reported as a gap. The
  * subscription ends on `close`, on abort, or after the last event of an ended bus.
  *
@@ -143,13 +148,8 @@ export type SubscribeHandlerOptions<Type extends string = string> = HandleEvents
 
 type SubscriberOptions = Omit<HandleEventsOptions, keyof EventPattern>
 
-/**
- * A handler pauses after `CALLS_BETWEEN_PAUSES`. Other handlers get a turn then, and so do timers and sockets if their last
- * turn is `MS_BETWEEN_TURNS` ago. Handlers run in microtasks, which come before those, so that two handlers that answer each
- * other would never let a timer run.
- */
+/** After so many calls, a handler lets other handlers run, and timers and sockets if it has used up its `TurnShare`. */
 const CALLS_BETWEEN_PAUSES = 64
-const MS_BETWEEN_TURNS = 10
 
 export class Subscriber implements GroupMember {
   /** Calls that have not finished, oldest first. */
@@ -163,6 +163,9 @@ export class Subscriber implements GroupMember {
   readonly #onGap: SubscriberOptions['onGap']
   readonly #reader: SubscriptionReader
   readonly #forgetSignal: (() => void) | undefined
+  /** Where the handler, `onError`, `onGap` and the listeners of `signal` run. */
+  readonly #context = captureContext()
+  readonly #share: TurnShare
   #controller: AbortController | undefined
   /**
    * The event whose handler has not returned yet, or 0. Only its id: a reference to the call, which is new while this object
@@ -170,7 +173,8 @@ export class Subscriber implements GroupMember {
    */
   #callingId = 0
   #callsSincePause = 0
-  #lastTurnAt = now()
+  /** The lowest ID whose call was aborted by closing. */
+  #abortedId = Infinity
   #isScheduled = false
   #isClosed = false
 
@@ -203,6 +207,7 @@ export class Subscriber implements GroupMember {
       onEvicted: 'resume',
     })
     this.#reader = new SubscriptionReader(subscription, () => this.#schedule())
+    this.#share = new TurnShare(lastEventId === undefined ? 0 : this.#backlog())
     group.subscribers.add(this)
     this.#forgetSignal = onAbort(signal, () => this.end())
     // A bus that has ended still replays. One that was closed does not.
@@ -221,7 +226,7 @@ export class Subscriber implements GroupMember {
   }
 
   get position(): number {
-    let { position } = this.#reader
+    let position = Math.min(this.#reader.position, this.#abortedId - 1)
     // All of them: the oldest may be of an earlier epoch, with a higher id.
     for (const { event } of this.#calls) position = Math.min(position, event.id - 1)
     return this.#callingId > 0 ? Math.min(position, this.#callingId - 1) : position
@@ -241,7 +246,7 @@ export class Subscriber implements GroupMember {
     // Not `reader.close()`, which would forget an event that has arrived. The position must stay below that.
     void this.#reader.subscription.return()
     this.#forgetSignal?.()
-    this.#controller?.abort()
+    this.#context(() => this.#controller?.abort())
   }
 
   #schedule(): void {
@@ -250,23 +255,26 @@ export class Subscriber implements GroupMember {
   }
 
   #pause(): void {
-    const time = now()
     this.#callsSincePause = 0
     this.#isScheduled = true
-    if (time - this.#lastTurnAt < MS_BETWEEN_TURNS) runSoon(this.#work)
-    else {
-      this.#lastTurnAt = time
-      afterTurn(this.#work)
-    }
+    this.#share.pause(this.#backlog(), this.#work)
   }
 
-  /** Calls the handler for the events that are there. */
-  readonly #work = () => {
+  #backlog(): number {
+    return this.#bus.lastEventId - this.#reader.position
+  }
+
+  readonly #work = () => this.#context(this.#callForWaitingEvents)
+
+  readonly #callForWaitingEvents = () => {
     this.#isScheduled = false
     while (!this.#isClosed && this.#calls.size < this.#concurrency) {
       if (this.#callsSincePause === CALLS_BETWEEN_PAUSES) return this.#pause()
       const frame = this.#reader.next()
-      if (!frame) break
+      if (!frame) {
+        this.#share.onCaughtUp()
+        break
+      }
       if (frame.id !== undefined) this.#call(frame)
       else if (frame.type === 'state_resync_required') this.#reportGap(frame as StateResyncRequired)
     }
@@ -297,12 +305,19 @@ export class Subscriber implements GroupMember {
     this.#group.calls.add(call)
     try {
       await result
+      // It may have returned early because of the signal, unless it closed the subscriber itself and so has a ticket.
+      if (call.hasTakenSignal && call.ticket === undefined) this.#noteAborted(call)
     } catch (error) {
+      this.#noteAborted(call)
       this.#reportError(error, call.event)
     }
     this.#calls.delete(call)
     this.#group.calls.delete(call)
     if (!this.#isScheduled) this.#work()
+  }
+
+  #noteAborted({ event }: HandlerCall): void {
+    if (this.#isClosed) this.#abortedId = Math.min(this.#abortedId, event.id)
   }
 
   #reportGap({ data }: StateResyncRequired): void {

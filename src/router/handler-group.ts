@@ -27,11 +27,12 @@ export const FIRST_TICKET = 0
 export class HandlerCall implements HandlerContext {
   readonly subscriber: GroupMember
   readonly event: BusEvent
-  // Most calls are over when the handler returns. With these two from the start, they would be half again as large.
+  // Most calls are over when the handler returns. With these three from the start, they would be half again as large.
   /** Resolves when the call has finished. There once the handler has returned a promise. */
   declare finished?: Promise<void>
   /** Its place among the calls that wait for others. */
   declare ticket?: number
+  declare hasTakenSignal?: boolean
 
   constructor(subscriber: GroupMember, event: BusEvent) {
     this.subscriber = subscriber
@@ -43,6 +44,7 @@ export class HandlerCall implements HandlerContext {
   }
 
   get signal(): AbortSignal {
+    this.hasTakenSignal = true
     return this.subscriber.signal
   }
 

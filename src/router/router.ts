@@ -1,6 +1,7 @@
 /** Several handlers that are added, removed and stopped together. */
 
 import type { BusLike } from '../index.ts'
+import { bindContext } from '../util/async-context.ts'
 import { check, checkBus, checkSignal, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -142,7 +143,7 @@ export function startRouter<Bus extends BusLike, const Patterns extends readonly
   const shared = {
     concurrency: option(options, 'concurrency', 'number'),
     label: option(options, 'label', 'string'),
-    onError: option(options, 'onError', 'function'),
+    onError: bindContext(option(options, 'onError', 'function')),
     signal,
   }
   const router = new EventRouter(bus, shared)

@@ -4,6 +4,7 @@
  */
 
 import type { BusEvent, BusLike } from '../index.ts'
+import { bindContext } from '../util/async-context.ts'
 import { checkSignal, option } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { onAbort } from '../util/on-abort.ts'
@@ -48,7 +49,7 @@ export class Waiter {
   constructor(bus: BusLike, options: WaiterOptions) {
     const { type, signal } = options
     this.path = option(options, 'path', 'string')
-    this.#where = option(options, 'where', 'function')
+    this.#where = bindContext(option(options, 'where', 'function'))
     const timeoutMs = option(options, 'timeoutMs', 'number', 30_000, 0)
     checkSignal(signal)
     this.#bus = bus
