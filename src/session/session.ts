@@ -35,6 +35,7 @@ import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
 import type { Cursor } from '../protocol/cursor.ts'
 import type { TransportStream } from '../stream/transport.ts'
+import { captureContext } from '../util/async-context.ts'
 import { dispose } from '../util/dispose.ts'
 import { after } from '../util/timer.ts'
 import { type DeliveryHost, SessionDelivery } from './delivery.ts'
@@ -71,6 +72,8 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   readonly #host: DeliveryHost
   readonly #busHooks: BusHooks
   readonly #forgetBus: () => void
+  /** Where `translate`, the hooks and the listeners of `signal` run. */
+  readonly #context = captureContext()
   #owner: SessionOwner | undefined
   #delivery: SessionDelivery | undefined
   readonly #takeovers = new Takeovers()
@@ -205,7 +208,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   /** Aborts the signal, calls `onCancel` and installs a fresh signal. Session, transport and replies stay. */
   cancel(reason?: unknown): void {
     if (this.#isClosed || this.signal.aborted) return
-    this.#controller.abort(reason ?? abortReason('cancelled'))
+    this.#call(() => this.#controller.abort(reason ?? abortReason('cancelled')))
     if (!this.#isClosed) this.#call(this.#options.onCancel, reason)
     if (!this.#isClosed) this.#controller = new AbortController()
   }
@@ -284,7 +287,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     this.#replies.clear()
     this.#owner?.ended(this)
     if (delivery) this.#closeTransport(delivery.transport, reason)
-    this.#controller.abort(abortReason(reason ?? 'closed'))
+    this.#call(() => this.#controller.abort(abortReason(reason ?? 'closed')))
     this.#call(onExpire)
     this.#call(this.#options.onClose, reason)
   }
@@ -298,7 +301,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   /** Calls user code. An error is reported as `callback_error`. */
   #call<A extends unknown[], R>(callback: ((...args: A) => R) | undefined, ...args: A): R | undefined {
     try {
-      return callback?.(...args)
+      return callback && this.#context(callback, ...args)
     } catch (error) {
       this.#busHooks.report({ type: 'callback_error', error })
       return undefined

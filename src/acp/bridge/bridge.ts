@@ -12,6 +12,7 @@
  */
 
 import { SessionRegistry } from '../../session/index.ts'
+import { bindContext } from '../../util/async-context.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import type { Agent } from '../agent/agent.ts'
 import { Agents } from '../agent/agents.ts'
@@ -132,7 +133,11 @@ class HttpBridge {
         return isFound && connection.owner === owner ? connection : undefined
       },
     }
-    return (socket) => void serveSocket(socket, host).catch(() => socket.close(CLOSE.protocolError))
+    // `connectAgent` belongs to this request, wherever the server completes the upgrade.
+    return bindContext(
+      (socket: ServerWebSocket) =>
+        void serveSocket(socket, host).catch(() => socket.close(CLOSE.protocolError)),
+    )
   }
 
   close(): void {

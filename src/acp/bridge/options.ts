@@ -1,5 +1,6 @@
 /** The options of a bridge: checked when it is created, with every default filled in. */
 
+import { bindContext } from '../../util/async-context.ts'
 import { check, option, wrongType } from '../../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import type { MessageStream } from '../messages.ts'
@@ -192,7 +193,7 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     // 0 also means no limit.
     cancelTimeoutMs: ms('cancelTimeoutMs', 10_000) || Infinity,
     permissionTimeoutMs: ms('permissionTimeoutMs', Infinity) || Infinity,
-    onDiagnostic: option(options, 'onDiagnostic', 'function'),
+    onDiagnostic: bindContext(option(options, 'onDiagnostic', 'function')),
     limits: {
       maxConnections,
       maxAgents: limit('maxAgents', maxConnections),

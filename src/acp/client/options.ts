@@ -1,6 +1,7 @@
 /** The options of the client's stream, checked and with their defaults. */
 
 import { checkRequestHeaders, checkStreamOptions, type SseOptions } from '../../client/internal.ts'
+import { bindContext } from '../../util/async-context.ts'
 import { option } from '../../util/check.ts'
 import { CookieJar } from './cookies.ts'
 import type { PageStorage } from './saved-state.ts'
@@ -52,7 +53,7 @@ export function checkClientOptions(url: string, options: AcpHttpStreamOptions) {
     url,
     fetch,
     credentials,
-    onError: option(options, 'onError', 'function'),
+    onError: bindContext(option(options, 'onError', 'function')),
     state: checkStorage(option(options, 'state', 'object')),
     /** To be called with each response. */
     keepCookies(response: Pick<Response, 'url' | 'headers'>): void {
