@@ -42,7 +42,7 @@ export class SubscriptionReader {
     return this.#arrived?.id === undefined ? position : Math.min(position, this.#arrived.id - 1)
   }
 
-  /** The next frame if it is there. */
+  /** The next frame if it is there. Never throws: see `error`. */
   next(): Frame | undefined {
     const arrived = this.#arrived
     if (arrived) {
@@ -50,9 +50,15 @@ export class SubscriptionReader {
       return arrived
     }
     if (this.#isWaiting || this.hasEnded) return undefined
-    const frame = this.subscription.tryNext()
-    if (!frame) this.#wait()
-    return frame
+    try {
+      const frame = this.subscription.tryNext()
+      if (frame) return frame
+    } catch (error) {
+      this.#onError(error)
+      return undefined
+    }
+    this.#wait()
+    return undefined
   }
 
   /** Ends the subscription and drops what was not read. */

@@ -31,10 +31,17 @@ export class LogWriter {
   #eventsSinceRepeat = 0
   #repeatedHeadAt = 0
   #retriesLeft = LOG_RETRIES
+  /** The backend has lost events since the last repeat began. */
+  #isReset = false
 
   constructor(run: Run) {
     this.#run = run
     run.pinnedFrom = 0
+    run.onLogReset = () => {
+      if (run.end) return
+      this.#isReset = true
+      this.flush()
+    }
     this.flush()
   }
 
@@ -65,7 +72,7 @@ export class LogWriter {
   }
 
   get #hasWork(): boolean {
-    return this.#preamble !== undefined || this.#offset < this.#run.written
+    return this.#isReset || this.#preamble !== undefined || this.#offset < this.#run.written
   }
 
   async #storeAll(): Promise<void> {
@@ -93,6 +100,7 @@ export class LogWriter {
   async #storeNext(): Promise<void> {
     const run = this.#run
     const writer = run.claim?.processId
+    if (this.#isReset) this.#rewind()
     if (this.#preamble) {
       const { claim, head } = run
       await run.log.publish(this.#preamble, this.#preamble === 'head' ? { ...head } : { claim, head, writer })
@@ -112,6 +120,7 @@ export class LogWriter {
   }
 
   #rewind(): void {
+    this.#isReset = false
     this.#preamble = 'repeat'
     this.#offset = this.#run.recent.start
     this.#eventsSinceRepeat = 0

@@ -11,11 +11,11 @@
  *     repeat    the claim and the head again, and often all kept bytes after it, for processes that join when the log has
  *               dropped its first events
  *     taken     how far the readers in a process are that does not run the handler; no offset: they have left
- *     end       complete, or why not; the first one counts, and nothing after it does
+ *     end       complete with the length of the body, or why not; the first one counts, and nothing after it does
  */
 
 import type { BusLike } from '../core/bus-like.ts'
-import type { BusEvent, Frame } from '../core/event.ts'
+import type { BusEvent, Frame, StateResyncRequired } from '../core/event.ts'
 import { after, settlesWithin } from '../util/timer.ts'
 import { type Identity, mayAccess } from './access.ts'
 import { fromBase64 } from './base64.ts'
@@ -94,6 +94,8 @@ export class Run {
   pinnedFrom = Infinity
   /** Called once, with the first `end`. */
   onEnd: (() => void) | undefined
+  /** Called when the backend has lost events of the log. */
+  onLogReset: (() => void) | undefined
   /** Requests, readers and the writer in this process, which need the run. */
   uses = 0
   /** False if the log had dropped its first events, until it repeats them. */
@@ -185,8 +187,8 @@ export class Run {
 
   /** Ends a run whose handler is in this process. If the log is unavailable, other processes learn of it later. */
   async finish(how: RunEnd): Promise<void> {
-    if (this.isShared)
-      await settlesWithin(LOG_STALL_MS, this.#announce('end', { how, writer: this.#options.processId }))
+    const end = { how, writer: this.#options.processId, length: this.written }
+    if (this.isShared) await settlesWithin(LOG_STALL_MS, this.#announce('end', end))
     this.endWith(how)
   }
 
@@ -296,6 +298,12 @@ export class Run {
       this.isReady = true
       if (this.#isWhole === false) this.endWith('bytes_gone')
     }
+    if (
+      frame.type === 'state_resync_required' &&
+      (frame as StateResyncRequired).data.reason === 'epoch_reset'
+    ) {
+      this.onLogReset?.()
+    }
     if (frame.id === undefined) return
     const { id, type, data } = frame as BusEvent<string, never>
     this.#lastEventId = id
@@ -315,9 +323,12 @@ export class Run {
     } else if (type === 'released') {
       if (this.claim?.token === (data as Claim).token) this.claim = undefined
     } else if (type === 'end') {
-      const { how } = data as { how: RunEnd }
+      // Earlier releases stored no length.
+      const { how, length = this.written } = data as { how: RunEnd; length?: number }
+      // The backend has lost the last bytes.
+      if (how === 'complete' && length !== this.written) this.endWith('bytes_gone')
       // Other processes take this one for dead while it cannot reach the log.
-      if (how !== 'writer_lost' || this.isRemote) this.endWith(how)
+      else if (how !== 'writer_lost' || this.isRemote) this.endWith(how)
     } else {
       if (type === 'claim') this.claim ??= data
       if (type === 'cancel') this.cancels = [...this.cancels, data].slice(-MAX_CANCELS)

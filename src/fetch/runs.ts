@@ -10,6 +10,7 @@
 
 import { EventBus } from '../core/bus.ts'
 import { freshEpoch } from '../core/options.ts'
+import { bindContext } from '../util/async-context.ts'
 import { after, now } from '../util/timer.ts'
 import { type Caller, logIdIn } from './access.ts'
 import { Changes } from './changes.ts'
@@ -54,7 +55,11 @@ export class Runs {
   constructor(options: Limits, open: OpenLog | undefined) {
     this.#options = options
     this.#openLog = open
-    if (open) this.#processes = new Processes(this.processId, () => open('processes'))
+    if (open)
+      this.#processes = new Processes(
+        this.processId,
+        bindContext(() => open('processes')),
+      )
   }
 
   get readerStallMs(): number {

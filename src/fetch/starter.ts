@@ -1,6 +1,7 @@
 /** Starts runs: buffers the request, claims its key, and calls the handler once. */
 
 import { forwardable } from '../stream/forwarding.ts'
+import { bindContext } from '../util/async-context.ts'
 import { check } from '../util/check.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { type Caller, commonListOf, isSameCall, mayAccess, newToken } from './access.ts'
@@ -124,7 +125,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     const stopped = new AbortController()
     const finished = new Changes()
     let writing: Promise<void> | undefined
-    run.onEnd = () => stopped.abort()
+    run.onEnd = bindContext(() => stopped.abort())
     try {
       await this.#name(run, start, finished.next())
       if (run.end) return errorResponse(run.end as RunErrorCode)

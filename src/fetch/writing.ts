@@ -2,6 +2,7 @@
 
 import { withoutHopByHop } from '../stream/forwarding.ts'
 import { afterTurn } from '../util/after-turn.ts'
+import { bindContext } from '../util/async-context.ts'
 import { asBytes } from './as-bytes.ts'
 import { LogWriter } from './log-writer.ts'
 import type { Head, Run, RunEnd } from './run.ts'
@@ -21,10 +22,11 @@ export async function writeResponse(
 ): Promise<void> {
   const release = runs.useForWriting(run, requestBytes)
   const reader = response.body?.getReader()
-  const endSource = () => {
+  // Another request may stop the run.
+  const endSource = bindContext(() => {
     stopped.abort()
     reader?.cancel().catch(() => {})
-  }
+  })
   run.onEnd = endSource
   run.cookies = response.headers.getSetCookie()
   run.setHead(headOf(response))

@@ -1,5 +1,6 @@
 /** A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
 
+import { onAbort } from '../util/on-abort.ts'
 import { after, sleep } from '../util/timer.ts'
 import { BackendUnavailableError } from './errors.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
@@ -19,7 +20,7 @@ export class Backend {
   /** The cause of the last failure, until a request succeeds. */
   lastError: unknown
   /** Ends the waits of `retry`. */
-  #waiting: (() => void)[] = []
+  readonly #waiting = new Set<() => void>()
 
   constructor(log: SharedLog, timeoutMs: number) {
     this.log = log
@@ -35,42 +36,55 @@ export class Backend {
   setAvailable(isAvailable: boolean, error?: unknown): void {
     this.isAvailable = isAvailable && !this.isClosed
     this.lastError = error
-    for (const wake of this.#waiting.splice(0)) wake()
+    for (const wake of this.#waiting) wake()
   }
 
   /**
    * Repeats a request until it succeeds. Rejects with a fatal error, and with the last error once the bus is closed or
-   * `isWanted` returns false.
+   * the signal has aborted. Nothing of an aborted call remains, however long the backend is unavailable.
    */
-  async retry<T>(request: () => Promise<T>, isWanted: () => boolean = () => true): Promise<T> {
-    for (let failures = 0; !this.isClosed && isWanted(); ) {
+  async retry<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    for (let failures = 0; !this.isClosed && !signal?.aborted; ) {
       if (this.isAvailable) {
         try {
           return await request()
         } catch (error) {
           if (this.classify(error) === 'fatal') throw error
           this.lastError = error ?? this.lastError
-          if (this.isAvailable) await sleep(retryDelay(failures++))
+          if (this.isAvailable && !signal?.aborted) await sleep(retryDelay(failures++))
         }
       } else if (this.classify(this.lastError) === 'fatal') break
-      else await new Promise<void>((resolve) => this.#waiting.push(resolve))
+      else await this.#nextChange(signal)
     }
     throw this.lastError
   }
 
+  /** Resolves when the availability is set, or the signal aborts. */
+  #nextChange(signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = () => {
+        this.#waiting.delete(wake)
+        forgetSignal()
+        resolve()
+      }
+      const forgetSignal = onAbort(signal, wake)
+      this.#waiting.add(wake)
+    })
+  }
+
   /** Like `retry`, but rejects with `BackendUnavailableError` after `timeoutMs`. `what` names the operation. */
-  confirm<T>(what: string, request: () => Promise<T>): Promise<T> {
+  confirm<T>(what: string, request: (timeout: AbortSignal) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      let isWanted = true
+      const timeout = new AbortController()
       const cancelTimeout = after(
         this.timeoutMs,
         () => {
-          isWanted = false
           reject(this.unavailable(what))
+          timeout.abort()
         },
         'awaited',
       )
-      this.retry(request, () => isWanted)
+      this.retry(() => request(timeout.signal), timeout.signal)
         .finally(cancelTimeout)
         .then(resolve, (error) => reject(this.classify(error) === 'fatal' ? error : this.unavailable(what)))
     })

@@ -241,7 +241,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
    */
   catchUp(): Promise<void> {
     const tail = this.#tail
-    return tail.backend.confirm('catchUp', () => tail.catchUp())
+    return tail.backend.confirm('catchUp', (timeout) => tail.catchUp(timeout))
   }
 
   /**

@@ -6,7 +6,8 @@
  *
  * - *stored*: its events are confirmed as the bus delivers them.
  * - *rejected*, as by a backend that is out of memory: it is sent again.
- * - *unknown*, because the reply was lost: the bus reads the log, and sends the batch again if it is not there. If the log has
+ * - *unknown*, because the reply was lost: the bus reads the log, and sends the batch again if it is not there. The first
+ *   request may still arrive, so the repeat is the same batch, even if some of its publishes have timed out. If the log has
  *   trimmed unread events, the batch may have been among them, and its publishes fail.
  *
  * The end of the log goes the same way, as a batch of its own.
@@ -39,10 +40,10 @@ interface Batch {
   readonly publishes: readonly PendingPublish[]
   readonly dedupKey: string
   readonly epoch: string
-  /** The head when the batch was last sent. */
+  /** The head when the batch was last sent. If it is stored, then after that ID. */
   readonly sentAfter: number
-  /** The head when it was first sent. If it is stored, then after that ID. */
-  readonly firstSentAfter: number
+  /** An earlier request for it may still arrive. */
+  readonly isRepeat: boolean
   /** The ID of its first event; 0 until that is known. */
   firstId: number
   confirmedCount: number
@@ -184,14 +185,14 @@ export class PublishQueue {
       dedupKey: lost?.dedupKey ?? `${this.#publisher}.${++this.#batchCount}`,
       epoch,
       sentAfter: head,
-      firstSentAfter: lost?.firstSentAfter ?? head,
+      isRepeat: lost !== undefined,
       firstId: 0,
       confirmedCount: 0,
       mayBeTrimmed: false,
     }
     this.#batch = batch
     // A repeat that is rejected says nothing about the first attempt.
-    let isUnknown = lost !== undefined
+    let isUnknown = batch.isRepeat
     try {
       const result = await this.#append(batch)
       this.#lastError = undefined
@@ -213,11 +214,19 @@ export class PublishQueue {
 
   #append(batch: Batch): Promise<number | 'epoch' | 'ended'> {
     const { log } = this.#tail.backend
-    const { epoch, dedupKey, publishes, firstSentAfter: afterId } = batch
+    const { epoch, dedupKey, publishes, sentAfter: afterId, isRepeat } = batch
     if (publishes[0]?.json === undefined) return log.end(epoch)
     const { ringSize, maxRingBytes: maxBytes } = this.#options
     const events = publishes.map(({ json }) => json as string)
-    return log.append({ epoch, dedupKey, afterId, events, maxEntries: maxEntriesOf(ringSize), maxBytes })
+    return log.append({
+      epoch,
+      dedupKey,
+      afterId,
+      isRepeat,
+      events,
+      maxEntries: maxEntriesOf(ringSize),
+      maxBytes,
+    })
   }
 
   /** The reply serves as a hint, so a publish never depends on the driver's. */
@@ -253,11 +262,12 @@ export class PublishQueue {
     } catch (error) {
       return this.#abandon(batch, error)
     }
-    if (this.#batch !== batch) return
+    // The rest of a batch whose first events were delivered is on its way.
+    if (this.#batch !== batch || batch.firstId > 0) return
     const pending = batch.publishes.filter((publish) => this.#pending.has(publish))
     if (isUnknown && batch.mayBeTrimmed) return this.#abandon(batch)
     // The same batch in the same epoch is stored once, however often it arrives.
-    if (isUnknown && pending.length === batch.publishes.length && batch.epoch === tail.epoch) {
+    if (isUnknown && pending.length > 0 && batch.epoch === tail.epoch) {
       return this.#send(batch.publishes, batch)
     }
     this.#batch = undefined

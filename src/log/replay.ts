@@ -40,6 +40,8 @@ export class LogReplay implements ReplayRun {
   #page: BusEvent[] = []
   #isWaiting = false
   #forgetSignal = () => {}
+  /** Cancels the request in flight. */
+  #pending: AbortController | undefined
   /** A fatal error of the driver, which the next read rejects with. */
   #error: unknown
   #replayedCount = 0
@@ -74,7 +76,7 @@ export class LogReplay implements ReplayRun {
     const tail = this.#tail
     // An ended log no longer changes, so a cursor within it needs no request.
     if (!tail.hasEnded || this.#subscription.isHeld || this.#options.epoch !== tail.epoch) {
-      await this.#request(() => tail.sync())
+      await this.#request((signal) => tail.sync(signal))
       if (this.done || this.#error) return
     }
     const bounds = this.#retainedRange()
@@ -136,6 +138,7 @@ export class LogReplay implements ReplayRun {
     // The subscription keeps its replay, and must not keep the events with it.
     this.#view = NO_EVENTS
     this.#page = []
+    this.#pending?.abort()
   }
 
   #takeEvent(): BusEvent | undefined {
@@ -194,16 +197,20 @@ export class LogReplay implements ReplayRun {
   }
 
   /** Retries for as long as the subscriber waits. Resolves with undefined if the bus is closed or the error is fatal. */
-  async #request<T>(send: () => Promise<T>): Promise<T | undefined> {
+  async #request<T>(send: (signal: AbortSignal) => Promise<T>): Promise<T | undefined> {
     const { backend } = this.#tail
+    this.#pending = new AbortController()
+    const { signal } = this.#pending
     try {
-      return await backend.retry(send, () => !this.done)
+      return await backend.retry(() => send(signal), signal)
     } catch (error) {
       if (backend.classify(error) === 'fatal' && !backend.isClosed) {
         this.#error = error
         this.#wake()
       }
       return undefined
+    } finally {
+      this.#pending = undefined
     }
   }
 

@@ -48,6 +48,8 @@ export interface LogBatch {
   readonly dedupKey: string
   /** If the batch is already stored, its IDs are greater than this. */
   readonly afterId: number
+  /** The batch was sent before with an unknown outcome, and that request may still arrive. See `append`. */
+  readonly isRepeat?: boolean | undefined
   /** One line of JSON for each event; at most 500. */
   readonly events: readonly string[]
   /** Entries older than the last `maxEntries` may be trimmed. Always more than a batch. */
@@ -102,6 +104,9 @@ export interface SharedLog {
   /**
    * Appends all events or none, with consecutive IDs, and returns the last ID. If the batch is already stored, returns its
    * last ID and appends nothing. Returns `'epoch'` if the log is gone or has another epoch, and `'ended'` if it has ended.
+   *
+   * A batch cannot be recognized once it is trimmed. So if entries after `afterId` are trimmed, also return `'epoch'` for a
+   * repeat, and for any batch whose `afterId` is below the ID of the last repeat that was stored.
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
   /**

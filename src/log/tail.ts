@@ -12,15 +12,17 @@ import { sizeOf } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
 import { freshEpoch } from '../core/options.ts'
 import { afterTurn } from '../util/after-turn.ts'
+import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import { type Backend, retryDelay } from './backend.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
 import { EventWindow } from './event-window.ts'
 import type { CheckedLogOptions } from './options.ts'
-import type { LogBounds, LogEntry, LogFollower } from './shared-log.ts'
+import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
 import { joinSweep, leaveSweep } from './sweep.ts'
 
 const MAX_BURST = 64
+const MAX_PAST_EPOCHS = 16
 /** A bus that is further behind drops hints and reads the log instead. */
 const MAX_HINTS = 2000
 /** Read when an ended log is opened, so that a server can tell at once whether a client has missed anything. */
@@ -64,10 +66,13 @@ export class LogTail implements LogFollower {
   readonly #burst: number
   #sinceYield = 0
   #hints: LogEntry[] = []
+  #pastEpochs: readonly string[] = []
   /** Set if a sync is due. */
-  #waiters: Waiter[] | undefined
+  #waiters: Set<Waiter> | undefined
   #isBusy = false
   #isIdle = true
+  /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
+  #isInterrupted = false
   #failures = 0
   #cancelRetry: (() => void) | undefined
 
@@ -97,13 +102,13 @@ export class LogTail implements LogFollower {
   }
 
   onEntries(entries: readonly LogEntry[]): void {
-    if (this.#hints.length > MAX_HINTS) this.#waiters ??= []
+    if (this.#hints.length > MAX_HINTS) this.#waiters ??= new Set()
     else for (const entry of entries) this.#hints.push(entry)
     this.#wake()
   }
 
   onChange(): void {
-    this.#waiters ??= []
+    this.#waiters ??= new Set()
     this.#wake()
   }
 
@@ -119,17 +124,21 @@ export class LogTail implements LogFollower {
 
   onUnavailable(error: unknown): void {
     this.backend.setAvailable(false, error)
+    this.#isInterrupted = true
     this.#stopFollowing(error)
   }
 
-  /** Resolves when `bounds` is the result of a sync that was sent after the call. Concurrent calls share one. */
-  sync(): Promise<void> {
-    return this.#wait(false)
+  /**
+   * Resolves when `bounds` is the result of a sync that was sent after the call. Concurrent calls share one. Rejects when
+   * the signal aborts.
+   */
+  sync(signal?: AbortSignal): Promise<void> {
+    return this.#wait(false, signal)
   }
 
   /** Like `sync`, but also waits until every event within those bounds is delivered. */
-  catchUp(): Promise<void> {
-    return this.#wait(true)
+  catchUp(signal?: AbortSignal): Promise<void> {
+    return this.#wait(true, signal)
   }
 
   /** Resolves after the sockets have been polled, which may bring more hints. */
@@ -157,12 +166,20 @@ export class LogTail implements LogFollower {
     return this.backend.close()
   }
 
-  #wait(needsRead: boolean): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.#waiters ??= []
-      this.#waiters.push({ needsRead, resolve, reject })
+  #wait(needsRead: boolean, signal: AbortSignal | undefined): Promise<void> {
+    this.#waiters ??= new Set()
+    const waiters = this.#waiters
+    let forgetSignal: () => void
+    return new Promise<void>((resolve, reject) => {
+      const waiter = { needsRead, resolve, reject }
+      waiters.add(waiter)
+      // A request to a silent backend may take long, and must not keep callers that have left.
+      forgetSignal = onAbort(signal, () => {
+        waiters.delete(waiter)
+        reject(this.backend.lastError)
+      })
       this.#wake()
-    })
+    }).finally(() => forgetSignal())
   }
 
   #wake(): void {
@@ -176,7 +193,7 @@ export class LogTail implements LogFollower {
       // The rest does not continue the window. It is older than the next sync, whose read will bring it.
       if (this.#hints.length > 0 && !this.#continuesWindow(this.#hints[0] as LogEntry)) {
         this.#hints = []
-        this.#waiters ??= []
+        this.#waiters ??= new Set()
       }
       const waiters = this.#waiters
       this.#waiters = undefined
@@ -194,7 +211,7 @@ export class LogTail implements LogFollower {
       this.#hints.shift()
       if (entry.id <= this.head) continue
       const event = readEntry(entry, this.window)
-      if (event.id === undefined) this.#waiters ??= []
+      if (event.id === undefined) this.#waiters ??= new Set()
       else this.#deliver(event, entry.dedupKey)
     }
   }
@@ -207,10 +224,11 @@ export class LogTail implements LogFollower {
     return entry.id === head ? entry.dedupKey === window.dedupKey : entry.id <= head + 1
   }
 
-  async #syncAndRead(waiters: readonly Waiter[]): Promise<void> {
+  async #syncAndRead(waiters: ReadonlySet<Waiter>): Promise<void> {
     this.#cancelRetry?.()
     // This will fail without any I/O. A caller that retries at once must not keep the backend from reconnecting.
     if (!this.backend.isAvailable) await this.nextTurn()
+    this.#isInterrupted = false
     try {
       await this.#sync()
       // Replays begin before the read, which could otherwise overflow their subscribers' queues.
@@ -230,11 +248,11 @@ export class LogTail implements LogFollower {
   }
 
   async #sync(): Promise<void> {
-    const bounds = checkBounds(
-      await this.#request(() =>
-        this.backend.log.sync(this.window.position, freshEpoch(), this.#options.maxRingBytes),
-      ),
-    )
+    let bounds = await this.#boundsSince(this.window.position)
+    // A backup has brought back an epoch whose later IDs clients may hold. Claiming to have seen more starts a new one.
+    if (this.#pastEpochs.includes(bounds.epoch)) {
+      bounds = await this.#boundsSince({ epoch: bounds.epoch, lastId: Number.MAX_SAFE_INTEGER, dedupKey: '' })
+    }
     this.backend.lastError = undefined
     // They may hold events that the log has already trimmed.
     if (bounds.epoch === this.epoch) await this.#deliverHints()
@@ -254,6 +272,11 @@ export class LogTail implements LogFollower {
     if (this.isFollowing) return
     this.isFollowing = true
     this.listener?.onFollowing()
+  }
+
+  async #boundsSince(seen: LogPosition): Promise<LogBounds> {
+    const { log } = this.backend
+    return checkBounds(await this.#request(() => log.sync(seen, freshEpoch(), this.#options.maxRingBytes)))
   }
 
   async #readToLastId(): Promise<void> {
@@ -298,7 +321,7 @@ export class LogTail implements LogFollower {
   }
 
   #checkAvailable(): void {
-    if (!this.backend.isAvailable) throw this.backend.lastError
+    if (!this.backend.isAvailable || this.#isInterrupted) throw this.backend.lastError
   }
 
   #yield(): Promise<void> {
@@ -315,6 +338,7 @@ export class LogTail implements LogFollower {
 
   #restart(reason: Restart['reason'], epoch: EpochBounds, earliestAvailableId: number): void {
     const lastDeliveredId = this.head
+    if (reason === 'epoch_reset') this.#pastEpochs = [...this.#pastEpochs, this.epoch].slice(-MAX_PAST_EPOCHS)
     this.window = new EventWindow(this.#options, epoch, earliestAvailableId - 1)
     this.listener?.onRestart({ reason, lastDeliveredId, earliestAvailableId, epoch: epoch.epoch })
   }

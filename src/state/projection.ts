@@ -4,7 +4,7 @@
  * - *Starting*: `load` is running, or the events after the state are read out of the ring. On an `EventBus` without `load`,
  *   that is over when `createProjection` returns.
  * - *Following*: the state has every event that was published.
- * - *Waiting*: `load` failed, or the ring did not reach back to its state. It will be called again.
+ * - *Waiting*: `load` or the replay failed, or the ring did not reach back to the state. It starts again after a delay.
  * - *Over*: closed, or failed for good. The state stays as it was.
  *
  * On Redis, a gap or another epoch leads from *following* back to *starting*. The state is saved while the projection is following, and
@@ -27,6 +27,7 @@ import {
   whenSettled,
 } from '../core/snapshot.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
+import { bindContext } from '../util/async-context.ts'
 import { check, checkBus, checkName, option } from '../util/check.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -83,7 +84,19 @@ export function createProjection<State, Event = BusEvent>(
   // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
   const isStored = options.load !== undefined || options.storeAs !== undefined
   if (isDurable(bus) && !isStored) reportOnce(bus, notStored())
-  return new BusProjection(bus, storedOn(bus, options as ProjectionOptions<State>))
+  return new BusProjection(bus, inOwnContext(options as ProjectionOptions<State>))
+}
+
+/** The callbacks are called on behalf of publishers and timers, and must not see their async context. */
+function inOwnContext<State>(options: ProjectionOptions<State>): ProjectionOptions<State> {
+  const { initial, storeAs, reduce, load, save } = options
+  return {
+    initial,
+    storeAs,
+    reduce: bindContext(reduce.bind(options)),
+    load: bindContext(load?.bind(options)),
+    save: bindContext(save?.bind(options)),
+  }
 }
 
 class BusProjection<State> implements Projection<State> {
@@ -95,6 +108,8 @@ class BusProjection<State> implements Projection<State> {
   readonly #bus: BusLike
   readonly #hooks: BusHooks
   readonly #options: ProjectionOptions<State>
+  /** The application loads the state, so it may hold more than the events do. */
+  readonly #hasOwnSource: boolean
   /** Withdraw what the bus was asked for. */
   readonly #withdrawals: (() => void)[]
   /** Withdraws the call of `load` that is under way, or the next one. */
@@ -110,7 +125,9 @@ class BusProjection<State> implements Projection<State> {
   #storeInFile = () => {}
   readonly #reportJsonLoss: (state: State) => void
 
-  constructor(bus: BusLike, options: ProjectionOptions<State>) {
+  constructor(bus: BusLike, given: ProjectionOptions<State>) {
+    const options = storedOn(bus, given)
+    this.#hasOwnSource = given.load !== undefined
     this.#value = freezeState(options.initial)
     this.epoch = bus.epoch
     this.#bus = bus
@@ -239,8 +256,11 @@ class BusProjection<State> implements Projection<State> {
       const frame = reader.next()
       if (frame?.type === 'state_resync_required') this.#onResync(frame as StateResyncRequired)
       else if (frame?.id !== undefined) this.#reduce(frame)
-      else if (!frame && reader.subscription.isReplaying) return
-      else if (!frame) this.#follow()
+      else if (frame) continue
+      // The rest of the replay is missing, so live events must not be applied.
+      else if (reader.error !== undefined) this.#retryAfter(reader.error)
+      else if (reader.subscription.isReplaying) return
+      else this.#follow()
     }
   }
 
@@ -280,7 +300,7 @@ class BusProjection<State> implements Projection<State> {
   #inherited(): PlacedSnapshot<State> {
     const { epoch, earliestAvailableId } = this.#bus
     const inheritedId = inheritedFrom(this.#bus, this.epoch)
-    const isKept = this.#options.load !== undefined && this.#lastEventId <= inheritedId
+    const isKept = this.#hasOwnSource && this.#lastEventId <= inheritedId
     if (inheritedId === 0 || (earliestAvailableId === 1 && !isKept)) {
       return { data: this.#options.initial, lastEventId: 0, epoch }
     }

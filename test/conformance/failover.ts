@@ -110,5 +110,22 @@ export function failover(start: StartSite): void {
         }
       }
     })
+
+    it('never returns to an epoch that has lost events', async () => {
+      const site = await start()
+      const { bus } = await site.node()
+      const epochs = [bus.epoch]
+      await publish(bus, 2)
+      const restore = site.backup()
+      for (let restart = 0; restart < 2; restart++) {
+        await publish(bus, 1)
+        await site.kill()
+        restore()
+        await site.up()
+        await bus.catchUp()
+        epochs.push(bus.epoch)
+      }
+      expect(new Set(epochs).size).toBe(3)
+    })
   })
 }

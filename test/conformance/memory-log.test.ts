@@ -32,7 +32,7 @@ describeSharedLog('a log in memory', async () => {
     backup() {
       const copy = structuredClone(server.stored)
       return () => {
-        server.stored = copy
+        server.stored = structuredClone(copy)
       }
     },
   }

@@ -14,6 +14,7 @@
 import { afterEach, describe, test } from 'vitest'
 import { checkBus } from '../../src/testing/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
+import { asyncContext } from './async-context.ts'
 import { backpressure } from './backpressure.ts'
 import { bytes } from './bytes.ts'
 import { closing } from './closing.ts'
@@ -48,6 +49,7 @@ const parts = {
   stats,
   options,
   conservation,
+  'async context': asyncContext,
 }
 
 export function describeBus(name: string, backend: Backend): void {

@@ -13,6 +13,7 @@ interface Stored {
   epoch: string
   inheritedId: number
   lastId: number
+  lastRepeatId: number
   ended: boolean
   entries: LogEntry[]
   states: Map<string, LogState>
@@ -21,8 +22,16 @@ interface Stored {
 export interface LogFaults {
   /** What followers are told of an append. Default: its entries. */
   hint?(): 'entries' | 'change' | 'twice' | 'nothing'
-  /** Whether a request gets through, is lost on its way, or is applied and its reply lost. */
-  request?(): 'delivered' | 'request lost' | 'reply lost'
+  /** What happens to a request. A late one fails for its caller, and is applied afterwards. A denied one fails fatally. */
+  request?(): 'delivered' | 'request lost' | 'reply lost' | 'late' | 'twice' | 'denied'
+  /** How long a request, a reply or a hint is on its way. Default: one turn. */
+  delay?(isLate?: boolean): Promise<unknown>
+  /** Entries per page. Default: 50. */
+  pageSize?: number
+  /** Trims all but the last batch, as a low byte limit does. */
+  keepsLastBatchOnly?: boolean
+  onAppended?(entries: readonly LogEntry[]): void
+  onSaved?(state: LogState): void
 }
 
 const turn = () => new Promise((resolve) => setImmediate(resolve))
@@ -31,6 +40,8 @@ const bytesOf = ({ id, json }: LogEntry) => Buffer.byteLength(`"id":${id},${json
 export class MemoryServer {
   stored: Stored | undefined
   #isUp = true
+  /** Replies and hints do not outlive their connection. */
+  #connection = 0
   readonly #followers = new Set<LogFollower>()
   readonly #faults: LogFaults
 
@@ -40,6 +51,7 @@ export class MemoryServer {
 
   kill(): void {
     this.#isUp = false
+    this.#connection++
     for (const follower of this.#followers) follower.onUnavailable(new Error('the server is down'))
   }
 
@@ -57,12 +69,15 @@ export class MemoryServer {
         this.#followers.add(follower)
         if (this.#isUp) follower.onAvailable()
       },
+      classify: (error) => ((error as { code?: string }).code === 'denied' ? 'fatal' : 'unknown'),
       close: () => void this.#followers.delete(watcher),
       sync: (seen, freshEpoch, maxBytes) => this.#request(() => this.#sync(seen, freshEpoch, maxBytes)),
       append: (batch) => this.#request(() => this.#append(batch)),
       read: (afterId, toId) =>
         this.#request(() =>
-          (this.stored?.entries ?? []).filter(({ id }) => id > afterId && id <= toId).slice(0, 50),
+          (this.stored?.entries ?? [])
+            .filter(({ id }) => id > afterId && id <= toId)
+            .slice(0, this.#faults.pageSize ?? 50),
         ),
       end: (epoch) =>
         this.#request(() => {
@@ -80,20 +95,29 @@ export class MemoryServer {
         this.#request(() => {
           if (this.stored?.epoch !== state.epoch || this.#hasLost(seen)) return
           const saved = this.stored.states.get(name)
-          if (saved?.epoch !== state.epoch || saved.lastEventId <= state.lastEventId)
-            this.stored.states.set(name, state)
+          if (saved?.epoch === state.epoch && saved.lastEventId > state.lastEventId) return
+          this.stored.states.set(name, state)
+          this.#faults.onSaved?.(state)
         }),
     }
   }
 
   async #request<T>(apply: () => T): Promise<T> {
-    await turn()
+    const connection = this.#connection
+    await this.#delay()
     const fate = this.#faults.request?.()
     if (!this.#isUp || fate === 'request lost') throw new Error('the request was lost')
+    if (fate === 'denied') throw Object.assign(new Error('the request was denied'), { code: 'denied' })
+    if (fate === 'late' || fate === 'twice') void this.#delay(true).then(() => this.#isUp && apply())
+    if (fate === 'late') throw new Error('the connection was reset')
     const reply = apply()
-    await turn()
-    if (!this.#isUp || fate === 'reply lost') throw new Error('the reply was lost')
+    await this.#delay()
+    if (connection !== this.#connection || fate === 'reply lost') throw new Error('the reply was lost')
     return reply
+  }
+
+  #delay(isLate = false): Promise<unknown> {
+    return this.#faults.delay?.(isLate) ?? turn()
   }
 
   #sync(seen: LogPosition, freshEpoch: string, maxBytes: number) {
@@ -101,6 +125,7 @@ export class MemoryServer {
       epoch: freshEpoch,
       inheritedId: 0,
       lastId: 0,
+      lastRepeatId: 0,
       ended: false,
       entries: [],
       states: new Map(),
@@ -134,13 +159,15 @@ export class MemoryServer {
     return stored.lastId < lastId || (dedupKey !== '' && entry !== undefined && entry.dedupKey !== dedupKey)
   }
 
-  #append({ epoch, dedupKey, afterId, events, maxEntries }: LogBatch) {
+  #append({ epoch, dedupKey, afterId, isRepeat, events, maxEntries }: LogBatch) {
     const { stored } = this
     if (stored?.epoch !== epoch) return 'epoch'
     const repeated = stored.entries.find(
       (entry) => entry.id > afterId && entry.dedupKey === `${dedupKey}.${events.length}`,
     )
     if (repeated) return repeated.id
+    const mayBeTrimmed = afterId + 1 < (stored.entries[0]?.id ?? 0)
+    if (mayBeTrimmed && (isRepeat || afterId < stored.lastRepeatId)) return 'epoch'
     if (stored.ended) return 'ended'
     const entries = events.map((json, at) => ({
       id: ++stored.lastId,
@@ -148,7 +175,11 @@ export class MemoryServer {
       json,
       dedupKey: `${dedupKey}.${at + 1}`,
     }))
-    stored.entries = [...stored.entries, ...entries].slice(-maxEntries)
+    stored.entries = this.#faults.keepsLastBatchOnly
+      ? entries
+      : [...stored.entries, ...entries].slice(-maxEntries)
+    if (isRepeat) stored.lastRepeatId = stored.lastId
+    this.#faults.onAppended?.(entries)
     this.#hint(entries)
     return stored.lastId
   }
@@ -157,10 +188,14 @@ export class MemoryServer {
     for (const follower of this.#followers) {
       const hint = this.#faults.hint?.() ?? 'entries'
       if (hint === 'nothing') continue
-      const send = () =>
-        hint === 'change' || entries.length === 0 ? follower.onChange() : follower.onEntries(entries)
-      void turn().then(send)
-      if (hint === 'twice') void turn().then(turn).then(turn).then(send)
+      const connection = this.#connection
+      const send = () => {
+        if (connection !== this.#connection) return
+        if (hint === 'change' || entries.length === 0) follower.onChange()
+        else follower.onEntries(entries)
+      }
+      void this.#delay().then(send)
+      if (hint === 'twice') void this.#delay().then(turn).then(turn).then(send)
     }
   }
 }
