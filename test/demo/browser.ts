@@ -4,13 +4,23 @@ import { type Browser, chromium, type LaunchOptions, type Page } from 'playwrigh
 import { describe } from 'vitest'
 import { Panel, StorePanel } from './panel.ts'
 
-const PATH = process.env.CHROMIUM_PATH ?? '/usr/bin/chromium'
+export const CHROMIUM_PATH = process.env.CHROMIUM_PATH ?? '/usr/bin/chromium'
+export const CHROMIUM_ARGS = [
+  '--headless',
+  '--no-sandbox',
+  '--disable-gpu',
+  '--disable-quic',
+  '--no-first-run',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+]
 const INSTALL = 'apt-get install -y chromium'
-const installed = existsSync(PATH)
+const installed = existsSync(CHROMIUM_PATH)
 
 if (!installed && !process.env.CI) {
   console.warn(
-    `\nThe demo's page is NOT tested: there is no Chromium at ${PATH}. Install it with: ${INSTALL}\n`,
+    `\nThe demo's page is NOT tested: there is no Chromium at ${CHROMIUM_PATH}. Install it with: ${INSTALL}\n`,
   )
 }
 
@@ -21,21 +31,11 @@ export const describeInBrowser = (title: string, body: () => void) =>
     : describe.skip(`${title} (no Chromium; install it with: ${INSTALL})`, body)
 
 export async function launchBrowser({ args = [], ...options }: LaunchOptions = {}): Promise<Browser> {
-  if (!installed) throw new Error(`no Chromium at ${PATH}; install it with: ${INSTALL}`)
+  if (!installed) throw new Error(`no Chromium at ${CHROMIUM_PATH}; install it with: ${INSTALL}`)
   return chromium.launch({
     ...options,
-    executablePath: PATH,
-    args: [
-      ...args,
-      '--headless',
-      '--no-sandbox',
-      '--disable-gpu',
-      '--disable-quic',
-      '--no-first-run',
-      '--disable-background-networking',
-      '--disable-component-update',
-      '--disable-sync',
-    ],
+    executablePath: CHROMIUM_PATH,
+    args: [...args, ...CHROMIUM_ARGS],
   })
 }
 
