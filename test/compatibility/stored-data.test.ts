@@ -15,6 +15,7 @@ import { poolOf, sql } from '../support/postgres-bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { TestDatabase } from '../support/sqlite-database.ts'
+import e65251c from './fixtures/e65251c/written.json'
 import writtenToPostgres from './fixtures/postgres-v1/written.json'
 import written from './fixtures/v1/written.json'
 
@@ -22,10 +23,10 @@ type Open = (key: string, options?: { ringSize: number }) => Promise<BusLike>
 
 const MARK = '98765432109876543210'
 
-function copyFixtures(): string {
+function copyFixtures(version: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-v1-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
-  cpSync(join(import.meta.dirname, 'fixtures/v1'), folder, { recursive: true })
+  cpSync(join(import.meta.dirname, 'fixtures', version), folder, { recursive: true })
   return folder
 }
 
@@ -113,39 +114,68 @@ function testStoredData(
   })
 }
 
-describe('a SQLite file of format 1', () => {
-  testStoredData(written.sqlite, async () => {
-    const database = new TestDatabase(join(copyFixtures(), 'bus.sqlite'))
-    onTestFinished(() => database.close())
-    return async (key, options) => closedAfterTest(createSqliteBus({ ...database.source, key, ...options }))
+/** Its keys are scoped to the request, so a repeat must find the run without its ID. */
+function testRepeatedRequests(stored: typeof e65251c.sqlite, load: () => Promise<Open>): void {
+  test('a repeated request gets the stored response', async () => {
+    const open = await load()
+    const route = resumable(() => new Response('a second run'), { open: (id) => open(`run:${id}`) })
+    const headers = { cookie: 'user=1', 'idempotency-key': stored.unowned.key }
+    const response = await route(
+      new Request('http://localhost/chat', { method: 'POST', headers, body: '{}' }),
+    )
+    expect(Buffer.from(await response.arrayBuffer()).toString('hex')).toBe(stored.unowned.hex)
+    await route.drain()
   })
-})
+}
 
-describeOnRedis('Redis data of format 1', () => {
-  testStoredData(written.redis, async () => {
-    const { url } = await RedisServer.start('--dir', copyFixtures())
-    const client = createClient({ url })
-    return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
-  })
-})
-
-describeOnPostgres('PostgreSQL tables of format 1', () => {
-  async function load(): Promise<Open> {
-    const server = await PostgresServer.start()
-    await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures/postgres-v1/bus.dump')])
-    // As if the tables had always been here. A restore would start new epochs.
-    await sql(server.url, 'update resumable_bus.settings set origin = default')
-    const pool = poolOf(server.url)
-    return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
+describe.each([
+  {
+    version: 'the first versions',
+    folder: 'v1',
+    dump: 'postgres-v1',
+    stored: { ...written, ...writtenToPostgres },
+  },
+  { version: 'e65251c', folder: 'e65251c', dump: 'e65251c', stored: e65251c },
+])('data of $version', ({ folder, dump, stored }) => {
+  function testBackend(backend: keyof typeof stored, load: () => Promise<Open>): void {
+    testStoredData(stored[backend], load)
+    if (stored === e65251c) testRepeatedRequests(stored[backend], load)
   }
 
-  testStoredData(writtenToPostgres.postgres, load)
+  describe('in SQLite', () => {
+    testBackend('sqlite', async () => {
+      const database = new TestDatabase(join(copyFixtures(folder), 'bus.sqlite'))
+      onTestFinished(() => database.close())
+      return async (key, options) => closedAfterTest(createSqliteBus({ ...database.source, key, ...options }))
+    })
+  })
 
-  test('events from SQL are there, also one that had no ID yet', async () => {
-    const bus = await (await load())('sql')
-    expect(await replayOf(bus, bus.epoch)).toMatchObject([
-      { id: 1, data: 1 },
-      { id: 2, data: 2 },
-    ])
+  describeOnRedis('in Redis', () => {
+    testBackend('redis', async () => {
+      const { url } = await RedisServer.start('--dir', copyFixtures(folder))
+      const client = createClient({ url })
+      return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
+    })
+  })
+
+  describeOnPostgres('in PostgreSQL', () => {
+    async function load(): Promise<Open> {
+      const server = await PostgresServer.start()
+      await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures', dump, 'bus.dump')])
+      // As if the tables had always been here. A restore would start new epochs.
+      await sql(server.url, 'update resumable_bus.settings set origin = default')
+      const pool = poolOf(server.url)
+      return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
+    }
+
+    testBackend('postgres', load)
+
+    test('events from SQL are there, also one that had no ID yet', async () => {
+      const bus = await (await load())('sql')
+      expect(await replayOf(bus, bus.epoch)).toMatchObject([
+        { id: 1, data: 1 },
+        { id: 2, data: 2 },
+      ])
+    })
   })
 })

@@ -1,0 +1,155 @@
+/** The package of commit e65251c and the current source side by side, as during a rolling deploy. */
+
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import * as client from '../../src/client/index.ts'
+import * as runs from '../../src/fetch/index.ts'
+import * as core from '../../src/index.ts'
+import type { LogBus } from '../../src/log/index.ts'
+import * as node from '../../src/node/index.ts'
+import * as postgres from '../../src/postgres/index.ts'
+import * as redis from '../../src/redis/index.ts'
+import * as state from '../../src/state/index.ts'
+import { scripted } from '../support/fetch-answers.ts'
+import { command, keyed, MARK } from '../support/fetch-requests.ts'
+import { describeWithDatabases, poolOf } from '../support/postgres-bus.ts'
+import { separateClient } from '../support/redis-bus.ts'
+import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
+import { Follower, last, publishTogether } from '../support/shared-bus.ts'
+import { until } from '../support/until.ts'
+
+const current = { core, client, fetch: runs, node, postgres, redis, state }
+type Package = typeof current
+type Open = (version: Package, key: string) => Promise<LogBus>
+
+const versions = { current, old: {} as Package }
+const ORDERS = [
+  ['old', 'current'],
+  ['current', 'old'],
+] as const
+
+let folder: string
+beforeAll(async () => {
+  // Within `node_modules`, so that Node loads it as it is.
+  const cache = join(import.meta.dirname, '../../node_modules/.cache')
+  mkdirSync(cache, { recursive: true })
+  folder = mkdtempSync(join(cache, 'e65251c-'))
+  execFileSync('tar', ['-xzf', join(import.meta.dirname, 'fixtures/e65251c/package.tar.gz'), '-C', folder])
+  for (const entry of Object.keys(current)) {
+    const file = join(folder, 'dist', `${entry === 'core' ? 'index' : entry}.js`)
+    Object.assign(versions.old, { [entry]: await import(file) })
+  }
+})
+afterAll(() => rmSync(folder, { recursive: true, force: true }))
+
+function testSharing(start: () => Promise<Open>): void {
+  async function opener(): Promise<Open> {
+    const open = await start()
+    return async (version, key) => {
+      const bus = await open(version, key)
+      onTestFinished(() => bus.close())
+      return bus
+    }
+  }
+
+  describe.each(ORDERS)('%s, then %s', (firstName, secondName) => {
+    test('they share events, ephemeral events, states and the end', async () => {
+      const open = await opener()
+      const [first, second] = [versions[firstName], versions[secondName]]
+      const a = await open(first, 'room')
+      const events = await publishTogether(a, 3)
+      // The third process is of the first version again, and starts after the other has touched the backend.
+      const buses = [a, await open(second, 'room'), await open(first, 'room')]
+      const heard = buses.map(() => new Set<unknown>())
+      const followers = buses.map(
+        (bus, n) => new Follower(bus, { lastEventId: 0, onEphemeral: ({ data }) => heard[n]?.add(data) }),
+      )
+      events.push(...(await Promise.all(buses.map((bus) => publishTogether(bus, 50)))).flat())
+      events.sort((one, other) => one.id - other.id)
+      for (const follower of followers) {
+        expect(await follower.upTo(last(events))).toMatchObject({ events, resyncs: [] })
+      }
+
+      for (const [data, bus] of buses.entries()) bus.publishEphemeral({ type: 'typing', data })
+      await until(() => heard.every(({ size }) => size === 3))
+
+      const counting = { initial: 0, reduce: (count: number) => count + 1, storeAs: 'count' }
+      await first.state.createProjection(a, counting).ready
+      await a.close()
+      expect(await buses[1]?.loadState('count')).toMatchObject({ data: events.length })
+      await buses[1]?.end()
+      await until(() => buses[2]?.ended === true)
+    })
+
+    test('one resumes a response that the other writes', async () => {
+      const open = await opener()
+      const { calls, handler } = scripted()
+      const routeOf = (version: Package) =>
+        version.fetch.resumable(handler, { open: (id) => open(version, id) })
+      const [writer, reader] = [routeOf(versions[firstName]), routeOf(versions[secondName])]
+      const started = await writer(keyed(command('start')))
+      calls[0]?.write('one ')
+      const resumed = await reader(keyed(command('resume', MARK, started)))
+      calls[0]?.write('two')
+      calls[0]?.end()
+      expect(await Promise.all([started.text(), resumed.text()])).toEqual(Array(2).fill(`one two\0${MARK}`))
+      await Promise.all([writer.drain(), reader.drain()])
+    })
+  })
+}
+
+describeOnRedis('processes of both versions on Redis', () => {
+  testSharing(async () => {
+    const { url } = await RedisServer.start()
+    return (version, key) => version.redis.createRedisBus({ client: separateClient(url), key })
+  })
+})
+
+describeWithDatabases('processes of both versions on PostgreSQL', (databases) => {
+  testSharing(async () => {
+    const url = await databases.create()
+    return (version, key) => version.postgres.createPostgresBus({ pool: poolOf(url), key })
+  })
+})
+
+describe.each(ORDERS)('a client of the %s version and a server of the %s one', (clientName, serverName) => {
+  test.each([
+    { source: 'stream', longPolling: false },
+    { source: 'stream', longPolling: true },
+    { source: 'channel', longPolling: false, method: 'GET' },
+    { source: 'channel', longPolling: false, method: 'POST' },
+    { source: 'channel', longPolling: true, method: 'POST' },
+  ] as const)('keep a store exact across disconnects: %o', async ({ source, ...options }) => {
+    const [page, app] = [versions[clientName], versions[serverName]]
+    const counting = { initial: 0, reduce: (count: number) => count + 1 }
+    const bus = new app.core.EventBus()
+    const snapshot = app.state.createProjection(bus, counting)
+    // The old server ignores `maxDurationMs`.
+    const endpoint = { retryMs: 1, maxDurationMs: 1000 }
+    const server = createServer((req, res) =>
+      source === 'stream'
+        ? app.node.serveSse(bus, req, res, { ...endpoint, snapshot })
+        : app.node.serveChannels(() => ({ bus, snapshot }), req, res, endpoint),
+    )
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+    onTestFinished(() => server.close().closeAllConnections())
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+    using channels = page.client.connectChannels(url, options)
+    const store =
+      source === 'stream'
+        ? page.state.createStore(url, { ...counting, ...options })
+        : page.state.createStore(channels.channel('room'), counting)
+    onTestFinished(() => store.close())
+    await store.ready
+    for (const count of [1, 2]) {
+      server.closeAllConnections()
+      bus.publish({ type: 'tick' })
+      await until(() => store.getSnapshot() >= count)
+      expect(store.getSnapshot()).toBe(count)
+    }
+  })
+})
