@@ -12,10 +12,12 @@ export type AsyncContext = <Args extends unknown[], Result>(
   ...args: Args
 ) => Result
 
+interface AsyncResource {
+  runInAsyncScope(callback: unknown, self: unknown, ...args: unknown[]): never
+}
+
 interface AsyncHooks {
-  readonly AsyncResource?: new (
-    type: string,
-  ) => { runInAsyncScope(callback: unknown, self: unknown, ...args: unknown[]): never }
+  readonly AsyncResource?: new (type: string) => AsyncResource
 }
 
 interface Runtime {
@@ -28,17 +30,26 @@ let capture: (() => AsyncContext) | undefined
 
 const callDirectly: AsyncContext = (callback, ...args) => callback(...args)
 
+/** Outside a Durable Object, Cloudflare Workers refuse to enter the context of another request. The error has no code. */
+const REFUSAL = 'Cannot call this AsyncLocalStorage bound function'
+
+function contextOf(resource: AsyncResource): AsyncContext {
+  return (callback, ...args) => {
+    try {
+      return resource.runInAsyncScope(callback, undefined, ...args)
+    } catch (error) {
+      if (error instanceof Error && error.message.startsWith(REFUSAL)) return callback(...args)
+      throw error
+    }
+  }
+}
+
 function findCapture(): () => AsyncContext {
   const runtime = globalThis as Runtime
   try {
     // Not `AsyncLocalStorage.snapshot()`, which takes microseconds on Node 20.
     const Resource = runtime.process?.getBuiltinModule?.('async_hooks')?.AsyncResource
-    if (Resource) {
-      return () => {
-        const resource = new Resource('resumable-bus')
-        return (callback, ...args) => resource.runInAsyncScope(callback, undefined, ...args)
-      }
-    }
+    if (Resource) return () => contextOf(new Resource('resumable-bus'))
   } catch {
     // Edge runtimes have a `process` whose methods throw.
   }

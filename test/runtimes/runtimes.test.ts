@@ -53,6 +53,27 @@ describe.skipIf(SKIPPED !== undefined)('the built package', () => {
     expect(result).toEqual({ scenario: SCENARIO, required: SCENARIO, servers: { served: SERVED } })
   })
 
+  // The security page states the exception.
+  test.each([...NODES, 'bun', 'deno'])('runs a filter in the async context that %s allows', async (name) => {
+    const flags =
+      name === 'deno' ? ['run', '--node-modules-dir=manual', '--no-remote', '--no-lock', '--quiet'] : []
+    const result = await resultOf(name, ...flags, 'context.mjs')
+    expect(result).toEqual([name === 'node-20.9' ? 'publisher' : 'subscriber'])
+  })
+
+  test('runs a filter in its own context in a Durable Object, and still runs it in a plain Worker', async () => {
+    const worker = await startWorker(project(), { hasNodeApis: true })
+    const contextIn = async (place: string) => {
+      await fetch(`${worker.origin}/${place}/subscribe`)
+      return (await fetch(`${worker.origin}/${place}/publish`)).json()
+    }
+    try {
+      expect([await contextIn('room'), await contextIn('worker')]).toEqual([['subscriber'], ['publisher']])
+    } finally {
+      await worker.stop()
+    }
+  })
+
   test('does the same in a Worker, and from a Durable Object that requests share', async () => {
     const worker = await startWorker(project())
     try {

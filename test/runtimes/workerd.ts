@@ -2,6 +2,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
@@ -14,16 +15,21 @@ export interface Worker {
   stop(): Promise<void>
 }
 
-export async function startWorker(project: Project): Promise<Worker> {
+export async function startWorker(project: Project, { hasNodeApis = false } = {}): Promise<Worker> {
   await build({
-    entryPoints: [join(project.directory, 'worker.mjs')],
+    entryPoints: [join(project.directory, hasNodeApis ? 'context-worker.mjs' : 'worker.mjs')],
     outfile: join(project.directory, 'worker.bundle.js'),
     bundle: true,
+    external: hasNodeApis ? ['node:*'] : [],
     format: 'esm',
     target: 'es2022',
     conditions: ['workerd', 'worker', 'browser'],
   })
-  const args = ['serve', 'worker.capnp', '--socket-addr=http=127.0.0.1:0', '--control-fd=3']
+  const config = await readFile(join(project.directory, 'worker.capnp'), 'utf8')
+  // From this date on, Node's APIs are there by default.
+  const dated = hasNodeApis ? config.replace('2025-01-01', '2026-10-01') : config
+  await writeFile(join(project.directory, 'dated.capnp'), dated)
+  const args = ['serve', 'dated.capnp', '--socket-addr=http=127.0.0.1:0', '--control-fd=3']
   const child = spawn(runtime('workerd'), args, {
     cwd: project.directory,
     stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
