@@ -1,4 +1,4 @@
--- The schema of resumable-bus, version 1. One statement, which does nothing if the schema is installed.
+-- The schema of resumable-bus, version 1, revision 2. One statement, which installs or upgrades it, and otherwise does nothing.
 --
 -- How an event from a transaction gets its ID:
 --   1. publish() inserts it into "pending" and takes no lock, so an open transaction blocks nobody.
@@ -10,12 +10,34 @@
 --
 -- USAGE on the schema is the only privilege that a role needs, since the entry points are SECURITY DEFINER. The other functions
 -- rely on the entry points' search_path and privileges.
+--
+-- Processes refuse a later version, but work with any revision of their own. So a revision keeps the signature of every function,
+-- and alters no existing table, which would wait for open transactions and block all others meanwhile.
+--
+-- Migration tools rewrite what looks like a placeholder or an escape, even in strings and comments. So this file has no question
+-- mark, percent sign, backslash, numbered parameter, or name after a single colon.
 do $install$
+declare
+  revision constant integer := 2;
+  -- Null until the schema is installed.
+  schema_owner name;
+  installed_revision integer;
+  old_objects oid[];
+  command text;
 begin
 
 perform pg_catalog.pg_advisory_xact_lock(1919055219, -1);
-if exists (select from pg_catalog.pg_tables where schemaname = 'resumable_bus' and tablename = 'settings') then
-  return;
+select tableowner into schema_owner from pg_catalog.pg_tables where schemaname = 'resumable_bus' and tablename = 'settings';
+if schema_owner is not null then
+  select coalesce(substring(obj_description(pg_proc.oid, 'pg_proc') from '^revision ([0-9]+)')::integer, 1) into installed_revision
+  from pg_catalog.pg_proc join pg_catalog.pg_namespace on pg_namespace.oid = pronamespace
+  where nspname = 'resumable_bus' and proname = 'version';
+  if installed_revision >= revision then return; end if;
+  if not pg_has_role(schema_owner, 'usage') then
+    raise warning using message = 'the schema resumable_bus is outdated, and only ' || schema_owner || ' can upgrade it';
+    return;
+  end if;
+  if resumable_bus.version() > 1 then return; end if;
 end if;
 if current_setting('server_version_num')::integer < 150000 or current_setting('server_encoding') <> 'UTF8' then
   raise feature_not_supported using message = 'resumable_bus requires PostgreSQL 15 or later and the UTF8 encoding';
@@ -24,125 +46,199 @@ end if;
 if not exists (select from pg_catalog.pg_namespace where nspname = 'resumable_bus') then
   create schema resumable_bus;
 end if;
+old_objects := array(
+  select oid from pg_catalog.pg_proc where pronamespace = 'resumable_bus'::regnamespace
+  union all select oid from pg_catalog.pg_class where relnamespace = 'resumable_bus'::regnamespace);
 
----- Tables
+---- The identity of the schema and its data
 
-create function resumable_bus.version() returns integer language sql stable as 'select 1';
+create or replace function resumable_bus.version() returns integer language sql stable as 'select 1';
+-- On this function, so that restoring an older dump over the schema also takes the revision back.
+execute 'comment on function resumable_bus.version() is ' || quote_literal('revision ' || revision);
 
 -- Epochs and dedup keys must not repeat after a restore, as sequences and transaction IDs would.
-create function resumable_bus.random_name() returns text language sql as $$
+create or replace function resumable_bus.random_name() returns text language sql as $$
   select right(replace(gen_random_uuid()::text, '-', ''), 15)
+$$;
+
+-- The value of an expression, or null if the server refuses it. Managed services withhold functions, with various errors.
+create or replace function resumable_bus.if_available(expression text) returns text language plpgsql as $$
+declare
+  result text;
+begin
+  execute 'select ' || expression into result;
+  return result;
+exception when others then
+  return null;
+end $$;
+
+-- Changes with every promotion and point-in-time recovery. Null if the server does not reveal it.
+create or replace function resumable_bus.timeline() returns text language sql as $$
+  select coalesce(
+    resumable_bus.if_available('left(pg_walfile_name(''0/1''), 8)'),
+    -- After a promotion, the last checkpoint stays on the old timeline for a while.
+    resumable_bus.if_available('upper(lpad(to_hex(greatest(timeline_id, min_recovery_end_timeline)), 8, ''0'')) '
+      || 'from pg_control_checkpoint(), pg_control_recovery()'))
 $$;
 
 -- Where the data is. Data that has moved to another table, cluster or timeline may be an older copy, with IDs that clients have seen
 -- on other events.
-create function resumable_bus.origin() returns text language plpgsql as $$
-declare
-  table_id text := to_regclass('resumable_bus.settings')::oid;
+create or replace function resumable_bus.origin() returns text language plpgsql as $$
 begin
-  return concat_ws(':', table_id, (pg_control_system()).system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8));
-exception when insufficient_privilege or feature_not_supported or object_not_in_prerequisite_state then
-  -- Managed services may withhold these.
-  return table_id;
+  return concat_ws(':', to_regclass('resumable_bus.settings')::oid,
+    resumable_bus.if_available('(pg_control_system()).system_identifier'), resumable_bus.timeline());
 end $$;
 
--- The row is missing after a schema-only restore, or a TRUNCATE of all tables, until a bus connects.
-create table resumable_bus.settings (
+---- Tables
+
+if schema_owner is null then
+  -- The row is missing after a schema-only restore, or a TRUNCATE of all tables, until a bus connects.
+  create table resumable_bus.settings (
+    singleton boolean primary key default true check (singleton),
+    -- Retention for keys that no bus has opened.
+    ring_size integer not null default 8000 check (ring_size between 0 and 1000000),
+    ttl interval check (ttl between '1 second' and '1000 years'),
+    -- Secret, since LISTEN and NOTIFY need no privilege. See also is_trusted_sender().
+    channel text not null default 'resumable_bus_' || replace(gen_random_uuid()::text, '-', ''),
+    origin text not null default resumable_bus.origin()
+  );
+  insert into resumable_bus.settings default values;
+
+  create table resumable_bus.logs (
+    key text collate "C" primary key,
+    epoch text not null default resumable_bus.random_name(),
+    inherited_id bigint not null default 0,
+    first_id bigint not null default 1,
+    last_id bigint not null default 0,
+    -- Of all events ever stored.
+    total_bytes bigint not null default 0,
+    ended boolean not null default false,
+    max_entries integer not null,
+    max_bytes bigint,
+    ttl interval,
+    expires_at timestamptz
+  );
+  create index on resumable_bus.logs (expires_at) where expires_at is not null;
+
+  create table resumable_bus.events (
+    key text collate "C",
+    id bigint,
+    bytes_before bigint not null,
+    epoch text not null,
+    dedup_key text not null,
+    -- One line of JSON, without the ID. Not jsonb, which reorders keys and rejects an escaped NUL.
+    body text not null,
+    primary key (key, id)
+  );
+
+  create table resumable_bus.states (
+    key text collate "C" references resumable_bus.logs on delete cascade,
+    name text collate "C",
+    epoch text not null,
+    last_event_id bigint not null,
+    body text not null,
+    primary key (key, name)
+  );
+
+  -- The next two are unlogged, since no row outlives its transaction.
+  create unlogged table resumable_bus.transactions (tx xid8 primary key default pg_current_xact_id());
+
+  create unlogged table resumable_bus.pending (
+    tx xid8 default pg_current_xact_id(),
+    n bigint generated always as identity,
+    key text collate "C" not null,
+    body text not null,
+    primary key (tx, n)
+  );
+
+  create table resumable_bus.queued (
+    key text collate "C",
+    n bigint generated always as identity,
+    body text not null,
+    primary key (key, n)
+  );
+end if;
+
+-- Has a row once reset_epochs() has run. See current_epoch().
+create table if not exists resumable_bus.last_reset (
   singleton boolean primary key default true check (singleton),
-  -- Retention for keys that no bus has opened.
-  ring_size integer not null default 8000 check (ring_size between 0 and 1000000),
-  ttl interval check (ttl between '1 second' and '1000 years'),
-  -- Secret, since LISTEN and NOTIFY need no privilege.
-  channel text not null default 'resumable_bus_' || replace(gen_random_uuid()::text, '-', ''),
-  origin text not null default resumable_bus.origin()
+  name text not null
 );
-insert into resumable_bus.settings default values;
 
-create table resumable_bus.logs (
-  key text collate "C" primary key,
-  epoch text not null default resumable_bus.random_name(),
-  inherited_id bigint not null default 0,
-  first_id bigint not null default 1,
-  last_id bigint not null default 0,
-  -- Of all events ever stored.
-  total_bytes bigint not null default 0,
-  ended boolean not null default false,
-  max_entries integer not null,
-  max_bytes bigint,
-  ttl interval,
-  expires_at timestamptz
-);
-create index on resumable_bus.logs (expires_at) where expires_at is not null;
-
-create table resumable_bus.events (
+-- The last batch of each bus. It identifies a late copy of a batch whose events have already been trimmed.
+create table if not exists resumable_bus.receipts (
+  publisher text collate "C",
   key text collate "C",
-  id bigint,
-  bytes_before bigint not null,
   epoch text not null,
-  dedup_key text not null,
-  -- One line of JSON, without the ID. Not jsonb, which reorders keys and rejects \u0000.
-  body text not null,
-  primary key (key, id)
+  batch_number bigint not null,
+  last_id bigint not null,
+  expires_at timestamptz not null,
+  primary key (publisher, key)
 );
+create index if not exists receipts_expires_at_idx on resumable_bus.receipts (expires_at);
+
+---- Permissions
+
+-- Whether a role was granted the schema, or can write its tables anyway. has_schema_privilege() would also accept members of
+-- pg_read_all_data. The membership is 'usage' for inherited privileges, or 'member' to include those that SET ROLE can reach.
+create or replace function resumable_bus.may_write(role_id oid, membership text) returns boolean language plpgsql stable as $$
+begin
+  if pg_has_role(role_id, current_user, membership) or pg_has_role(role_id, 'pg_write_all_data', membership) then return true; end if;
+  return exists (
+    select from pg_namespace, aclexplode(coalesce(nspacl, acldefault('n', nspowner)))
+    where nspname = 'resumable_bus' and privilege_type = 'USAGE' and (grantee = 0 or pg_has_role(role_id, grantee, membership)));
+end $$;
+
+-- Every entry point that writes calls this first. It sees the roles of the session, but not its direct caller. A session that has
+-- no way to the schema at all must have come through a SECURITY DEFINER function of the application, and passes.
+create or replace function resumable_bus.refuse_readers() returns void language plpgsql stable as $$
+declare
+  login_role oid := quote_ident(session_user)::regrole;
+  active_role oid := coalesce(quote_ident(nullif(current_setting('role'), 'none'))::regrole, login_role);
+begin
+  if not pg_has_role(login_role, 'pg_read_all_data', 'member') then return; end if;
+  if may_write(active_role, 'usage') then return; end if;
+  if not pg_has_role(active_role, 'pg_read_all_data', 'member') and may_write(login_role, 'member') then return; end if;
+  raise insufficient_privilege using message =
+    'permission denied to write to the schema resumable_bus: it was not granted to ' || active_role::regrole;
+end $$;
+
+---- Writing a log
 
 -- Instead of a foreign key, whose check would slow down every publish.
-create function resumable_bus.delete_events() returns trigger language plpgsql set enable_seqscan = off as $$
+create or replace function resumable_bus.delete_events() returns trigger language plpgsql set enable_seqscan = off as $$
 begin
   delete from resumable_bus.events where key = old.key;
   return null;
 end $$;
 
-create trigger delete_events after delete on resumable_bus.logs for each row execute function resumable_bus.delete_events();
-
-create table resumable_bus.states (
-  key text collate "C" references resumable_bus.logs on delete cascade,
-  name text collate "C",
-  epoch text not null,
-  last_event_id bigint not null,
-  body text not null,
-  primary key (key, name)
-);
-
--- The next two are unlogged, since no row outlives its transaction.
-create unlogged table resumable_bus.transactions (tx xid8 primary key default pg_current_xact_id());
-
-create unlogged table resumable_bus.pending (
-  tx xid8 default pg_current_xact_id(),
-  n bigint generated always as identity,
-  key text collate "C" not null,
-  body text not null,
-  primary key (tx, n)
-);
-
-create table resumable_bus.queued (
-  key text collate "C",
-  n bigint generated always as identity,
-  body text not null,
-  primary key (key, n)
-);
-
----- Writing a log
+-- The epoch that a log has after the last reset: <name>-<name of the reset>. Its row is updated when it is next locked, so that a
+-- reset takes the same time for any number of logs.
+create or replace function resumable_bus.current_epoch(epoch text) returns text language plpgsql stable as $$
+begin
+  return coalesce((select split_part(epoch, '-', 1) || '-' || name from last_reset where singleton), epoch);
+end $$;
 
 -- Keys share 1,024 advisory locks, so that a transaction with many keys cannot exhaust the server's lock table.
-create function resumable_bus.lock_of(key text) returns integer language sql immutable as 'select hashtext(key) & 1023';
+create or replace function resumable_bus.lock_of(key text) returns integer language sql immutable as 'select hashtext(key) & 1023';
 
-create function resumable_bus.is_read_committed() returns boolean language sql stable as $$
+create or replace function resumable_bus.is_read_committed() returns boolean language sql stable as $$
   select current_setting('transaction_isolation') in ('read committed', 'read uncommitted')
 $$;
 
-create function resumable_bus.refuse_isolation_level() returns void language plpgsql as $$
+create or replace function resumable_bus.refuse_isolation_level() returns void language plpgsql as $$
 begin
   raise sqlstate 'RB001' using message = 'this function of resumable_bus must run under READ COMMITTED';
 end $$;
 
 -- See notifications.ts for the format.
-create function resumable_bus.notify(payload text) returns void language plpgsql as $$
+create or replace function resumable_bus.notify(payload text) returns void language plpgsql as $$
 begin
   perform pg_notify(channel, payload) from settings where singleton;
 end $$;
 
 -- The oldest ID from which the events fit into the limit.
-create function resumable_bus.first_id_within(log resumable_bus.logs, byte_limit bigint) returns bigint language plpgsql as $$
+create or replace function resumable_bus.first_id_within(log resumable_bus.logs, byte_limit bigint) returns bigint language plpgsql as $$
 begin
   if byte_limit is null then return log.first_id; end if;
   return coalesce(
@@ -153,7 +249,7 @@ begin
 end $$;
 
 -- Trims, renews and writes back a locked log. The byte limit spares the events from spared_id on, which buses have yet to read.
-create function resumable_bus.save(log resumable_bus.logs, spared_id bigint) returns resumable_bus.logs language plpgsql as $$
+create or replace function resumable_bus.save(log resumable_bus.logs, spared_id bigint) returns resumable_bus.logs language plpgsql as $$
 declare
   kept_id bigint := greatest(log.first_id, log.last_id + 1 - log.max_entries);
 begin
@@ -175,11 +271,11 @@ begin
 end $$;
 
 -- Appends one event for each line to a locked log, unless it has ended.
-create function resumable_bus.store(log resumable_bus.logs, batch_key text, lines text) returns resumable_bus.logs
+create or replace function resumable_bus.store(log resumable_bus.logs, batch_key text, lines text) returns resumable_bus.logs
 language plpgsql as $$
 declare
   after_id bigint := log.last_id;
-  bodies text[] := string_to_array(lines, E'\n');
+  bodies text[] := string_to_array(lines, chr(10));
   -- These would be trimmed at once.
   skipped integer := greatest(cardinality(bodies) - log.max_entries, 0);
   line text;
@@ -194,12 +290,12 @@ begin
   end loop;
   header := json_build_array(log.key, log.epoch, log.last_id, batch_key);
   -- A payload must be shorter than 8,000 bytes.
-  perform notify(case when octet_length(header) + octet_length(lines) < 7999 then header || E'\n' || lines else header end);
+  perform notify(case when octet_length(header) + octet_length(lines) < 7999 then header || chr(10) || lines else header end);
   return save(log, after_id + 1);
 end $$;
 
--- Locks a log until the transaction ends. Creates it if needed, and numbers its queued events.
-create function resumable_bus.lock_log(log_key text) returns resumable_bus.logs language plpgsql as $$
+-- Locks a log until the transaction ends. Creates it if needed, applies the last reset, and numbers its queued events.
+create or replace function resumable_bus.lock_log(log_key text) returns resumable_bus.logs language plpgsql as $$
 declare
   log resumable_bus.logs;
   lines text;
@@ -211,14 +307,17 @@ begin
     -- Left by a TRUNCATE of "logs", which fires no trigger.
     delete from events where key = log_key;
     -- Like a bus, it keeps 1,000 spare events for processes that lag.
-    insert into logs (key, max_entries, ttl, expires_at)
-    select log_key, coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl from (select) as one left join settings on singleton
+    insert into logs (key, epoch, max_entries, ttl, expires_at)
+    select log_key, current_epoch(random_name()), coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl
+    from (select) as one left join settings on singleton
     returning * into log;
+  elsif log.epoch <> current_epoch(log.epoch) then
+    update logs set epoch = current_epoch(epoch), inherited_id = last_id where key = log_key returning * into log;
   end if;
   if exists (select from queued where key = log_key) then
     -- In parts of about 100 MB, since a text value is limited to 1 GB.
     for lines in
-      select string_agg(body, E'\n' order by n)
+      select string_agg(body, chr(10) order by n)
       from (select n, body, sum(octet_length(body)) over (order by n) / 100000000 as part from queued where key = log_key) as sized
       group by part order by part
     loop
@@ -230,7 +329,7 @@ begin
 end $$;
 
 -- Deletes expired logs and returns their number. Call it last: it holds its locks out of order, so it must not wait for others.
-create function resumable_bus.expire(max_logs integer) returns integer language plpgsql as $$
+create or replace function resumable_bus.expire(max_logs integer) returns integer language plpgsql as $$
 declare
   deleted integer;
 begin
@@ -242,11 +341,12 @@ end $$;
 
 -- Without sequential scans here and below: plans are cached while the tables are still small, and under SERIALIZABLE, a scan of
 -- "pending" would conflict with every other publisher.
-create function resumable_bus.commit_pending() returns trigger
+create or replace function resumable_bus.commit_pending() returns trigger
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 declare
   batch record;
   batches integer := 0;
+  log resumable_bus.logs;
 begin
   -- Queues itself once more, behind the application's deferred checks. These may wait for another transaction or publish to
   -- further keys, which must not happen under the locks. It also outlasts SET CONSTRAINTS ALL IMMEDIATE this way.
@@ -263,9 +363,15 @@ begin
   if is_read_committed() then
     for batch in
       with taken as (delete from pending where tx = new.tx returning *)
-      select key, string_agg(body, E'\n' order by n) as lines from taken group by key
+      select key, string_agg(body, chr(10) order by n) as lines from taken group by key
     loop
-      perform store(lock_log(batch.key), random_name(), batch.lines);
+      log := lock_log(batch.key);
+      -- No cleanup runs while all processes are idle, and this event must not revive the expired ones.
+      if log.expires_at < clock_timestamp() then
+        delete from logs where key = batch.key;
+        log := lock_log(batch.key);
+      end if;
+      perform store(log, random_name(), batch.lines);
       batches := batches + 1;
     end loop;
     -- Keeps the tables bounded while no bus is open.
@@ -282,16 +388,21 @@ begin
   return null;
 end $$;
 
-create constraint trigger commit_pending after insert or update on resumable_bus.transactions
-deferrable initially deferred for each row execute function resumable_bus.commit_pending();
--- Also under session_replication_role = replica, which bulk loaders set.
-alter table resumable_bus.transactions enable always trigger commit_pending;
+if schema_owner is null then
+  create trigger delete_events after delete on resumable_bus.logs for each row execute function resumable_bus.delete_events();
+
+  create constraint trigger commit_pending after insert or update on resumable_bus.transactions
+  deferrable initially deferred for each row execute function resumable_bus.commit_pending();
+  -- Also under session_replication_role = replica, which bulk loaders set.
+  alter table resumable_bus.transactions enable always trigger commit_pending;
+end if;
 
 -- Adds a valid event to the transaction. Returns false, and adds nothing, if the log has ended.
-create function resumable_bus.stage(log_key text, event_json text) returns boolean
+create or replace function resumable_bus.stage(log_key text, event_json text) returns boolean
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 begin
-  if exists (select from logs where key = log_key and ended) then return false; end if;
+  perform refuse_readers();
+  if exists (select from logs where key = log_key and ended and (expires_at < clock_timestamp()) is not true) then return false; end if;
   insert into pending (key, body) values (log_key, event_json);
   insert into transactions default values on conflict do nothing;
   return true;
@@ -300,110 +411,157 @@ end $$;
 ---- Functions for applications
 
 -- Publishes an event if and when the transaction commits. data is JSON, and extra is a JSON object with further fields of the event.
-create function resumable_bus.publish(key text, type text, data text default null, extra text default null) returns boolean
+create or replace function resumable_bus.publish(key text, type text, data text default null, extra text default null) returns boolean
 language plpgsql set search_path = resumable_bus, pg_temp as $$
 declare
+  backslash constant text := chr(92);
+  white_space constant text := ' ' || chr(9) || chr(10) || chr(13);
   body text;
   members text;
+  brackets text;
 begin
   if key is null or octet_length(key) not between 1 and 1024 then
     raise invalid_parameter_value using message = 'resumable_bus.publish: key must have 1 to 1024 bytes';
   end if;
-  if type is null or type !~ E'^[^\r\n]+$' then
+  if type is null or type = '' or strpos(type, chr(10)) > 0 or strpos(type, chr(13)) > 0 then
     raise invalid_parameter_value using message = 'resumable_bus.publish: type must be one non-empty line';
   end if;
   if type in ('slow_client_warning', 'client_evicted', 'state_resync_required', 'replay_complete', 'snapshot', 'stream_error',
-      'stream_ended') then
-    raise invalid_parameter_value using message = format('resumable_bus.publish: type "%s" is reserved', type);
+      'stream_ended', 'cursor') then
+    raise invalid_parameter_value using message = 'resumable_bus.publish: type "' || type || '" is reserved';
   end if;
   -- The cast rejects what is not JSON.
-  body := '{"v":1,"type":' || to_json(type) || ',"data":' || coalesce(data::json::text, 'null');
+  body := '{"v":' || '1,"type":' || to_json(type) || ',"data":' || coalesce(data::json::text, 'null');
   if extra is not null then
     if json_typeof(extra::json) <> 'object' then
       raise invalid_parameter_value using message = 'resumable_bus.publish: extra must be a JSON object';
     end if;
-    if array(select json_object_keys(extra::json)) && '{id,v,type,data}' then
+    -- json_object_keys() rejects the escapes of NUL and of unpaired surrogates, so those are turned into others.
+    members := replace(extra, backslash || 'u0000', backslash || 'u0001');
+    members := replace(replace(members, backslash || 'ud', backslash || 'u1'), backslash || 'uD', backslash || 'u1');
+    if array(select json_object_keys(members::json)) && '{id,v,type,data}' then
       raise invalid_parameter_value using message = 'resumable_bus.publish: extra must not contain id, v, type or data';
     end if;
-    members := btrim(right(left(btrim(extra, E' \t\r\n'), -1), -1), E' \t\r\n');
+    members := btrim(right(left(btrim(extra, white_space), -1), -1), white_space);
     if members <> '' then body := body || ',' || members; end if;
   end if;
   -- Valid JSON has line breaks only as white space.
-  body := replace(body || '}', E'\n', ' ');
-  if octet_length(body) > 16777216 then
+  body := replace(body || '}', chr(10), ' ');
+  -- Like maxEventBytes, the limit includes the 7 bytes of a one-digit ID.
+  if octet_length(body) + 7 > 16777216 then
     raise program_limit_exceeded using message = 'resumable_bus.publish: the event exceeds 16 MiB';
   end if;
-  -- The cheap test comes first. jsonb rejects some escapes, which have no bearing on the depth.
+  -- The cheap test comes first.
   if octet_length(body) - octet_length(replace(replace(body, '[', ''), '{', '')) > 513 then
-    if jsonb_path_exists(regexp_replace(body, E'\\\\.', '', 'g')::jsonb,
-        'strict $.**{513} ? (@.type() == "array" || @.type() == "object")') then
+    -- Only the structure is kept, as nested arrays, since jsonb rejects some escapes and numbers, and drops repeated keys.
+    brackets := replace(replace(body, backslash || backslash, ''), backslash || '"', '');
+    brackets := translate(regexp_replace(brackets, '("[^"]*"|[^][{}"])+', '', 'g'), '{}', '[]');
+    if jsonb_path_exists(replace(brackets, '][', '],[')::jsonb, 'strict $.**{513}') then
       raise program_limit_exceeded using message = 'resumable_bus.publish: the event is nested more than 512 levels deep';
     end if;
   end if;
   return stage(key, body);
 end $$;
 
-create function resumable_bus.publish(key text, type text, data json, extra json default null) returns boolean
+create or replace function resumable_bus.publish(key text, type text, data json, extra json default null) returns boolean
 language sql as 'select resumable_bus.publish(key, type, data::text, extra::text)';
 
-create function resumable_bus.publish(key text, type text, data jsonb, extra jsonb default null) returns boolean
+create or replace function resumable_bus.publish(key text, type text, data jsonb, extra jsonb default null) returns boolean
 language sql as 'select resumable_bus.publish(key, type, data::text, extra::text)';
 
 -- The cursor of the last event that the calling query's snapshot sees: <epoch>:<id>, or <id> if the log does not exist yet.
-create function resumable_bus.cursor(key text) returns text
+create or replace function resumable_bus.cursor(key text) returns text
 language plpgsql stable strict security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 declare
+  log_key constant text := key;
   log resumable_bus.logs;
 begin
-  select * into log from logs where logs.key = $1;
+  select * into log from logs where logs.key = log_key;
+  if found then log.epoch := current_epoch(log.epoch); end if;
   if log.ended then return log.epoch || ':' || log.last_id; end if;
-  return concat(log.epoch || ':', coalesce(log.last_id, 0) + (select count(*) from queued where queued.key = $1));
+  return concat(log.epoch || ':', coalesce(log.last_id, 0) + (select count(*) from queued where queued.key = log_key));
 end $$;
 
--- Numbers queued events and deletes expired logs, for up to max_logs keys each. Returns whether there may be more to do.
-create function resumable_bus.cleanup(max_logs integer default 1000) returns boolean
+-- Numbers queued events and deletes expired logs and receipts, up to max_logs each. Returns whether there may be more to do.
+create or replace function resumable_bus.cleanup(max_logs integer default 1000) returns boolean
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 declare
   log_key text;
   numbered integer := 0;
+  deleted integer;
 begin
+  perform refuse_readers();
   for log_key in select distinct key from queued loop
     exit when numbered = max_logs;
     continue when not pg_try_advisory_xact_lock(1919055219, lock_of(log_key));
     perform lock_log(log_key);
     numbered := numbered + 1;
   end loop;
-  return greatest(numbered, expire(max_logs)) = max_logs;
+  delete from receipts where ctid = any (array(
+    select ctid from receipts where expires_at < statement_timestamp() order by expires_at limit max_logs for update skip locked));
+  get diagnostics deleted = row_count;
+  return greatest(numbered, deleted, expire(max_logs)) = max_logs;
 end $$;
 
 -- Starts a new epoch in every log, which keeps its events. Running processes reconnect when they find that the channel has changed.
-create function resumable_bus.reset_epochs() returns void
+create or replace function resumable_bus.reset_epochs() returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
 begin
+  perform refuse_readers();
   if not is_read_committed() then perform refuse_isolation_level(); end if;
+  perform from settings for update;
+  perform notify('reset');
   update settings set origin = default, channel = default where singleton;
-  perform pg_advisory_xact_lock(1919055219, number) from generate_series(0, 1023) as number;
-  update logs set epoch = random_name(), inherited_id = last_id where true;
+  insert into last_reset (name) values (right(random_name(), 10)) on conflict (singleton) do update set name = excluded.name;
 end $$;
 
 ---- Functions for the driver. Those that lock a log give up soon, so that one stuck key does not occupy all connections.
 
-create function resumable_bus.connect() returns void
+create or replace function resumable_bus.connect() returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
 begin
   if pg_is_in_recovery() then
     raise read_only_sql_transaction using message = 'the server is a standby, and resumable_bus needs the primary';
   end if;
+  perform refuse_readers();
   insert into settings default values on conflict do nothing;
+  -- Revision 1 recorded only the table if the server withheld any function. Knowing more is no sign of a restore.
+  update settings set origin = default where origin <> origin() and origin = split_part(origin(), ':', 1);
   perform from settings where origin <> origin() for update;
   if found then perform reset_epochs(); end if;
 end $$;
 
 -- Null if connect() is due, as after a failover behind a pooler, which no client connection notices.
-create function resumable_bus.channel() returns text
-language sql security definer set search_path = resumable_bus, pg_temp as 'select channel from settings where origin = origin()';
+create or replace function resumable_bus.channel() returns text
+language sql security definer set search_path = resumable_bus, pg_temp as $$
+  select channel from settings where origin = origin() and not pg_is_in_recovery()
+$$;
 
-create function resumable_bus.has_lost(log resumable_bus.logs, seen_id bigint, seen_dedup_key text) returns boolean
+-- Whether origin() changes with a point-in-time restore. A server that permits pg_current_wal_lsn() but cannot run it has storage of
+-- its own, whose restores need not start a timeline.
+create or replace function resumable_bus.detects_restores() returns boolean
+language sql security definer set search_path = resumable_bus, pg_temp as $$
+  select timeline() is not null
+    and (if_available('pg_current_wal_lsn()') is not null
+      or if_available('true where not has_function_privilege(''pg_current_wal_lsn()'', ''execute'')') is not null)
+$$;
+
+-- Whether the notifications of a server process may be delivered as they are. Roles that read all data or statistics can learn the
+-- channel, and NOTIFY needs no privilege. A sender that has disconnected is trusted only if there is no such role.
+create or replace function resumable_bus.is_trusted_sender(process_id integer) returns boolean
+language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
+declare
+  sender oid := if_available('usesysid from pg_stat_get_activity(' || process_id || ')');
+begin
+  if sender is not null then return may_write(sender, 'member'); end if;
+  return not exists (
+    select from pg_roles
+    where rolcanlogin
+      and (pg_has_role(oid, 'pg_read_all_data', 'member') or pg_has_role(oid, 'pg_read_all_stats', 'member'))
+      and not may_write(oid, 'member'));
+end $$;
+
+create or replace function resumable_bus.has_lost(log resumable_bus.logs, seen_id bigint, seen_dedup_key text) returns boolean
 language plpgsql as $$
 begin
   return log.last_id < seen_id
@@ -411,7 +569,7 @@ begin
 end $$;
 
 -- SharedLog.sync. A bus that sees an epoch for the first time stores its retention settings, which SQL publishers then apply.
-create function resumable_bus.sync(
+create or replace function resumable_bus.sync(
   log_key text, seen_epoch text, seen_id bigint, seen_dedup_key text, entry_limit integer, byte_limit bigint, lifetime interval)
 returns json
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
@@ -420,11 +578,13 @@ declare
 begin
   select * into log from logs where key = log_key;
   if not found
+    or log.epoch <> current_epoch(log.epoch)
     or log.expires_at < clock_timestamp() + log.ttl / 2
     or exists (select from queued where key = log_key)
     or log.epoch = seen_epoch and has_lost(log, seen_id, seen_dedup_key)
     or log.epoch <> seen_epoch and (log.max_entries, log.max_bytes, log.ttl) is distinct from (entry_limit, byte_limit, lifetime)
   then
+    perform refuse_readers();
     log := lock_log(log_key);
     if log.epoch <> seen_epoch then
       if log.expires_at < clock_timestamp() then
@@ -435,7 +595,7 @@ begin
       log.max_bytes := byte_limit;
       log.ttl := lifetime;
     elsif has_lost(log, seen_id, seen_dedup_key) then
-      log.epoch := random_name();
+      log.epoch := current_epoch(random_name());
       log.inherited_id := log.last_id;
       perform notify(json_build_array(log_key)::text);
     end if;
@@ -449,25 +609,43 @@ begin
 end $$;
 
 -- SharedLog.append
-create function resumable_bus.append(log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text)
+create or replace function resumable_bus.append(log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text)
 returns json
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 declare
-  log resumable_bus.logs := lock_log(log_key);
+  -- The key of a batch is <bus>.<number>. A bus sends one batch at a time. Any other key gets a receipt of its own.
+  is_numbered constant boolean := batch_key similar to '[^.]+.[0-9]{1,18}';
+  sender constant text := case when is_numbered then split_part(batch_key, '.', 1) else batch_key end;
+  number constant bigint := case when is_numbered then split_part(batch_key, '.', 2) else '0' end;
+  log resumable_bus.logs;
   stored_id bigint;
+  receipt record;
 begin
+  perform refuse_readers();
+  log := lock_log(log_key);
   if log.epoch <> seen_epoch then return '"epoch"'; end if;
   if log.last_id > after_id then
     select id into stored_id from events where key = log_key and id > after_id and dedup_key = batch_key || '.' || batch_size;
     if found then return to_json(stored_id); end if;
   end if;
+  if log.first_id > after_id + 1 then
+    select * into receipt from receipts where publisher = sender and key = log_key and epoch = log.epoch;
+    if receipt.batch_number = number then return to_json(receipt.last_id); end if;
+    -- The bus has moved on, and does not wait for this result.
+    if receipt.batch_number > number then return '"epoch"'; end if;
+  end if;
   if log.ended then return '"ended"'; end if;
   log := store(log, batch_key, lines);
+  -- Kept for longer than a network or pooler delays a request. Rounded, so that most updates leave the indexes alone.
+  insert into receipts values (sender, log_key, log.epoch, number, log.last_id, date_trunc('hour', now()) + interval '2 hours')
+  on conflict (publisher, key) do update
+  set (epoch, batch_number, last_id, expires_at) = (excluded.epoch, excluded.batch_number, excluded.last_id, excluded.expires_at)
+  where receipts.batch_number <= excluded.batch_number;
   return to_json(log.last_id);
 end $$;
 
--- SharedLog.read. A page has up to 500 events, and ends with the one that exceeds a megabyte.
-create function resumable_bus.read(log_key text, after_id bigint, to_id bigint) returns setof resumable_bus.events
+-- SharedLog.read. A page has up to 500 events within 1 MiB, or one larger event.
+create or replace function resumable_bus.read(log_key text, after_id bigint, to_id bigint) returns setof resumable_bus.events
 language plpgsql stable security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 declare
   oldest record;
@@ -475,36 +653,43 @@ begin
   select id, bytes_before into oldest from events where key = log_key and id > after_id order by id limit 1;
   return query
     select * from events
-    where key = log_key and id between oldest.id and least(to_id, oldest.id + 499) and bytes_before < oldest.bytes_before + 1000000
+    where key = log_key and id between oldest.id and least(to_id, oldest.id + 499)
+      and (id = oldest.id or bytes_before + octet_length(body) <= oldest.bytes_before + 1048576)
     order by id;
 end $$;
 
 -- SharedLog.end
-create function resumable_bus.end_log(log_key text, seen_epoch text) returns json
+create or replace function resumable_bus.end_log(log_key text, seen_epoch text) returns json
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 declare
-  log resumable_bus.logs := lock_log(log_key);
+  log resumable_bus.logs;
 begin
+  perform refuse_readers();
+  log := lock_log(log_key);
   if log.epoch <> seen_epoch then return '"epoch"'; end if;
   log.ended := true;
   perform save(log, log.first_id), notify(json_build_array(log_key)::text);
   return '"ended"';
 end $$;
 
-create function resumable_bus.renew(log_key text) returns void
+create or replace function resumable_bus.renew(log_key text) returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 begin
+  perform refuse_readers();
   update logs set expires_at = clock_timestamp() + ttl where key = log_key;
+  -- An idle process sends nothing else that could delete them.
+  if is_read_committed() then perform expire(20); end if;
 end $$;
 
-create function resumable_bus.broadcast(payloads text[]) returns void
+create or replace function resumable_bus.broadcast(payloads text[]) returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
 begin
+  perform refuse_readers();
   perform notify(payload) from unnest(payloads) as payload;
 end $$;
 
 -- For processes that cannot listen. Returns the keys whose logs differ from the caller's marks, with their new marks.
-create function resumable_bus.poll(log_keys text[], marks text[]) returns table (log_key text, mark text)
+create or replace function resumable_bus.poll(log_keys text[], marks text[]) returns table (log_key text, mark text)
 language sql stable security definer set search_path = resumable_bus, pg_temp as $$
   select known.key, present.mark
   from unnest(log_keys, marks) as known (key, mark)
@@ -513,26 +698,51 @@ language sql stable security definer set search_path = resumable_bus, pg_temp as
   where present.mark <> known.mark or known.key in (select key from queued)
 $$;
 
-create function resumable_bus.load_state(log_key text, state_name text) returns setof resumable_bus.states
+create or replace function resumable_bus.load_state(log_key text, state_name text) returns setof resumable_bus.states
 language sql stable security definer set search_path = resumable_bus, pg_temp as $$
   select * from states where key = log_key and name = state_name
 $$;
 
-create function resumable_bus.save_state(
+create or replace function resumable_bus.save_state(
   log_key text, state_name text, state_epoch text, state_id bigint, state_json text, seen_id bigint, seen_dedup_key text)
 returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 declare
   log resumable_bus.logs;
 begin
+  perform refuse_readers();
   select * into log from logs where key = log_key and epoch = state_epoch for share;
-  if not found or has_lost(log, seen_id, seen_dedup_key) then return; end if;
+  if not found or log.epoch <> current_epoch(log.epoch) or has_lost(log, seen_id, seen_dedup_key) then return; end if;
   insert into states values (log_key, state_name, state_epoch, state_id, state_json)
   on conflict (key, name) do update set epoch = state_epoch, last_event_id = state_id, body = state_json
   where states.epoch <> state_epoch or states.last_event_id <= state_id;
 end $$;
 
--- The database's default privileges may have withheld this. USAGE on the schema still decides who can call them.
-grant execute on all functions in schema resumable_bus to public;
+---- Owners and privileges of new objects. Those of existing ones stay as they are.
+
+schema_owner := coalesce(schema_owner, current_user);
+for command in
+  with functions as (
+    select oid::regprocedure as name from pg_catalog.pg_proc
+    where pronamespace = 'resumable_bus'::regnamespace and oid <> all (old_objects)
+  ), tables as (
+    select oid::regclass as name from pg_catalog.pg_class
+    where relnamespace = 'resumable_bus'::regnamespace and relkind = 'r' and oid <> all (old_objects)
+  )
+  -- An administrator may be upgrading the schema of another role.
+  select 'alter function ' || name || ' owner to ' || quote_ident(schema_owner) from functions where schema_owner <> current_user
+  union all
+  select 'alter table ' || name || ' owner to ' || quote_ident(schema_owner) from tables where schema_owner <> current_user
+  union all
+  -- The database's default privileges may have withheld this. USAGE on the schema still decides who can call them.
+  select 'grant execute on function ' || name || ' to public' from functions
+  union all
+  -- A role that could back up or truncate all tables still can.
+  select 'grant ' || privilege_type || ' on ' || name || ' to ' || case grantee when 0 then 'public' else grantee::regrole::text end
+  from tables, pg_catalog.pg_class, aclexplode(relacl)
+  where pg_class.oid = 'resumable_bus.settings'::regclass and pg_class.oid = any (old_objects)
+loop
+  execute command;
+end loop;
 
 end $install$;
