@@ -7,6 +7,21 @@ type RefusalCode = 'permission_denied' | 'database_not_found' | 'schema_too_new'
 
 export class PostgresRefusal extends Refusal<RefusalCode> {}
 
+/** Something that works only with limitations. */
+export interface Warning extends Error {
+  readonly code: 'listen_unavailable' | 'restore_detection_unavailable' | 'schema_outdated'
+}
+
+export function warning(code: Warning['code'], message: string, cause?: unknown): Warning {
+  return Object.assign(new Error(message, cause === undefined ? undefined : { cause }), { code })
+}
+
+export function closedError(): Error {
+  return Object.assign(new Error('the connections to PostgreSQL were closed'), {
+    code: 'backend_unavailable',
+  })
+}
+
 /** The patterns match `<SQLSTATE> <message>`. Errors of `pg` and of PgBouncer have no SQLSTATE of their own. */
 const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [
   [
@@ -33,8 +48,18 @@ export function explain(error: unknown): unknown {
 export function classify(error: unknown): LogErrorKind {
   if (error instanceof PostgresRefusal || (error as { code?: unknown } | null)?.code === 'invalid_key')
     return 'fatal'
-  // A connection may fail (08) or be terminated (57P) after the commit.
-  return /^(08|57P|$)/.test(sqlStateOf(error)) ? 'unknown' : 'rejected'
+  // A connection may fail (08) or be terminated (57P) after the commit. Proxies report that as a system (58) or internal (XX) error.
+  return /^(08|40003|57P|58|XX|$)/.test(sqlStateOf(error)) ? 'unknown' : 'rejected'
+}
+
+/** Whether the server sent the error, as opposed to a failure of the connection. */
+export function isServerError(error: unknown): boolean {
+  return sqlStateOf(error instanceof PostgresRefusal ? error.cause : error) !== ''
+}
+
+/** Whether a write failed on a standby or in a read-only session. */
+export function isReadOnly(error: unknown): boolean {
+  return sqlStateOf(error) === '25006'
 }
 
 /** Empty for errors that the server did not send, such as `EPIPE`. */

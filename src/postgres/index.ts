@@ -24,7 +24,7 @@ export interface PostgresBus<Events extends EventMap<Events> = AnyEvents> extend
    *
    * Resolves with true, or with false if the log has ended. An event is also dropped if the log ends before the commit.
    *
-   * Rejects without sending a query if `client` has no `query` method (`TypeError`), if `publish` would refuse the input
+   * Rejects without sending a query if `client` is not supported (`code: 'invalid_client'`), if `publish` would refuse the input
    * (`code: 'invalid_event'`) and above `maxEventBytes` (`code: 'event_too_large'`). Also rejects with any error of the query.
    */
   publishIn(client: PostgresClient, input: PublishInput<Events>): Promise<boolean>
@@ -34,7 +34,7 @@ export interface PostgresBus<Events extends EventMap<Events> = AnyEvents> extend
 export type PostgresDiagnostic = LogDiagnostic
 
 /**
- * Opens the bus for a key, creating the schema `resumable_bus` and the key's log if needed. All buses in a process share one
+ * Opens the bus for a key, installing or upgrading the schema `resumable_bus` if needed. All buses in a process share one
  * listening connection and up to four for queries, opened with the settings of `pool`. The pool itself is not used.
  *
  * Rejects with a `TypeError` or `RangeError` for an invalid option, and with `BackendUnavailableError`
@@ -48,8 +48,7 @@ export async function createPostgresBus<Events extends EventMap<Events> = AnyEve
   const checked = checkPostgresOptions(options)
   const log = new PostgresLog(checked)
   const bus = await createLogBus<Events>(log, options)
-  const warning = log.takeWarning()
-  if (warning) reportOnce(bus, warning)
+  for (const warning of log.takeWarnings()) reportOnce(bus, warning)
   return Object.assign(bus, {
     publishIn: (client: PostgresClient, input: PublishInput<Events>) => publishIn(client, input, checked),
   })

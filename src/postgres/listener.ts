@@ -1,192 +1,138 @@
 /**
- * The connection that tells the buses of a process about changes. It listens, or polls where a pooler breaks `LISTEN`. Its state is
- * also what makes the backend available or unavailable.
+ * Decides when a process has a listening session, and tells its buses whether the backend is available. It is in one of three
+ * states:
+ *
+ * - *connected*: it has a session.
+ * - *dormant*: it has none, and connects at the next request or reader. It starts in this state, and returns to it if the session
+ *   ends while no bus is read. A host that suspends an idle database ends its sessions, and reconnecting would wake it again.
+ * - *in an outage*: it failed to connect, or lost the session while a bus was read. It retries until it succeeds, since the buses
+ *   send no requests meanwhile.
  */
 
-import { freshEpoch } from '../core/options.ts'
 import { retryDelay } from '../log/backend.ts'
-import type { LogFollower } from '../log/shared-log.ts'
-import { after, now, settlesWithin } from '../util/timer.ts'
-import { Connection, type Query } from './connection.ts'
-import { NotificationReader, type Watcher } from './notifications.ts'
+import { after, now } from '../util/timer.ts'
+import { closedError, type Warning } from './errors.ts'
 import type { Pool } from './pool.ts'
-import { checkSchema, prepareSchema } from './schema.ts'
+import type { RequestPool } from './request-pool.ts'
+import { Session } from './session.ts'
+import { type KeyWatcher, WatchersByKey } from './watchers.ts'
 
-const PING_EVERY_MS = 5000
-const POLL_EVERY_MS = 100
-/** With many keys, a poll is followed by a pause this many times as long. */
-const POLL_PAUSE_FACTOR = 10
-/** How long a notification may take through a proxy that supports them. */
-const PROBE_MS = 500
-
-export type KeyWatcher = Watcher & Pick<LogFollower, 'onAvailable' | 'onUnavailable'>
-
-interface WatchedKey {
-  readonly watchers: Set<KeyWatcher>
-  /** The state of the log at the last poll. */
-  mark: string
+interface Outage {
+  readonly error: unknown
+  readonly failures: number
+  cancelRetry(): void
 }
 
 export class Listener {
-  /** Whether the current connection polls. */
-  isPolling = false
   readonly #pool: Pool
-  /** Runs on the connections for requests. */
-  readonly #query: Query
-  readonly #keys = new Map<string, WatchedKey>()
-  #isAvailable = false
-  #lastError: unknown
+  readonly #requests: RequestPool
+  readonly #watchers = new WatchersByKey()
+  /** The watchers whose buses are read. */
+  readonly #readers = new WatchersByKey()
+  #session: Session | undefined
+  /** Set while `#session` is being opened. Never rejects. */
+  #opening: Promise<void> | undefined
+  #outage: Outage | undefined
+  #recoveredAt = -Infinity
   #isClosed = false
-  /** Ends the current connection, or the wait for the next one. */
-  #interrupt: (error: unknown) => void = () => {}
+  readonly #reportedCodes = new Set<Warning['code']>()
 
-  constructor(pool: Pool, query: Query) {
+  constructor(pool: Pool, requests: RequestPool) {
     this.#pool = pool
-    this.#query = query
-    void this.#run()
+    this.#requests = requests
   }
 
-  get isIdle(): boolean {
-    return this.#keys.size === 0
+  get isEmpty(): boolean {
+    return this.#watchers.isEmpty
   }
 
-  get isAvailable(): boolean {
-    return this.#isAvailable
+  get msSinceOutage(): number {
+    return this.#outage ? 0 : now() - this.#recoveredAt
   }
 
   add(key: string, watcher: KeyWatcher): void {
-    const watched = this.#keys.get(key) ?? { watchers: new Set(), mark: '' }
-    this.#keys.set(key, watched)
-    watched.watchers.add(watcher)
-    if (this.#isAvailable) watcher.onAvailable()
-    else if (this.#lastError) watcher.onUnavailable(this.#lastError)
+    this.#watchers.add(key, watcher)
+    if (this.#outage) watcher.onUnavailable(this.#outage.error)
+    else watcher.onAvailable()
   }
 
   delete(key: string, watcher: KeyWatcher): void {
-    const watchers = this.#keys.get(key)?.watchers
-    watchers?.delete(watcher)
-    if (watchers?.size === 0) this.#keys.delete(key)
+    this.#watchers.delete(key, watcher)
+    this.#readers.delete(key, watcher)
   }
 
-  /** Reconnects, which also prepares the schema again. */
+  setIdle(key: string, watcher: KeyWatcher, isIdle: boolean): void {
+    if (isIdle) {
+      this.#readers.delete(key, watcher)
+      return
+    }
+    this.#readers.add(key, watcher)
+    this.#session?.onReader(watcher)
+    // The bus learns of a failure through `onUnavailable`, or from its own requests.
+    this.ready().catch(() => {})
+  }
+
+  /** Resolves once there is a session that was checked recently. Rejects without waiting during an outage. */
+  async ready(): Promise<void> {
+    if (!this.#opening) await this.#session?.checkIfDue()
+    if (!this.#session && !this.#outage && !this.#isClosed) this.#connect()
+    if (!this.#outage) await this.#opening
+    if (this.#outage) throw this.#outage.error
+    if (this.#isClosed) throw closedError()
+  }
+
+  /** Makes the next request check the session first. */
+  requireCheck(): void {
+    this.#session?.requireCheck()
+  }
+
+  /** Ends the session. The next one prepares the schema again. */
   restart(error: unknown): void {
-    if (this.#isAvailable) this.#interrupt(error)
+    if (!this.#opening) this.#session?.end(error)
+  }
+
+  /** Returns the session's warnings, except for kinds that were returned before. */
+  takeWarnings(): Warning[] {
+    const warnings = this.#session?.warnings.filter(({ code }) => !this.#reportedCodes.has(code)) ?? []
+    for (const { code } of warnings) this.#reportedCodes.add(code)
+    return warnings
   }
 
   close(): Promise<void> {
     this.#isClosed = true
-    this.#interrupt(undefined)
+    this.#outage?.cancelRetry()
+    this.#session?.end(closedError())
     return this.#pool.end()
   }
 
-  async #run(): Promise<void> {
-    for (let failures = 0; !this.#isClosed; failures++) {
-      const error = await this.#followUntilFailure()
-      if (this.#isClosed) return
-      if (this.#isAvailable) failures = 0
-      this.#setAvailable(false, error)
-      await new Promise((resolve) => {
-        const cancel = after(retryDelay(failures), () => resolve(undefined), 'awaited')
-        this.#interrupt = () => resolve(cancel())
-      })
-    }
-  }
-
-  /** Resolves with the error that ended the connection. */
-  async #followUntilFailure(): Promise<unknown> {
-    let connection: Connection
-    try {
-      connection = await Connection.from(this.#pool)
-    } catch (error) {
-      return error
-    }
-    const { client } = connection
-    const stopped = new AbortController()
-    const error = await new Promise((resolve) => {
-      this.#interrupt = resolve
-      client.on('error', resolve)
-      if (this.#isClosed) resolve(undefined)
-      else this.#follow(connection, stopped.signal).catch(resolve)
+  #connect(): void {
+    const session = new Session({
+      query: this.#requests.query,
+      watchers: this.#watchers,
+      readers: this.#readers,
+      onEnd: (error) => this.#onEnd(error),
     })
-    stopped.abort()
-    // A silent server never confirms the disconnect, which must not keep the process alive.
-    client.unref?.()
-    client.release(true)
-    return error
+    this.#session = session
+    this.#opening = session.open(this.#pool).then(() => {
+      if (this.#session === session) this.#onOpen()
+    })
   }
 
-  /** Never resolves. After `stopped`, its next query fails. */
-  async #follow(connection: Connection, stopped: AbortSignal): Promise<never> {
-    const { client, query } = connection
-    await prepareSchema(this.#query)
-    const [[channel] = []] = await this.#query('select resumable_bus.channel()')
-    const ping = async () => {
-      await checkSchema(query)
-      const [[current] = []] = await query('select resumable_bus.channel()')
-      if (channel && current === channel) return
-      throw new Error('the schema was restored or reset, or listenPool leads to another database')
-    }
-    await ping()
-
-    const isPolling = !(await this.#canListen(connection))
-    if (!isPolling) {
-      const reader = new NotificationReader((key) => this.#keys.get(key)?.watchers ?? [])
-      client.on('notification', ({ payload }) => reader.read(payload))
-      await listen(query, channel as string)
-    }
-    stopped.throwIfAborted()
-    this.isPolling = isPolling
-    this.#setAvailable(true)
-
-    for (let pingedAt = now(), tookMs = 0; ; ) {
-      const pauseMs = isPolling ? Math.max(POLL_EVERY_MS, POLL_PAUSE_FACTOR * tookMs) : PING_EVERY_MS
-      await new Promise<void>((resolve) => after(Math.min(pauseMs, PING_EVERY_MS), resolve))
-      const startedAt = now()
-      if (isPolling) await this.#poll(query)
-      tookMs = now() - startedAt
-      if (isPolling && now() - pingedAt < PING_EVERY_MS) continue
-      await ping()
-      pingedAt = now()
-    }
+  #onOpen(): void {
+    if (this.#outage) this.#recoveredAt = now()
+    this.#opening = this.#outage = undefined
+    for (const watcher of this.#watchers) watcher.onAvailable()
   }
 
-  /**
-   * A transaction pooler accepts `LISTEN`, but leaves it on a server connection that other clients use. So the test is on a channel
-   * that is never used again.
-   */
-  async #canListen({ client, query, isDirect }: Connection): Promise<boolean> {
-    if (isDirect) return true
-    const probe = `resumable_bus_probe_${freshEpoch()}`
-    const heard = new Promise((resolve) => client.on('notification', resolve))
-    await listen(query, probe)
-    await this.#query("select pg_notify($1, '')", [probe])
-    return settlesWithin(PROBE_MS, heard)
+  #onEnd(error: unknown): void {
+    const isNeeded = this.#opening !== undefined || !this.#readers.isEmpty
+    this.#session = this.#opening = undefined
+    if (this.#isClosed) return
+    this.#requests.rejectWaiting(error)
+    if (!isNeeded) return
+    const failures = this.#outage?.failures ?? 0
+    const cancelRetry = after(retryDelay(failures), () => this.#connect(), 'awaited')
+    this.#outage = { error, failures: failures + 1, cancelRetry }
+    for (const watcher of this.#watchers) watcher.onUnavailable(error)
   }
-
-  async #poll(query: Query): Promise<void> {
-    const marks = Array.from(this.#keys.values(), ({ mark }) => mark)
-    const changes = await query('select * from resumable_bus.poll($1, $2)', [[...this.#keys.keys()], marks])
-    for (const [key, mark] of changes) {
-      const watched = this.#keys.get(key as string)
-      if (!watched) continue
-      watched.mark = mark as string
-      for (const watcher of watched.watchers) watcher.onChange()
-    }
-  }
-
-  #setAvailable(isAvailable: boolean, error?: unknown): void {
-    this.#isAvailable = isAvailable
-    this.#lastError = error
-    for (const { watchers } of this.#keys.values()) {
-      for (const watcher of watchers) {
-        if (isAvailable) watcher.onAvailable()
-        else watcher.onUnavailable(error)
-      }
-    }
-  }
-}
-
-/** `LISTEN` takes no parameters. */
-function listen(query: Query, channel: string): Promise<unknown> {
-  return query(`listen "${channel.replaceAll('"', '""')}"`)
 }

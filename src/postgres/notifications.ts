@@ -3,19 +3,14 @@
  *
  * - `[key]`: the log has changed.
  * - `[key, epoch, lastId, batchKey]`: a batch was appended. If its events fit, a line with the JSON of each follows.
+ * - `reset`: `reset_epochs()` has run, and the channel has changed.
  * - `<n>/<count> <text>`: a part of a broadcast. Joined, the parts have two lines for each message: the key as JSON, and the message.
  *   They are sent in one transaction, so they arrive together. The numbers also keep PostgreSQL from dropping equal parts.
  */
 
-import type { LogEntry } from '../log/shared-log.ts'
-
-/** Receives the notifications of one key. */
-export interface Watcher {
-  onEntries(entries: readonly LogEntry[]): void
-  /** `batchKey` is the dedup key of a batch that was too large for its notification. */
-  onChange(batchKey?: string): void
-  onBroadcast(message: string): void
-}
+import type { Notification } from './pool.ts'
+import type { SenderCheck } from './sender-check.ts'
+import type { WatchersByKey } from './watchers.ts'
 
 /** Whole code points, of up to four bytes each. */
 const PART = /.{1,1990}/gsu
@@ -49,49 +44,70 @@ export class Outbox {
   }
 }
 
-/** Passes the notifications of one connection to their watchers. */
+/** Passes the notifications of one connection to their watchers. What an untrusted sender says only prompts a read of the log. */
 export class NotificationReader {
-  readonly #watchersOf: (key: string) => Iterable<Watcher>
+  readonly #watchers: WatchersByKey
+  readonly #senders: SenderCheck
+  readonly #onReset: () => void
   #parts: string[] = []
 
-  constructor(watchersOf: (key: string) => Iterable<Watcher>) {
-    this.#watchersOf = watchersOf
+  constructor(watchers: WatchersByKey, senders: SenderCheck, onReset: () => void) {
+    this.#watchers = watchers
+    this.#senders = senders
+    this.#onReset = onReset
   }
 
   /** Never throws: it runs in an event listener of `pg`. */
-  read(payload: string): void {
+  read({ payload, processId }: Notification): void {
     try {
-      if (payload.startsWith('[')) this.#readChange(payload)
-      else this.#readPart(payload)
+      if (payload === 'reset') this.#onReset()
+      else if (payload.startsWith('[')) this.#readChange(payload, processId)
+      else this.#readPart(payload, processId)
     } catch {
       // Another program sent it.
     }
   }
 
-  #readChange(payload: string): void {
+  #readChange(payload: string, processId: number): void {
     const [header, ...events] = payload.split('\n')
     const [key, epoch, lastId, batchKey] = JSON.parse(header as string)
-    for (const watcher of this.#watchersOf(key)) {
-      if (events.length === 0) watcher.onChange(batchKey)
-      else {
-        const firstId = lastId + 1 - events.length
-        watcher.onEntries(
-          events.map((json, at) => ({ id: firstId + at, epoch, json, dedupKey: `${batchKey}.${at + 1}` })),
-        )
+    if (!this.#watchers.has(key)) return
+    const firstId = lastId + 1 - events.length
+    const entries = events.map((json, at) => ({
+      id: firstId + at,
+      epoch,
+      json,
+      dedupKey: `${batchKey}.${at + 1}`,
+    }))
+    const deliver = (hasEntries: boolean) => {
+      for (const watcher of this.#watchers.of(key)) {
+        if (hasEntries) watcher.onEntries(entries)
+        else watcher.onChange(batchKey)
       }
     }
+    if (entries.length === 0) deliver(false)
+    else this.#senders.check(processId, payload.length, deliver)
   }
 
-  #readPart(payload: string): void {
+  #readPart(payload: string, processId: number): void {
     const [prefix = '', number, count] = /^(\d+)\/(\d+) /.exec(payload) ?? []
     if (number === '1') this.#parts = []
     if (Number(number) !== this.#parts.length + 1) return
     this.#parts.push(payload.slice(prefix.length))
     if (number !== count) return
-    const lines = this.#parts.splice(0).join('').split('\n')
+    const text = this.#parts.splice(0).join('')
+    const lines = text.split('\n')
+    const messages: [key: string, message: string][] = []
     for (let at = 0; at + 1 < lines.length; at += 2) {
-      for (const watcher of this.#watchersOf(JSON.parse(lines[at] as string)))
-        watcher.onBroadcast(lines[at + 1] as string)
+      const key = JSON.parse(lines[at] as string)
+      if (this.#watchers.has(key)) messages.push([key, lines[at + 1] as string])
     }
+    if (messages.length === 0) return
+    this.#senders.check(processId, text.length, (isTrusted) => {
+      if (!isTrusted) return
+      for (const [key, message] of messages) {
+        for (const watcher of this.#watchers.of(key)) watcher.onBroadcast(message)
+      }
+    })
   }
 }

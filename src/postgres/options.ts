@@ -11,7 +11,7 @@ import { checkPool, type PostgresPool } from './pool.ts'
 export interface PostgresBusOptions extends LogBusOptions {
   /**
    * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
-   * sent on it, so it may be exhausted or ended.
+   * sent on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails.
    */
   pool: PostgresPool
   /**
@@ -28,7 +28,7 @@ export interface PostgresBusOptions extends LogBusOptions {
   prefix?: string | undefined
   /**
    * Milliseconds until the log is deleted after its last bus closes and its last event; at least 3,000. Default: 0 (never). An
-   * open bus renews it three times per period, so a short one costs writes for every open bus.
+   * open bus renews it three times per period, even while it is idle, so a short one costs writes for every open bus.
    */
   ttlMs?: number | undefined
 }

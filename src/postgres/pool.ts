@@ -4,6 +4,7 @@
  */
 
 import { identityOfSettings } from '../log/settings-identity.ts'
+import { captureContext } from '../util/async-context.ts'
 import { wrongType } from '../util/check.ts'
 
 /** A `Pool` of `pg`. */
@@ -12,10 +13,16 @@ export interface PostgresPool {
   connect(): unknown
 }
 
+export interface Notification {
+  /** The server process that sent it. */
+  readonly processId: number
+  readonly payload: string
+}
+
 export interface Client {
   readonly processID?: number
   query(config: object): Promise<{ rows: string[][] }>
-  on(event: 'notification', listener: (message: { channel: string; payload: string }) => void): void
+  on(event: 'notification', listener: (notification: Notification) => void): void
   on(event: 'error', listener: (error: unknown) => void): void
   release(destroy?: boolean): void
   connect(callback: (error?: unknown) => void): void
@@ -36,6 +43,8 @@ export interface Pool {
 const SILENCE_MS = 15_000
 /** Also ends idle connections to a server that went silent, before a request can pick one. */
 const IDLE_MS = 10_000
+/** An idle listening connection sends no queries, so only TCP keeps its route open and detects its loss. */
+const KEEP_ALIVE_MS = 60_000
 
 /** Throws `TypeError`. */
 export function checkPool(name: string, pool: PostgresPool): Pool {
@@ -49,12 +58,17 @@ export function identityOf(pool: Pool): string {
   return identityOfSettings([settingsOf(pool), pool.listeners('connect')])
 }
 
-/** A new pool with the same settings and `connect` listeners, and at most `max` connections. */
+/**
+ * A new pool with the same settings and `connect` listeners, and at most `max` connections. Those listeners and a password function
+ * run in the caller's async context.
+ */
 export function copyOf(pool: Pool, max: number): Pool {
   const copy = new (baseClassOf(pool))({
     fallback_application_name: 'resumable-bus',
+    keepAlive: true,
+    keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
     ...settingsOf(pool),
-    Client: endingOnFailure(pool.Client),
+    Client: clientClassOf(pool.Client),
     min: 0,
     max: Math.min(max, pool.options.max),
     connectionTimeoutMillis: SILENCE_MS,
@@ -70,14 +84,18 @@ export function copyOf(pool: Pool, max: number): Pool {
   return copy
 }
 
-/** `pg` leaves the socket open if the login fails on its side, as without a password. Retries would then fill the server. */
-function endingOnFailure(Base: Pool['Client']): Pool['Client'] {
+function clientClassOf(Base: Pool['Client']): Pool['Client'] {
+  // Otherwise a socket and its callbacks would keep the context of whichever request first needed it.
+  const inContext = captureContext()
   return class extends Base {
     override connect(callback: (error?: unknown) => void): void {
-      super.connect((error) => {
-        callback(error)
-        if (error) void this.end()
-      })
+      inContext(() =>
+        super.connect((error) => {
+          callback(error)
+          // `pg` leaves the socket open if the login fails on its side, as without a password. Retries would then fill the server.
+          if (error) void this.end()
+        }),
+      )
     }
   }
 }

@@ -13,8 +13,8 @@ import type {
 } from '../log/shared-log.ts'
 import { Database } from './database.ts'
 import { classify } from './errors.ts'
-import type { KeyWatcher } from './listener.ts'
 import { type CheckedPostgresOptions, checkKey } from './options.ts'
+import type { KeyWatcher } from './watchers.ts'
 
 type EventRow = [id: string, epoch: string, json: string, dedupKey: string]
 type StateRow = [json: string, epoch: string, lastEventId: string]
@@ -28,14 +28,18 @@ export class PostgresLog implements SharedLog {
   #watcher!: KeyWatcher
   /** The dedup key of this bus's last batch. The bus has those events, and need not read them. */
   #ownBatchKey = ''
+  #isIdle = true
+  #isClosed = false
 
   constructor(options: CheckedPostgresOptions) {
     this.#options = options
-    this.#renewals = new Renewals(options.ttlMs, () => this.#query('select resumable_bus.renew($1)'))
+    this.#renewals = new Renewals(options.ttlMs, () =>
+      // Not a `request`: a renewal needs no listening connection.
+      this.#send((database) => database.query('select resumable_bus.renew($1)', [options.key])),
+    )
   }
 
   watch(follower: LogFollower): void {
-    const { pool, listenPool, key } = this.#options
     this.#watcher = {
       onEntries: (entries) => follower.onEntries(entries),
       onChange: (batchKey) => {
@@ -43,10 +47,16 @@ export class PostgresLog implements SharedLog {
       },
       onBroadcast: (message) => follower.onBroadcast(message),
       onAvailable: () => follower.onAvailable(),
-      onUnavailable: (error) => follower.onUnavailable(error),
+      onUnavailable: (error) => {
+        if (!this.#followSettings()) follower.onUnavailable(error)
+      },
     }
-    this.#database = Database.of(pool, listenPool)
-    this.#database.watch(key, this.#watcher)
+    this.#join()
+  }
+
+  setIdle(isIdle: boolean): void {
+    this.#isIdle = isIdle
+    this.#database.setIdle(this.#options.key, this.#watcher, isIdle)
   }
 
   /** The database names the epochs, since SQL publishers create logs too. */
@@ -86,7 +96,7 @@ export class PostgresLog implements SharedLog {
   }
 
   broadcast(message: string): Promise<void> {
-    return this.#database.broadcast(this.#options.key, message)
+    return this.#send((database) => database.broadcast(this.#options.key, message))
   }
 
   async loadState(name: string): Promise<LogState | null> {
@@ -104,16 +114,48 @@ export class PostgresLog implements SharedLog {
 
   async close(): Promise<void> {
     await this.#renewals.stop()
+    this.#isClosed = true
     await this.#database.unwatch(this.#options.key, this.#watcher)
   }
 
-  takeWarning(): Error | undefined {
-    return this.#database.takeWarning()
+  takeWarnings(): Error[] {
+    return this.#database.takeWarnings()
+  }
+
+  #join(): void {
+    const { pool, listenPool, key } = this.#options
+    this.#database = Database.of(pool, listenPool)
+    this.#database.watch(key, this.#watcher)
+    if (!this.#isIdle) this.setIdle(false)
+  }
+
+  /**
+   * Moves to other connections if the application has changed the settings of its pool, such as the password. Returns whether it
+   * did. The shared connections cannot adopt the change, since they also serve other pools.
+   */
+  #followSettings(): boolean {
+    const { pool, listenPool, key } = this.#options
+    if (this.#isClosed || this.#database.matches(pool, listenPool)) return false
+    void this.#database.unwatch(key, this.#watcher)
+    this.#join()
+    return true
+  }
+
+  /** A refusal of outdated settings must not reach the bus, which would give up. A refused request was not applied. */
+  async #send<T>(request: (database: Database) => Promise<T>): Promise<T> {
+    const database = this.#database
+    try {
+      return await request(database)
+    } catch (error) {
+      this.#followSettings()
+      if (database !== this.#database && classify(error) === 'fatal') return this.#send(request)
+      throw error
+    }
   }
 
   /** `$1` is the key. */
   #query(sql: string, ...values: unknown[]): Promise<string[][]> {
-    return this.#database.query(sql, [this.#options.key, ...values])
+    return this.#send((database) => database.request(sql, [this.#options.key, ...values]))
   }
 
   async #json<T>(sql: string, ...values: unknown[]): Promise<T> {

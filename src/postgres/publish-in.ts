@@ -4,7 +4,7 @@ import { wrongType } from '../util/check.ts'
 import { explain } from './errors.ts'
 import type { CheckedPostgresOptions } from './options.ts'
 
-/** A client of `pg`, usually with an open transaction. */
+/** A client of `pg`, or a transaction of TypeORM or pg-promise. */
 export interface PostgresClient {
   query(text: string, values: string[]): PromiseLike<{ rows: unknown[] }>
 }
@@ -15,13 +15,7 @@ export async function publishIn(
   input: unknown,
   { key, maxEventBytes }: CheckedPostgresOptions,
 ): Promise<boolean> {
-  if (typeof client?.query !== 'function') {
-    throw wrongType(
-      'client',
-      'a client of pg (in an ORM transaction, select resumable_bus.publish instead)',
-      client,
-    )
-  }
+  checkClient(client)
   const draft = draftOf(input, true)
   if (draft.id === undefined) {
     const { reason } = draft
@@ -30,9 +24,18 @@ export async function publishIn(
   const json = storedJsonOf(draft, maxEventBytes)
   try {
     // A row or none, since the application may have its own parser for booleans.
-    const { rows } = await client.query('select where resumable_bus.stage($1, $2)', [key, json])
-    return rows.length > 0
+    const result = await client.query('select where resumable_bus.stage($1, $2)', [key, json])
+    // TypeORM and pg-promise resolve with the rows themselves.
+    return (Array.isArray(result) ? result : result.rows).length > 0
   } catch (error) {
     throw explain(error)
   }
+}
+
+function checkClient(client: PostgresClient): void {
+  // The `query` of Sequelize takes options instead of values. The statement would fail, and abort the transaction.
+  if (typeof client?.query === 'function' && !('getQueryInterface' in client)) return
+  const expected =
+    'a client of pg, TypeORM or pg-promise (with other libraries, select resumable_bus.publish instead)'
+  throw Object.assign(wrongType('client', expected, client), { code: 'invalid_client' })
 }
