@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll } from 'vitest'
 import { createPostgresBus, type PostgresBus } from '../../src/postgres/index.ts'
-import { describeWithDatabases, node, uniqueName } from '../support/postgres-bus.ts'
+import { describeWithDatabases, node, poolOf, uniqueName } from '../support/postgres-bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
 import { describeSharedLog } from './shared-log-suite.ts'
 import { describeBus } from './suite.ts'
@@ -38,7 +38,13 @@ describeOnPostgres('outages and failovers of PostgreSQL', () => {
   describeSharedLog('a server of its own', async () => {
     const server = await PostgresServer.start()
     return {
-      node: (options) => node(server.url, options),
+      async node(options) {
+        // These rules are for a process that is in use. An idle one does not reconnect: see test/postgres/idle.clock.test.ts.
+        const pool = poolOf(server.url)
+        const other = await node(server.url, { pool, key: 'other' })
+        other.bus.subscribe()
+        return node(server.url, { ...options, pool })
+      },
       kill: () => server.kill(),
       up: () => server.up(),
       backup: () => server.backup(),

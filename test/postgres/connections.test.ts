@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
 import pg from 'pg'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
@@ -45,7 +46,9 @@ describeWithDatabases('the connections of a process', (databases) => {
     await Promise.all(buses.map((bus) => publish(bus, 1)))
     const connections = await connectionsOf(name)
     expect(connections).toHaveLength(5)
-    expect(connections.filter(({ query }) => /^listen|version\(|channel\(/.test(query))).toHaveLength(1)
+    expect(
+      connections.filter(({ query }) => /^listen|version\(|is_trusted_sender\(/.test(query)),
+    ).toHaveLength(1)
     await Promise.all(buses.map((bus) => bus.close()))
     await untilAsync(async () => (await connectionsOf(name)).length === 0, 'the connections to close')
   })
@@ -80,6 +83,54 @@ describeWithDatabases('the connections of a process', (databases) => {
     await publishTogether(bus, 1100)
     expect(await heard(new Follower(bus, { lastEventId: 0 }), 1100)).toEqual(range(1, 1100))
     expect((await connectionsOf(name)).length).toBeGreaterThan(1)
+  })
+
+  it('run the hooks of the pool and each onDiagnostic in the async context that registered them', async () => {
+    const user = new AsyncLocalStorage<string>()
+    const name = uniqueName()
+    const seen = new Set<string>()
+    const pool = poolOf(url, { application_name: name }).on('connect', () =>
+      seen.add(`connect as ${user.getStore()}`),
+    )
+    const open = (key: string) =>
+      user.run(key, node, url, {
+        pool,
+        key,
+        onDiagnostic: ({ type }) => seen.add(`${key}: ${type} as ${user.getStore()}`),
+      })
+    const nodes = [await open('ann'), await open('bob')]
+    user.run('eve', () => nodes.map(({ bus }) => bus.subscribe()))
+    await sql(
+      url,
+      'select pg_terminate_backend(pid, 10000) from pg_stat_activity where application_name = $1',
+      [name],
+    )
+    await user.run('eve', () => Promise.all(nodes.map(({ bus }) => publish(bus, 3))))
+    expect([...seen].sort()).toEqual([
+      'ann: backend_available as ann',
+      'ann: backend_unavailable as ann',
+      'bob: backend_available as bob',
+      'bob: backend_unavailable as bob',
+      'connect as ann',
+    ])
+  })
+
+  it('poll, with one warning, where the host refuses LISTEN', async () => {
+    class RefusingClient extends pg.Client {
+      override query(config: unknown): never {
+        const isListen = (config as pg.QueryConfig).text.startsWith('listen')
+        return super.query(
+          (isListen ? 'do $$ begin raise feature_not_supported; end $$' : config) as string,
+        ) as never
+      }
+    }
+    const [key, pool] = [uniqueName(), poolOf(url, { Client: RefusingClient as never })]
+    const first = await node(url, { pool, key, checkIntervalMs: Infinity })
+    const second = await node(url, { pool, key })
+    const follower = new Follower(first.bus)
+    await say(poolOf(url), 1, key)
+    expect(await heard(follower, 1)).toEqual([1])
+    expect([first.reports, second.reports]).toMatchObject([[{ error: { code: 'listen_unavailable' } }], []])
   })
 
   it('miss nothing that commits while the listener is killed', async () => {

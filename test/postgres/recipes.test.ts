@@ -8,6 +8,7 @@ import type { BusEvent } from '../../src/index.ts'
 import * as lastEventId from '../../src/last-event-id/index.ts'
 import { serveSse } from '../../src/node/index.ts'
 import type { PostgresBus } from '../../src/postgres/index.ts'
+import * as postgres from '../../src/postgres/index.ts'
 import { createProjection, createStore } from '../../src/state/index.ts'
 import { range } from '../support/frames.ts'
 import { serve } from '../support/http-server.ts'
@@ -27,6 +28,7 @@ const modules = {
   'drizzle-orm/pg-core': pgCore,
   kysely,
   'resumable-bus/last-event-id': lastEventId,
+  'resumable-bus/postgres': postgres,
 }
 const recipe = <Exports>(file: string) => importPrinted<Exports>('postgres.md', file, modules)
 const sayWith = (library: string, ...args: unknown[]): Say => {
@@ -71,6 +73,16 @@ describeWithDatabases('the recipes of the guide', (databases) => {
     await say('two')
     expect(await heard(follower, 2)).toEqual(await rows())
     expect(follower.events.map(({ type }) => type)).toEqual(['said', 'said'])
+  })
+
+  it('let an ORM publish on a new database before any bus has opened', async () => {
+    const url = await databases.create()
+    const pool = poolOf(url)
+    await pool.query('create table messages (id serial primary key, text text not null)')
+    await recipe<{ installSchema(pool: pg.Pool): Promise<void> }>('install-schema.ts').installSchema(pool)
+    await sayWith('drizzle', drizzle(pool))('first')
+    const { bus } = await node(url, { key: 'room:42' })
+    expect(await heard(new Follower(bus, { lastEventId: 0 }), 1)).toEqual([{ id: 1, text: 'first' }])
   })
 
   describe.each(ISOLATION_LEVELS.slice(0, 2))('under concurrent writes at %s', (level) => {

@@ -130,6 +130,16 @@ describeWithDatabases('the tables', (databases) => {
       expect(await keysOf(url)).toEqual([KEY])
     })
 
+    it.each([false, true])('that has expired when SQL publishes to it, ended: %s', async (ended) => {
+      const { url, client } = await installed()
+      await say(client, 'expired')
+      await client.query("update resumable_bus.logs set ttl = '1 hour', expires_at = now(), ended = $1", [
+        ended,
+      ])
+      await say(client, 'new')
+      expect(await heard(new Follower((await node(url)).bus, { lastEventId: 0 }), 1)).toEqual(['new'])
+    })
+
     it('that has expired when a bus opens it', async () => {
       const { url, client } = await installed()
       await say(client, 1)

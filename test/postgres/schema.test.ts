@@ -1,4 +1,4 @@
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../src/postgres/index.ts'
 import { range } from '../support/frames.ts'
 import {
@@ -10,6 +10,7 @@ import {
   lastIdOf,
   node,
   poolOf,
+  roleOn,
   say,
   sql,
   uniqueName,
@@ -20,14 +21,6 @@ import { until } from '../support/until.ts'
 
 /** Without a timeout, so that only an immediate error can end it. */
 const open = (url: string) => createPostgresBus({ pool: poolOf(url), key: KEY, timeoutMs: 0 })
-
-/** A role without privileges, and the URL that logs in as it. */
-async function roleOn(url: string) {
-  const name = uniqueName()
-  await sql(url, `create role ${name} login password 'secret'`)
-  onTestFinished(async () => void (await sql(url, `drop owned by ${name} cascade; drop role ${name}`)))
-  return { name, url: Object.assign(new URL(url), { username: name, password: 'secret' }).href }
-}
 
 describeWithDatabases('the schema', (databases) => {
   it.each(ISOLATION_LEVELS)('is installed once when processes race, under %s', async (level) => {
@@ -59,6 +52,17 @@ describeWithDatabases('the schema', (databases) => {
     const [{ cursor }] = (await client.query('select resumable_bus.cursor($1)', [KEY])).rows
     const { bus } = await node(url)
     expect(`${bus.epoch}:${bus.lastEventId}`).toBe(cursor)
+  })
+
+  it.each([
+    ['a positional binding of Knex, Sequelize or JDBC', /\?/],
+    ['a named binding of Knex, Sequelize or SQLAlchemy', /(?<!:):\w/],
+    ['a variable of pg-promise or Flyway', /\$[\d{(<[/]/],
+    ['a placeholder of psycopg', /%/],
+    ['an escape or the end of a string literal', /[\\`]/],
+    ['text in another encoding', /[^ -~\n]/],
+  ])('has nothing that a migration tool could take for %s', (_, pattern) => {
+    expect(POSTGRES_SCHEMA_SQL).not.toMatch(pattern)
   })
 
   it('is installed again if it is dropped, with one resync', async () => {
@@ -110,6 +114,7 @@ describeWithDatabases('the schema', (databases) => {
     )
     const before = await sql(url, 'select xmin::text, * from resumable_bus.logs')
     await expect(open(url)).rejects.toMatchObject({ code: 'schema_too_new' })
+    bus.subscribe()
     await until(() => reports.length > 0)
     expect(reports).toMatchObject([{ type: 'backend_unavailable', error: { code: 'schema_too_new' } }])
     await expect(bus.publish({ type: 'said' })).rejects.toMatchObject({ code: 'schema_too_new' })

@@ -17,6 +17,29 @@ import { Follower, withoutSweep } from '../support/shared-bus.ts'
 const PUBLISH = 'select resumable_bus.publish($1, $2, $3, $4)'
 const nested = (depth: number, inner = '') => '['.repeat(depth) + inner + ']'.repeat(depth)
 
+const MAX_DATA_LENGTH = 2 ** 24 - '{"id":0,"v":1,"type":"said","data":""}'.length
+
+/** `data` and `extra` are JSON. */
+type Input = { readonly type?: string; readonly data?: string; readonly extra?: string }
+
+/** Each input, and whether it is an event. */
+const INPUTS: readonly (readonly [Input, boolean])[] = [
+  ...[...CONTROL_TYPES, 'cursor', '', 'a\nb', 'a\r', '\n'].map((type) => [{ type }, false] as const),
+  ...['message', 'Cursor', 'cursor ', ' ', '\t\x01"\\', '\u2028🌍'].map((type) => [{ type }, true] as const),
+  [{ data: '[\r\n1\t]' }, true],
+  [{ data: nested(512) }, true],
+  [{ data: nested(513) }, false],
+  [{ data: nested(512, '{}') }, false],
+  [{ data: nested(511, '{"[":"\\\\","\\"{":"[["}') }, true],
+  [{ data: `[${'{"a":[]},'.repeat(600)}1e-999999,"\\u0000"]` }, true],
+  [{ data: `{"a\\n":${nested(512)},"a\\t":1}` }, false],
+  [{ extra: `{"a":${nested(512)}}` }, true],
+  [{ extra: `{"a":${nested(513)}}` }, false],
+  [{ extra: '{"\\u0000":"\\ud800","\\uDC00":"\\\\u0000 \\ud83c\\udf0d"}' }, true],
+  [{ data: `"${'x'.repeat(MAX_DATA_LENGTH)}"` }, true],
+  [{ data: `"${'x'.repeat(MAX_DATA_LENGTH + 1)}"` }, false],
+]
+
 describeWithDatabases('an event from SQL', (databases) => {
   let url: string
   beforeAll(async () => {
@@ -63,6 +86,27 @@ describeWithDatabases('an event from SQL', (databases) => {
     expect(await heard(follower, 1)).toEqual([data])
   })
 
+  it('is accepted exactly if publish accepts it, and is then the same', async () => {
+    const { key, bus, client, follower } = await scene()
+    for (const [at, [{ type = 'said', data = '1', extra = '{}' }, isValid]] of INPUTS.entries()) {
+      const event = await bus
+        .publish({ type, data: JSON.parse(data), ...JSON.parse(extra) })
+        .catch(() => undefined)
+      const outcome = await client.query(PUBLISH, [key, type, data, extra]).then(
+        () => 'accepted',
+        ({ code }) => (['22023', '54000'].includes(code) ? 'refused' : code),
+      )
+      expect([at, event !== undefined, outcome]).toEqual([at, isValid, isValid ? 'accepted' : 'refused'])
+      if (!event) continue
+      await heard(follower, event.id + 1)
+      expect([
+        at,
+        JSON.stringify({ ...follower.events.at(-1), id: event.id }) === JSON.stringify(event),
+      ]).toEqual([at, true])
+    }
+    expect(follower.reasons).toEqual([])
+  })
+
   it('arrives at every size around the limit of a notification', async () => {
     const { key, client, follower } = await scene()
     const texts = Array.from({ length: 150 }, (_, more) => 'x'.repeat(7850 + more))
@@ -72,7 +116,9 @@ describeWithDatabases('an event from SQL', (databases) => {
 
   it.each<readonly [string, object]>([
     ...[null, '', 'x'.repeat(1025)].map((key) => ['22023', { key }] as const),
-    ...[null, '', 'a\nb', 'a\r', 'a\n', ...CONTROL_TYPES].map((type) => ['22023', { type }] as const),
+    ...[null, '', 'a\nb', 'a\r', 'a\n', 'cursor', ...CONTROL_TYPES].map(
+      (type) => ['22023', { type }] as const,
+    ),
     ...['', 'text', '{', '1,"id":7', '1}\n{"type":"forged"'].map((data) => ['22P02', { data }] as const),
     ...['[]', 'null', '{"id":7}', '{"\\u0074ype":"snapshot"}'].map((extra) => ['22023', { extra }] as const),
     ['22P02', { extra: '{"a":1},{"b":2}' }],

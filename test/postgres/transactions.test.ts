@@ -331,11 +331,33 @@ describeWithDatabases('an event in a transaction', (databases) => {
       expect(await heard(follower, 1)).toEqual(['valid'])
     })
 
-    it.each([undefined, {}, { query: {} }])('rejects without a client: %j', async (client) => {
+    it('works with a client whose query resolves with the rows, as in TypeORM and pg-promise', async () => {
+      const { bus, follower } = await room()
+      const client = await clientOf(url)
+      const orm = {
+        query: async (text: string, values: string[]) => (await client.query(text, values)).rows as never,
+      }
+      expect(await bus.publishIn(orm, { type: 'said', data: 1 })).toBe(true)
+      expect(await heard(follower, 1)).toEqual([1])
+      await bus.end()
+      expect(await bus.publishIn(orm, { type: 'said' })).toBe(false)
+    })
+
+    const send = () => expect.unreachable()
+    it.each([
+      ['nothing', undefined],
+      ['Drizzle', { query: {}, execute: send }],
+      ['Knex', Object.assign(() => send(), { raw: send })],
+      ['postgres.js', Object.assign(() => send(), { unsafe: send })],
+      ['Prisma', { $queryRaw: send }],
+      ['Sequelize', { query: send, getQueryInterface: send }],
+    ])('rejects %s as a client before it sends anything', async (_, client) => {
       const { bus } = await room()
-      await expect(bus.publishIn(client as never, { type: 'said' })).rejects.toThrow(
-        /^client must be a client of pg/,
-      )
+      await expect(bus.publishIn(client as never, { type: 'said' })).rejects.toMatchObject({
+        name: 'TypeError',
+        code: 'invalid_client',
+        message: expect.stringMatching(/^client must be a client of pg.*resumable_bus\.publish/),
+      })
     })
   })
 })

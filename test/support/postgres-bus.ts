@@ -75,6 +75,48 @@ export function poolOf(url: string, settings: pg.PoolConfig = {}): pg.Pool {
   return pool
 }
 
+/** A role without privileges, and the URL that logs in as it. Dropped after the test. */
+export async function roleOn(url: string, options = ''): Promise<{ name: string; url: string }> {
+  const name = uniqueName()
+  await sql(url, `create role ${name} login password 'secret' ${options}`)
+  onTestFinished(async () => void (await sql(url, `drop owned by ${name} cascade; drop role ${name}`)))
+  return { name, url: Object.assign(new URL(url), { username: name, password: 'secret' }).href }
+}
+
+export interface Traffic {
+  readonly statements: string[]
+  /** Sockets that were ever opened. */
+  connections: number
+  /** Sockets that are open. */
+  open: number
+  /** Logins and statements in progress. */
+  pending: number
+}
+
+/** A pool that records the traffic of its buses. */
+export function recordingPool(url: string): { pool: pg.Pool; traffic: Traffic } {
+  const traffic: Traffic = { statements: [], connections: 0, open: 0, pending: 0 }
+  class RecordingClient extends pg.Client {
+    override connect(callback?: unknown): never {
+      traffic.connections++
+      traffic.open++
+      traffic.pending++
+      this.once('end', () => traffic.open--)
+      return super.connect((error: Error | null) => {
+        traffic.pending--
+        ;(callback as (error: Error | null) => void)(error)
+      }) as never
+    }
+
+    override query(config: unknown): never {
+      traffic.statements.push((config as pg.QueryConfig).text)
+      traffic.pending++
+      return super.query(config as pg.QueryConfig).finally(() => traffic.pending--) as never
+    }
+  }
+  return { pool: poolOf(url, { Client: RecordingClient as never }), traffic }
+}
+
 /** The ID of the last event that the client can see. */
 export async function lastIdOf(client: pg.Client | pg.Pool, key = KEY): Promise<number> {
   const { rows } = await client.query('select resumable_bus.cursor($1)', [key])
