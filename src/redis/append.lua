@@ -27,7 +27,8 @@ if cap ~= '0' then
 end
 
 local can_check, may_publish = pcall(redis.acl_check_cmd, 'SPUBLISH', key, '')
-local announces = may_publish or not can_check
+-- The check fails on a host that lacks it, and with this message on one that lacks the command.
+local announces = may_publish and (can_check or not string.find(tostring(may_publish), 'Invalid command', 1, true))
 
 local command = { 'XADD', key, 'MAXLEN', max_entries, '0-*', epoch, '', 'mark', '' }
 if cap ~= '0' then command[10], command[11] = 'before', '' end

@@ -47,6 +47,12 @@ export type PlainClient = NodeRedisClient | IoRedisClient
 /** A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. */
 export type RedisClient = PlainClient | NodeRedisCluster | NodeRedisSentinel | IoRedisCluster
 
+/**
+ * Command options of `redis`, for replies as Redis sends them, whatever the user's client maps them to. The limit on the time until
+ * a command is written is off: it takes 12 µs per command, and replies have a limit of our own.
+ */
+export const PLAIN_REPLIES = { timeout: undefined, typeMapping: undefined }
+
 type ClientKind = 'redis' | 'redis cluster' | 'redis sentinel' | 'ioredis' | 'ioredis cluster'
 
 /** The method that only this kind of client has, of those that follow it. */
@@ -80,13 +86,22 @@ export function optionsOf(client: RedisClient): Record<string, any> {
   return client.options ?? (client as { _options?: object })._options ?? {}
 }
 
+/** The inner client by which a connected sentinel client of `redis` reaches its primary. */
+export function primaryOf(sentinel: NodeRedisSentinel): Promise<PlainClient> {
+  const internals = sentinel as unknown as {
+    _execute(isReadonly: boolean, use: (primary: PlainClient) => Promise<PlainClient>): Promise<PlainClient>
+  }
+  return internals._execute(false, async (primary) => primary)
+}
+
 /** The prefix that the client puts in front of each key. */
 export function keyPrefixOf(client: RedisClient): string {
   const { keyPrefix, redisOptions } = optionsOf(client)
   return String(keyPrefix ?? (client as { _keyPrefix?: unknown })._keyPrefix ?? redisOptions?.keyPrefix ?? '')
 }
 
-export function databaseOf(client: PlainClient): number {
+/** The database in the client's options. */
+export function databaseOf(client: RedisClient): number {
   const { database, db } = optionsOf(client)
   return Number(database ?? db ?? 0)
 }

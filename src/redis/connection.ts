@@ -1,18 +1,25 @@
 /** One connection to Redis that notices silence. Every request settles, and a lost connection does not come back. */
 
-import { after } from '../util/timer.ts'
+import { after, now } from '../util/timer.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
 import { createSocket, type LibraryEvents, type LibrarySocket } from './library.ts'
 
 /** Checks are counted, not timed, so that a blocked event loop is not taken for silence. */
 const CHECK_EVERY_MS = 1000
-const CHECKS_UNTIL_PING = 5
 const CHECKS_UNTIL_SLOW = 2
 /** Well above a pause that Redis may make. */
 const CHECKS_UNTIL_LOST = 15
+/**
+ * A connection that has been unused for this long may have been dropped by the network. It is given up sooner, so that a publish
+ * can still be repeated within its default timeout. Longer than the default period of the probe.
+ */
+const UNUSED_MS = 6000
+const CHECKS_UNTIL_LOST_IF_UNUSED = 3
 
-interface ConnectionEvents extends Partial<LibraryEvents> {
+export interface ConnectionEvents extends Partial<Omit<LibraryEvents, 'onLost'>> {
+  /** Called at most once, and not after `close`. A connection is in use while it has a request in flight or has subscribed. */
+  onLost?(error: unknown, wasInUse: boolean): void
   /** Called at every check while a reply is overdue. */
   onSlow?(): void
 }
@@ -26,24 +33,29 @@ export class Connection {
   readonly #inFlight = new Set<(error: unknown) => void>()
   /** Checks since the last reply at which a request was in flight. */
   #silentChecks = 0
-  #idleChecks = 0
-  #cancelCheck = () => {}
+  #checksUntilLost = CHECKS_UNTIL_LOST
+  #lastHeardAt = now()
+  #hasSubscribed = false
+  /** Undefined while no check is due. */
+  #cancelCheck: (() => void) | undefined
   #closedBy: Error | undefined
 
-  /** `onLost` is called at most once, and not after `close`. */
   constructor(target: Target, events: ConnectionEvents = {}) {
     this.#events = events
-    this.#socket = createSocket(target, {
+    this.#socket = target.context(createSocket, target, {
       onLost: (error) => this.#lose(error),
       onMessage: (channel, message) => {
-        this.#silentChecks = 0
+        this.#onHeard()
         events.onMessage?.(channel, message)
       },
       onSlotMoved: (channel) => events.onSlotMoved?.(channel),
     })
-    this.ready = this.#request(() => this.#socket.connect())
-    this.ready.catch((error) => this.#lose(error))
-    this.#checkLater()
+    this.ready = this.#request(() => target.context(() => this.#socket.connect()))
+    this.ready.catch((error) => this.#lose(error, true))
+  }
+
+  get hasSubscribed(): boolean {
+    return this.#hasSubscribed
   }
 
   send(args: readonly string[]): Promise<unknown> {
@@ -51,7 +63,10 @@ export class Connection {
   }
 
   subscribe(channel: string): Promise<unknown> {
-    return this.#request(() => this.#socket.subscribe(channel))
+    return this.#request(async () => {
+      await this.#socket.subscribe(channel)
+      this.#hasSubscribed = true
+    })
   }
 
   unsubscribe(channel: string): Promise<unknown> {
@@ -63,7 +78,7 @@ export class Connection {
     // Never the cause itself: an error reply would say that a request in flight was not applied.
     const reason = cause === undefined ? '' : `: ${messageOf(cause)}`
     this.#closedBy = new Error(`the connection to Redis was closed${reason}`, { cause })
-    this.#cancelCheck()
+    this.#cancelCheck?.()
     for (const reject of this.#inFlight) reject(this.#closedBy)
     this.#inFlight.clear()
     this.#socket.close()
@@ -73,33 +88,42 @@ export class Connection {
     return new Promise((resolve, reject) => {
       if (this.#closedBy) throw this.#closedBy
       const settle = (callback: (result: unknown) => void) => (result: unknown) => {
-        this.#silentChecks = 0
+        this.#onHeard()
         this.#inFlight.delete(reject)
         callback(result)
       }
       send().then(settle(resolve), settle(reject))
+      if (this.#inFlight.size === 0 && now() - this.#lastHeardAt > UNUSED_MS) {
+        this.#checksUntilLost = CHECKS_UNTIL_LOST_IF_UNUSED
+      }
       this.#inFlight.add(reject)
+      if (!this.#cancelCheck) this.#checkLater()
     })
+  }
+
+  #onHeard(): void {
+    this.#silentChecks = 0
+    this.#checksUntilLost = CHECKS_UNTIL_LOST
+    this.#lastHeardAt = now()
   }
 
   #checkLater(): void {
     this.#cancelCheck = after(CHECK_EVERY_MS, () => {
+      this.#cancelCheck = undefined
+      if (this.#inFlight.size === 0) return
       this.#checkLater()
-      if (this.#inFlight.size === 0) {
-        // Any reply will do, even a refusal.
-        if (++this.#idleChecks % CHECKS_UNTIL_PING === 0) this.send(['PING']).catch(() => {})
-      } else if (++this.#silentChecks >= CHECKS_UNTIL_LOST) {
-        this.#lose(new Error(`Redis has not responded for ${CHECKS_UNTIL_LOST * CHECK_EVERY_MS} ms`))
+      if (++this.#silentChecks >= this.#checksUntilLost) {
+        this.#lose(new Error(`Redis has not responded for ${this.#silentChecks * CHECK_EVERY_MS} ms`))
       } else if (this.#silentChecks >= CHECKS_UNTIL_SLOW) this.#events.onSlow?.()
     })
   }
 
-  #lose(error: unknown): void {
+  #lose(error: unknown, wasInUse: boolean = this.#inFlight.size > 0 || this.#hasSubscribed): void {
     // A library may report the loss before it hands over the error reply that preceded it.
     queueMicrotask(() => {
       if (this.#closedBy) return
       this.close(error)
-      this.#events.onLost?.(error)
+      this.#events.onLost?.(error, wasInUse)
     })
   }
 }

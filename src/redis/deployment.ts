@@ -1,5 +1,5 @@
 /**
- * The servers behind one client, shared by all buses of this process, and which of them has which stream.
+ * The servers behind clients with equal settings, shared by all their buses in this process, and which of them has which stream.
  *
  * An ordinary client stays with the server that it leads to, until that redirects a command. From then on, and for a cluster
  * client from the start, streams go to the primary of their slot.
@@ -7,11 +7,12 @@
 
 import type { LogFollower } from '../log/shared-log.ts'
 import { after } from '../util/timer.ts'
-import type { RedisClient } from './client.ts'
-import { type Address, Dialer } from './dialer.ts'
+import { kindOf, type PlainClient, type RedisClient } from './client.ts'
+import { type Address, Dialer, type Source, type Target } from './dialer.ts'
 import { explain, messageOf, RedisRefusal, replyCodeOf } from './errors.ts'
 import { identityOf } from './identity.ts'
-import type { Script } from './scripts.ts'
+import { runScript, type Script } from './scripts.ts'
+import { watchSentinels } from './sentinel-watch.ts'
 import { RedisServer } from './server.ts'
 import { nameOf, SlotMap, slotOf } from './slots.ts'
 import { WatchedStream } from './watched-stream.ts'
@@ -27,11 +28,22 @@ interface Route {
   server?: RedisServer | undefined
 }
 
-const deployments = /* @__PURE__ */ new Map<unknown, Deployment>()
+/** One bus. */
+export interface Member extends Source {
+  readonly key: string
+  readonly follower: LogFollower
+  /** Its client's settings no longer match this deployment. It must leave, and join the one that they match. */
+  onSettingsChange(): void
+}
+
+const deployments = /* @__PURE__ */ new Map<string, Deployment>()
 
 export class Deployment {
-  readonly #identity: unknown
-  readonly #dialer: Dialer
+  readonly #identity: string
+  readonly #hasClusterClient: boolean
+  readonly #dialer = new Dialer()
+  /** The oldest one provides the client for new connections. */
+  readonly #members = new Set<Member>()
   readonly #routes = new Map<string, Route>()
   /** By address. The server that an ordinary client leads to has the empty one. */
   readonly #servers = new Map<string, RedisServer>()
@@ -45,26 +57,48 @@ export class Deployment {
   #bestInformed: Address | undefined
   /** Why the slots are unknown. */
   #refreshError: unknown
+  /** Undefined until the first discovery. */
+  #stopWatchingSentinels: (() => void) | undefined
+  /** Why the server refuses subscriptions, if it does so for every user. */
+  #pubSubRefusal: unknown
+  #hasWarned = false
 
-  /** Must be followed by `watch`. Connections are opened with the first stream and closed with the last. */
-  static of(client: RedisClient): Deployment {
-    const identity = identityOf(client)
-    const deployment = deployments.get(identity) ?? new Deployment(client, identity)
+  /** Must be followed by `join`. Connections are opened for the first member and closed after the last. */
+  static of(source: Source): Deployment {
+    const identity = identityOf(source)
+    const deployment = deployments.get(identity) ?? new Deployment(source.client, identity)
     deployments.set(identity, deployment)
     return deployment
   }
 
-  private constructor(client: RedisClient, identity: unknown) {
+  private constructor(client: RedisClient, identity: string) {
     this.#identity = identity
-    this.#dialer = new Dialer(client)
-    this.#isCluster = this.#dialer.isCluster
+    this.#isCluster = this.#hasClusterClient = kindOf(client)?.endsWith('cluster') === true
   }
 
   get isCluster(): boolean {
     return this.#isCluster
   }
 
-  watch(key: string, follower: LogFollower): WatchedStream {
+  /** Whether a bus has been told that ephemeral events stay in their process. */
+  get hasWarned(): boolean {
+    return this.#hasWarned
+  }
+
+  /** Returns an error the first time that it is called for a server without sharded Pub/Sub. */
+  takeWarning(): Error | undefined {
+    const cause = this.#pubSubRefusal
+    if (!cause || this.#hasWarned) return undefined
+    this.#hasWarned = true
+    const message =
+      'sharded Pub/Sub is unavailable, so this process reads events with XREAD and receives no ephemeral events: ' +
+      messageOf(cause)
+    return Object.assign(new Error(message, { cause }), { code: 'pubsub_unavailable' })
+  }
+
+  join(member: Member): WatchedStream {
+    const { key, follower } = member
+    this.#members.add(member)
     const known = this.#routes.get(key)
     const route = known ?? { stream: new WatchedStream(key) }
     this.#routes.set(key, route)
@@ -73,8 +107,18 @@ export class Deployment {
     return route.stream
   }
 
-  unwatch(stream: WatchedStream, follower: LogFollower): void {
-    stream.followers.delete(follower)
+  /** `checkIntervalMs` is undefined for a bus without a reader. */
+  setReading({ key, follower }: Member, checkIntervalMs: number | undefined): void {
+    const { stream, server } = this.#routes.get(key) as Route
+    const wasRead = stream.isRead
+    stream.followers.set(follower, checkIntervalMs)
+    if (checkIntervalMs !== undefined) server?.onReader(stream, wasRead)
+  }
+
+  leave(member: Member): void {
+    if (!this.#members.delete(member)) return
+    const { stream } = this.#routes.get(member.key) as Route
+    stream.followers.delete(member.follower)
     if (stream.followers.size > 0) return
     const server = this.serverOf(stream.key)
     this.#routes.delete(stream.key)
@@ -99,19 +143,35 @@ export class Deployment {
   }
 
   /** Runs a script. Its first key decides the server. */
-  async run({ sha, text }: Script, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    const key = keys[0] as string
-    try {
-      return await this.send(key, ['EVALSHA', sha, `${keys.length}`, ...keys, ...args])
-    } catch (error) {
-      if (replyCodeOf(error) !== 'NOSCRIPT') throw error
-      return this.send(key, ['EVAL', text, `${keys.length}`, ...keys, ...args])
+  run(script: Script, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return runScript((command) => this.send(keys[0] as string, command), script, keys, args)
+  }
+
+  async #dial(address: Address | undefined): Promise<Target> {
+    const [member] = this.#members
+    if (!member) throw new Error('every bus on this connection has closed')
+    const target = await this.#dialer.target(member, address)
+    if (this.#members.size > 0 && !this.#hasClusterClient) {
+      const onFailover = (model: PlainClient) =>
+        void this.#servers.get('')?.followFailover({ ...target, model })
+      this.#stopWatchingSentinels ??= member.context(watchSentinels, member.client, target.model, onFailover)
+    }
+    return target
+  }
+
+  /** Lets go of the members whose client has changed, as by a new password. Each bus thus connects as its own client would. */
+  #releaseChangedMembers(): void {
+    const identities = new Map<RedisClient, string>()
+    for (const member of [...this.#members]) {
+      if (!identities.has(member.client)) identities.set(member.client, identityOf(member))
+      if (identities.get(member.client) !== this.#identity) member.onSettingsChange()
     }
   }
 
   #close(): void {
     deployments.delete(this.#identity)
     this.#cancelPause()
+    this.#stopWatchingSentinels?.()
     for (const server of this.#servers.values()) server.close()
   }
 
@@ -148,7 +208,7 @@ export class Deployment {
   }
 
   #serverFor(route: Route): RedisServer | undefined {
-    if (!this.#slots) return this.#dialer.isCluster ? undefined : this.#serverAt(undefined)
+    if (!this.#slots) return this.#hasClusterClient ? undefined : this.#serverAt(undefined)
     route.slot ??= slotOf(route.stream.key)
     const address = this.#slots.primaryOf(route.slot)
     return address && this.#serverAt(address)
@@ -160,7 +220,14 @@ export class Deployment {
     if (known) return known
     const server: RedisServer = new RedisServer(
       {
-        dial: () => this.#dialer.target(address),
+        dial: () => this.#dial(address),
+        redial: () => {
+          this.#releaseChangedMembers()
+          return this.#dial(address)
+        },
+        onPubSubMissing: (refusal) => {
+          this.#pubSubRefusal = refusal
+        },
         onSlotMoved: () => this.#onSlotMoved(server),
         onUnreachable: () => this.#isCluster && this.#refreshSlots(),
       },
@@ -187,7 +254,7 @@ export class Deployment {
     const node = this.#nodeToAsk()
     let pauseMs = REFRESH_PAUSE_MS
     try {
-      const slots = await SlotMap.query(await this.#dialer.target(node))
+      const slots = await SlotMap.query(await this.#dial(node))
       if (slots.nodes.length === 0) throw new Error('the Redis Cluster has no slots')
       this.#slots = slots
       this.#refreshError = undefined

@@ -5,14 +5,17 @@
  * has to know about every interruption.
  */
 
+import type { AsyncContext } from '../util/async-context.ts'
 import { settlesWithin } from '../util/timer.ts'
 import {
+  databaseOf,
   type IoRedisCluster,
   kindOf,
   type NodeRedisCluster,
   type NodeRedisSentinel,
   optionsOf,
   type PlainClient,
+  primaryOf,
   type RedisClient,
 } from './client.ts'
 
@@ -23,37 +26,44 @@ export interface Address {
   readonly port: number
 }
 
-/** A client to copy the settings from, and the address to use instead of its own. */
-export interface Target {
+/** What a call of `createRedisBus` contributes to its connections. */
+export interface Source {
+  readonly client: RedisClient
+  /** Overrides the one in the client's options. */
+  readonly database: number | undefined
+  /** That of the call, for the client's callbacks, such as its credentials provider. */
+  readonly context: AsyncContext
+}
+
+/** A client to copy the settings from, and the address and database to use instead of its own. */
+export interface Target extends Omit<Source, 'client'> {
   readonly model: PlainClient
   readonly address?: Address | undefined
 }
 
+export function databaseAt({ model, database }: Target): number {
+  return database ?? databaseOf(model)
+}
+
 export class Dialer {
-  readonly #client: RedisClient
-  /** The result of the last discovery. All nodes of a cluster have the same settings. */
-  #model: PlainClient | undefined
-
-  constructor(client: RedisClient) {
-    this.#client = client
-  }
-
-  get isCluster(): boolean {
-    return kindOf(this.#client)?.endsWith('cluster') === true
-  }
+  /** The last discovery. All nodes of a cluster have the same settings. */
+  #discovered: { readonly client: RedisClient; readonly model: PlainClient } | undefined
 
   /** The cluster node at an address that the cluster announced, or without one the server that the client leads to now. */
-  async target(announced?: Address): Promise<Target> {
-    if (!announced || !this.#model) this.#model = await discover(this.#client)
-    return { model: this.#model, address: announced && this.#translate(announced) }
+  async target({ client, database, context }: Source, announced?: Address): Promise<Target> {
+    if (!announced || this.#discovered?.client !== client) {
+      this.#discovered = { client, model: await context(discover, client) }
+    }
+    const address = announced && context(translate, client, announced)
+    return { model: this.#discovered.model, address, database, context }
   }
+}
 
-  /** Applies the client's NAT map. */
-  #translate(address: Address): Address {
-    const { natMap, nodeAddressMap: map = natMap } = optionsOf(this.#client)
-    const name = `${address.host}:${address.port}`
-    return (typeof map === 'function' ? map(name) : map?.[name]) ?? address
-  }
+/** Applies the client's NAT map. */
+function translate(client: RedisClient, address: Address): Address {
+  const { natMap, nodeAddressMap: map = natMap } = optionsOf(client)
+  const name = `${address.host}:${address.port}`
+  return (typeof map === 'function' ? map(name) : map?.[name]) ?? address
 }
 
 function discover(client: RedisClient): PlainClient | Promise<PlainClient> {
@@ -97,11 +107,12 @@ function discover(client: RedisClient): PlainClient | Promise<PlainClient> {
         maxCommandRediscovers: 0,
         clientSideCache: undefined,
       }
-      const sentinel = client.duplicate(overrides) as NodeRedisSentinel & {
-        _execute(isReadonly: boolean, use: (primary: unknown) => Promise<unknown>): Promise<unknown>
-      }
-      const primary = () => sentinel._execute(false, async (one) => one)
-      return briefly(sentinel, primary, () => sentinel.destroy())
+      const sentinel = client.duplicate(overrides) as NodeRedisSentinel
+      return briefly(
+        sentinel,
+        () => primaryOf(sentinel),
+        () => sentinel.destroy(),
+      )
     }
     default:
       return client as PlainClient

@@ -5,6 +5,9 @@ import type { LogEntry } from '../log/shared-log.ts'
 /** An entry as Redis returns it: its ID, then names and values in turn. */
 export type StreamEntry = readonly [id: string, fields: readonly string[]]
 
+/** The reply of `read.lua`. */
+export type PageReply = [isFull: number, pages: [keyIndex: number, entries: StreamEntry[]][]]
+
 /** False for the end marker, and for what another program has added with an ID of its own. */
 export function isEvent([entryId]: StreamEntry): boolean {
   return entryId.startsWith('0-')

@@ -21,6 +21,11 @@ const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] 
     'permission_denied',
     'the ACL user needs +@stream +@scripting +@hash +exists +del +pexpire for its keys',
   ],
+  [
+    /^ERR unknown command.{1,2}spublish/i,
+    'backend_unsupported',
+    'ephemeral events need sharded Pub/Sub to reach other processes',
+  ],
   [/^WRONGTYPE/, 'key_conflict', 'choose another key or prefix'],
   [
     /^ERR Protocol error: invalid bulk length/,
@@ -43,6 +48,17 @@ export function explain(error: unknown, key: string): unknown {
 export function classify(error: unknown): LogErrorKind {
   if (error instanceof RedisRefusal) return 'fatal'
   return replyCodeOf(error) === '' ? 'unknown' : 'rejected'
+}
+
+/** Whether only a new connection, with the client's current credentials, can help. */
+export function needsLogin(error: unknown): boolean {
+  return /^(NOAUTH|WRONGPASS)\b/.test(messageOf(error))
+}
+
+/** Not a refusal: the address may lead to a primary again. */
+export function notPrimary(cause?: unknown): Error {
+  const error = new Error('READONLY this Redis is a replica', cause === undefined ? undefined : { cause })
+  return Object.assign(error, { code: 'not_primary' })
 }
 
 /** The word that an error reply begins with, such as `NOSCRIPT`. Empty for other errors, such as a lost connection. */

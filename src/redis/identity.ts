@@ -1,22 +1,27 @@
 /** Decides which clients may share connections: those that reach the same server and database as the same user. */
 
 import { identityOfSettings } from '../log/settings-identity.ts'
-import { kindOf, optionsOf, type RedisClient } from './client.ts'
+import { kindOf, optionsOf } from './client.ts'
+import type { Source } from './dialer.ts'
 
-/** Every option of either library that can change where a connection leads, or as whom. */
+/** Every option of either library that can change which server a connection leads to, or as whom. */
 const IDENTIFYING = [
   ...['url', 'socket', 'host', 'port', 'path', 'family', 'tls', 'Connector'],
-  ...['database', 'db', 'username', 'password', 'credentialsProvider'],
+  ...['username', 'password', 'credentialsProvider'],
   ...['sentinels', 'role', 'natMap'],
 ]
 
 /** A client whose options do not tell stands for itself. */
-export function identityOf(client: RedisClient): unknown {
+export function identityOf({ client, database }: Source): string {
   const kind = kindOf(client)
-  if (client.options === undefined || (kind !== 'redis' && kind !== 'ioredis')) return client
+  if (client.options === undefined || (kind !== 'redis' && kind !== 'ioredis'))
+    return identityOfSettings([database, client])
   const options = optionsOf(client)
   // Without sentinels, `name` is the client's own.
   const primary = options.sentinels && options.name
   // Ours replaces the client's `reconnectStrategy`.
-  return identityOfSettings([primary, ...IDENTIFYING.map((name) => options[name])], 'reconnectStrategy')
+  return identityOfSettings(
+    [database, primary, ...IDENTIFYING.map((name) => options[name])],
+    'reconnectStrategy',
+  )
 }

@@ -3,6 +3,7 @@
  * with Sentinel or as a Cluster, and a client of `redis` or `ioredis` 5 or later.
  */
 
+import { reportOnce } from '../core/bus-hooks.ts'
 import type { AnyEvents, EventMap } from '../core/event.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'
 import type { LogDiagnostic } from '../log/options.ts'
@@ -20,7 +21,7 @@ export type RedisDiagnostic = LogDiagnostic
 
 /**
  * Opens the bus for a key, creating its Redis stream if needed. All buses in a process share two connections per
- * server, duplicated from `client`. The client itself is not used.
+ * server, duplicated from `client`.
  *
  * Rejects with a `TypeError` or `RangeError` for an invalid option, and with `BackendUnavailableError`
  * (`code: 'backend_unavailable'`) if Redis does not respond within `timeoutMs`. Rejects without waiting with the codes
@@ -29,5 +30,9 @@ export type RedisDiagnostic = LogDiagnostic
 export async function createRedisBus<Events extends EventMap<Events> = AnyEvents>(
   options: RedisBusOptions,
 ): Promise<RedisBus<Events>> {
-  return createLogBus<Events>(new RedisLog(checkRedisOptions(options)), options)
+  const log = new RedisLog(checkRedisOptions(options))
+  const bus = await createLogBus<Events>(log, options)
+  // A bus without a callback leaves the warnings to the next one.
+  if (options.onDiagnostic) for (const warning of log.takeWarnings()) reportOnce(bus, warning)
+  return bus
 }

@@ -3,9 +3,10 @@
  * repetition are decided in one place.
  */
 
-import { type IoRedisClient, kindOf, type NodeRedisClient, optionsOf } from './client.ts'
+import { type IoRedisClient, kindOf, type NodeRedisClient, optionsOf, PLAIN_REPLIES } from './client.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
+import { nodeTlsOptions } from './tls.ts'
 
 export interface LibraryEvents {
   /** Called at least once when the socket fails or closes. */
@@ -27,7 +28,25 @@ export function createSocket(target: Target, events: LibraryEvents): LibrarySock
   return kindOf(target.model) === 'ioredis' ? ioRedisSocket(target, events) : nodeRedisSocket(target, events)
 }
 
-const IOREDIS_OPTIONS = {
+/**
+ * In a maintenance handoff, both libraries would replace the socket without saying so, and `redis` drops its subscriptions. Without
+ * these notifications, the server closes the connection instead, which is an ordinary reconnect.
+ */
+const NO_HANDOFFS = { maintNotifications: 'disabled' }
+
+export const NODE_REDIS_OPTIONS = {
+  ...NO_HANDOFFS,
+  clientSideCache: undefined,
+  commandOptions: undefined,
+  commandsQueueMaxLength: undefined,
+  disableOfflineQueue: true,
+  pingInterval: undefined,
+  readonly: false,
+}
+
+export const IOREDIS_OPTIONS = {
+  ...NO_HANDOFFS,
+  failoverDetector: false,
   lazyConnect: true,
   retryStrategy: null,
   sentinelRetryStrategy: null,
@@ -50,15 +69,25 @@ const IOREDIS_OPTIONS = {
 /** Without it, a sentinel that is frozen would keep the client from asking the next one. */
 const SENTINEL_TIMEOUT_MS = 3000
 
+/** Keeps NATs from dropping an idle connection, and costs no command. `redis` does so by default, `ioredis` only after hours. */
+const KEEP_ALIVE_MS = 30_000
+
 /** How `ioredis` reports a push that it does not expect: the end of a subscription in version 5, and before 5.3 every message. */
 const UNEXPECTED_PUSH = /^Command queue state error.* Last reply: (sunsubscribe|smessage),(.*),.*$/s
 
 /** The prototypes of clients that turned out not to support sharded Pub/Sub. */
 const withoutPubSub = /* @__PURE__ */ new WeakSet<object>()
 
-function ioRedisSocket({ model, address }: Target, events: LibraryEvents): LibrarySocket {
-  const { sentinelCommandTimeout = SENTINEL_TIMEOUT_MS } = optionsOf(model)
-  const client = model.duplicate({ ...IOREDIS_OPTIONS, sentinelCommandTimeout, ...address }) as IoRedisClient
+function ioRedisSocket({ model, address, database }: Target, events: LibraryEvents): LibrarySocket {
+  const { sentinelCommandTimeout = SENTINEL_TIMEOUT_MS, keepAlive, host, tls } = optionsOf(model)
+  const client = model.duplicate({
+    ...IOREDIS_OPTIONS,
+    sentinelCommandTimeout,
+    keepAlive: keepAlive || KEEP_ALIVE_MS,
+    ...(database !== undefined && { db: database }),
+    ...address,
+    ...(address && tls && { tls: { ...tls, ...nodeTlsOptions(tls, host, address.host) } }),
+  }) as IoRedisClient
   const subscribing = new Set<(error: unknown) => void>()
   client.on('error', (error) => {
     const [, push, channel] = UNEXPECTED_PUSH.exec(messageOf(error)) ?? []
@@ -97,27 +126,25 @@ function ioRedisSocket({ model, address }: Target, events: LibraryEvents): Libra
   }
 }
 
-/**
- * Replies as Redis sends them, whatever the user's client maps them to. The limit on the time until a command is written is
- * off: it takes 12 µs per command, and replies have a limit of our own.
- */
-const PLAIN = { timeout: undefined, typeMapping: undefined }
-
 interface NodeRedisSubscriber extends NodeRedisClient {
   sSubscribe(channel: string, listener: (message: string, channel: string) => void): Promise<void>
   sUnsubscribe(channel: string, listener: (message: string, channel: string) => void): Promise<void>
 }
 
-function nodeRedisSocket({ model, address }: Target, events: LibraryEvents): LibrarySocket {
+function nodeRedisSocket({ model, address, database }: Target, events: LibraryEvents): LibrarySocket {
+  const { socket } = optionsOf(model)
   const client = model.duplicate({
+    ...NODE_REDIS_OPTIONS,
     // The client has merged its URL into the other options.
-    ...(address && { url: undefined }),
-    clientSideCache: undefined,
-    commandOptions: undefined,
-    commandsQueueMaxLength: undefined,
-    disableOfflineQueue: true,
-    readonly: false,
-    socket: { ...optionsOf(model).socket, ...address, reconnectStrategy: false, socketTimeout: undefined },
+    url: undefined,
+    ...(database !== undefined && { database }),
+    socket: {
+      ...socket,
+      ...address,
+      ...(address && socket?.tls && nodeTlsOptions(socket, socket.host, address.host)),
+      reconnectStrategy: false,
+      socketTimeout: undefined,
+    },
   }) as NodeRedisSubscriber
   client.on('error', events.onLost)
   client.on('end', () => events.onLost(closedError()))
@@ -146,7 +173,7 @@ function nodeRedisSocket({ model, address }: Target, events: LibraryEvents): Lib
   }
   return {
     connect: () => client.connect(),
-    send: (args) => client.sendCommand(args, PLAIN),
+    send: (args) => client.sendCommand(args, PLAIN_REPLIES),
     subscribe: (channel) => inTurn(channel, () => client.sSubscribe(channel, listener)),
     unsubscribe: (channel) => inTurn(channel, () => client.sUnsubscribe(channel, listener)),
     close() {

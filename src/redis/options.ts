@@ -2,7 +2,7 @@
 
 import { checkTtl } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
-import type { LogBusOptions } from '../log/options.ts'
+import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
 import { check, option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
@@ -11,7 +11,8 @@ import { isReservedKey } from './states.ts'
 export interface RedisBusOptions extends LogBusOptions {
   /**
    * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
-   * connections that a process shares. No commands are sent on it, so it may be closed or busy.
+   * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected
+   * now. To learn that, a connected client of `redis` is sent one `CLIENT INFO`.
    */
   client: RedisClient
   /**
@@ -23,7 +24,7 @@ export interface RedisBusOptions extends LogBusOptions {
   prefix?: string | undefined
   /**
    * Milliseconds until the stream expires after its last bus closes; at least 3,000. Default: 0 (never). An open bus renews it
-   * three times per period, so a short one costs commands for every open bus.
+   * three times per period, even without readers, so a short one costs commands for every open bus.
    */
   ttlMs?: number | undefined
 }
@@ -46,7 +47,7 @@ export function checkRedisOptions(options: RedisBusOptions) {
   checkClient(client)
   const prefix = keyPrefixOf(client) + option(options, 'prefix', 'string', '')
   const key = checkPrefixedKey('key', options.key, prefix, checkKeyLimits)
-  return { client, key, ttlMs: checkTtl(options) }
+  return { client, key, ttlMs: checkTtl(options), checkIntervalMs: checkLogOptions(options).checkIntervalMs }
 }
 
 function checkKeyLimits(key: string): void {

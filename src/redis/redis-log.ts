@@ -10,11 +10,12 @@ import type {
   LogState,
   SharedLog,
 } from '../log/shared-log.ts'
-import { Deployment } from './deployment.ts'
-import { broadcastPrefix, type StreamEntry, toLogEntry } from './entries.ts'
-import { classify } from './errors.ts'
+import { captureContext } from '../util/async-context.ts'
+import { selectionOf } from './database.ts'
+import { Deployment, type Member } from './deployment.ts'
+import { broadcastPrefix, type PageReply, toLogEntry } from './entries.ts'
+import { classify, type RedisRefusal } from './errors.ts'
 import type { CheckedRedisOptions } from './options.ts'
-import { PageSize } from './page-size.ts'
 import { scripts } from './scripts.ts'
 import { RedisStates } from './states.ts'
 import type { WatchedStream } from './watched-stream.ts'
@@ -27,17 +28,20 @@ type SyncReply = [
   lastId: string,
   ended: number,
   lastDedupKey: string,
+  isReplica: number,
 ]
 
 export class RedisLog implements SharedLog {
   readonly classify = classify
   readonly #options: CheckedRedisOptions
-  readonly #pageSize = new PageSize()
   readonly #renewals: Renewals
-  // Set by `watch`, which is called first.
+  // Set before the follower is told that the backend is available, and so before the first request.
   #deployment!: Deployment
   #stream!: WatchedStream
-  #follower!: LogFollower
+  #member: Member | undefined
+  #warning: Error | undefined
+  #isIdle = true
+  #isClosed = false
 
   constructor(options: CheckedRedisOptions) {
     this.#options = options
@@ -45,9 +49,29 @@ export class RedisLog implements SharedLog {
   }
 
   watch(follower: LogFollower): void {
-    this.#follower = follower
-    this.#deployment = Deployment.of(this.#options.client)
-    this.#stream = this.#deployment.watch(this.#options.key, follower)
+    const { client, key } = this.#options
+    const context = captureContext()
+    void selectionOf(client).then(({ database, warning }) => {
+      if (this.#isClosed) return
+      this.#warning = warning
+      const onSettingsChange = () => {
+        this.#deployment.leave(member)
+        this.#join(member)
+      }
+      const member: Member = { client, database, context, key, follower, onSettingsChange }
+      this.#join(member)
+    })
+  }
+
+  setIdle(isIdle: boolean): void {
+    this.#isIdle = isIdle
+    if (this.#member)
+      this.#deployment.setReading(this.#member, isIdle ? undefined : this.#options.checkIntervalMs)
+  }
+
+  /** What opening has found that the user should know. Each warning goes to one bus only. */
+  takeWarnings(): Error[] {
+    return [this.#warning, this.#deployment.takeWarning()].filter((warning) => warning !== undefined)
   }
 
   async sync(seen: LogPosition, freshEpoch: string, maxBytes: number): Promise<LogBounds> {
@@ -68,7 +92,8 @@ export class RedisLog implements SharedLog {
       if (classify(error) === 'fatal') this.#stream.hintedId = undefined
       throw error
     }
-    const [epoch, inheritedId, firstId, firstIdWithinBytes, lastId, ended, lastDedupKey] = reply
+    const [epoch, inheritedId, firstId, firstIdWithinBytes, lastId, ended, lastDedupKey, isReplica] = reply
+    this.#deployment.serverOf(this.#options.key)?.checkRole(isReplica === 1)
     const bounds = {
       epoch,
       inheritedId: Number(inheritedId),
@@ -108,9 +133,12 @@ export class RedisLog implements SharedLog {
 
   async read(afterId: number, toId: number): Promise<LogEntry[]> {
     const { key } = this.#options
-    const command = ['XRANGE', key, `0-${afterId + 1}`, `0-${toId}`, 'COUNT', `${this.#pageSize.count}`]
-    const entries = (await this.#deployment.send(key, command)) as StreamEntry[]
-    this.#pageSize.saw(entries)
+    const [, pages] = (await this.#deployment.run(
+      scripts().read,
+      [key],
+      [`0-${toId}`, `0-${afterId}`],
+    )) as PageReply
+    const entries = pages[0]?.[1] ?? []
     this.#link?.reader.inspect(this.#stream, entries)
     return entries.map(toLogEntry)
   }
@@ -121,7 +149,16 @@ export class RedisLog implements SharedLog {
 
   async broadcast(message: string): Promise<void> {
     const { key } = this.#options
-    await this.#deployment.send(key, ['SPUBLISH', key, broadcastPrefix(this.#link?.database ?? 0) + message])
+    try {
+      await this.#deployment.send(key, [
+        'SPUBLISH',
+        key,
+        broadcastPrefix(this.#link?.database ?? 0) + message,
+      ])
+    } catch (error) {
+      // One warning is enough for a feature that the host lacks.
+      if (!this.#deployment.hasWarned || (error as RedisRefusal).code !== 'backend_unsupported') throw error
+    }
   }
 
   loadState(name: string): Promise<LogState | null> {
@@ -133,8 +170,17 @@ export class RedisLog implements SharedLog {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true
     await this.#renewals.stop()
-    this.#deployment.unwatch(this.#stream, this.#follower)
+    if (this.#member) this.#deployment.leave(this.#member)
+    this.#member = undefined
+  }
+
+  #join(member: Member): void {
+    this.#member = member
+    this.#deployment = Deployment.of(member)
+    this.#stream = this.#deployment.join(member)
+    this.setIdle(this.#isIdle)
   }
 
   get #link() {

@@ -1,15 +1,17 @@
 /**
  * What this process holds on one Redis server: a connection for commands and one for announcements, shared by all streams there.
  *
- * The two are lost and reopened together, so that they always lead to the same server.
+ * The two are lost and reopened together, so that they always lead to the same server. Only an unused one is replaced alone.
  */
 
 import { after } from '../util/timer.ts'
-import { databaseOf } from './client.ts'
 import { Connection } from './connection.ts'
-import type { Address, Target } from './dialer.ts'
+import { type Address, databaseAt, type Target } from './dialer.ts'
 import { broadcastPrefix, parseAnnouncement } from './entries.ts'
-import { explain, messageOf, RedisRefusal, replyCodeOf } from './errors.ts'
+import { explain, messageOf, needsLogin, notPrimary, RedisRefusal, replyCodeOf } from './errors.ts'
+import { type Greeting, greet } from './greeting.ts'
+import { OnDemandConnection } from './on-demand-connection.ts'
+import { Probe } from './probe.ts'
 import { scripts } from './scripts.ts'
 import { StreamReader } from './stream-reader.ts'
 import type { WatchedStream } from './watched-stream.ts'
@@ -20,8 +22,8 @@ const LONGEST_PAUSE_MS = 1000
 /** The connections of one attempt. */
 interface Link {
   readonly database: number
-  readonly commands: Connection
-  readonly subscriber: Connection
+  readonly commands: OnDemandConnection
+  readonly subscriber: OnDemandConnection
   readonly reader: StreamReader
   /** Streams that the server has unsubscribed. Unsubscribing again could be confused with its next such notice. */
   readonly dropped: WeakSet<WatchedStream>
@@ -31,6 +33,10 @@ interface Link {
 
 export interface ServerHost {
   dial(): Promise<Target>
+  /** Like `dial`, for every connection but the first. The client's settings may have changed since. */
+  redial(): Promise<Target>
+  /** The server has no `SSUBSCRIBE`, or the library cannot use it. */
+  onPubSubMissing(refusal: unknown): void
   /** The server says that it no longer has a slot. */
   onSlotMoved(): void
   /** The server is down or silent, so a replica may take over. */
@@ -50,15 +56,19 @@ export class RedisServer {
   #lastError: unknown
   #failures = 0
   #cancelRetry = () => {}
-  #needsPrimary = false
-  /** The server's ID for the last command connection, and the server process that it belongs to. */
-  #previous = { clientId: '', runId: '' }
+  /** The current or last attempt to connect. */
+  #opening: Promise<void>
+  /** False while the server has been a replica from the start and nobody has written. Undefined until the first sync. */
+  #needsPrimary: boolean | undefined
+  /** That of the last connection for commands. */
+  #greeting: Greeting | undefined
+  readonly #probe = new Probe(this.streams, () => this.#link?.subscriber.ping())
 
   constructor(host: ServerHost, address: Address | undefined) {
     this.address = address
     this.#host = host
     this.#isSharded = address !== undefined
-    void this.#open()
+    this.#opening = this.#open(host.dial())
   }
 
   /** Undefined while the server is down. */
@@ -72,6 +82,7 @@ export class RedisServer {
 
   add(stream: WatchedStream): void {
     this.streams.set(stream.key, stream)
+    this.#probe.include(stream)
     if (this.#isUp) void this.#subscribe(this.#link as Link, stream)
     else if (this.#lastError) stream.setUnavailable(this.#lastError)
   }
@@ -80,66 +91,106 @@ export class RedisServer {
     this.streams.delete(stream.key)
     const link = this.#link
     if (link && this.#isUp && !link.reader.unsubscribed.delete(stream) && !link.dropped.delete(stream)) {
-      link.subscriber.unsubscribe(stream.key).catch(() => {})
+      link.subscriber.use((connection) => connection.unsubscribe(stream.key)).catch(() => {})
     }
+  }
+
+  /** One of the stream's buses has gained a reader. `wasRead` tells whether another had one. */
+  onReader(stream: WatchedStream, wasRead: boolean): void {
+    this.#probe.include(stream)
+    if (!wasRead) this.link?.reader.resume(stream)
   }
 
   async send(args: readonly string[]): Promise<unknown> {
     const link = this.#link
     if (!link || !this.#isUp) throw new Error('Redis is not connected', { cause: this.#lastError })
     try {
-      return await link.commands.send(args)
+      return await link.commands.use((connection) => connection.send(args))
     } catch (error) {
-      // A failover may close no connection. The address leads to the new primary, but only for a new connection.
-      if (replyCodeOf(error) === 'READONLY' && link === this.#link) {
-        this.#needsPrimary = true
-        this.#lose(error)
-      }
+      if (link !== this.#link) throw error
+      if (replyCodeOf(error) === 'READONLY') throw this.#leaveReplica(error)
+      if (needsLogin(error)) this.#lose(error)
       throw error
     }
+  }
+
+  /** To be called with the role that a sync has found. Throws if the server was demoted, since its data may be stale. */
+  checkRole(isReplica: boolean): void {
+    this.#needsPrimary ??= !isReplica && !this.#greeting?.isReplica
+    if (isReplica && this.#needsPrimary) throw this.#isUp ? this.#leaveReplica() : notPrimary()
+    this.#failures = 0
+  }
+
+  /** Reconnects, unless the announced primary is known to be this server. */
+  async followFailover(announced: Target): Promise<void> {
+    await this.#opening
+    const link = this.#link
+    if (!link) return
+    let connection: Connection | undefined
+    try {
+      connection = new Connection(announced)
+      await connection.ready
+      const { runId } = await greet(connection)
+      if (runId && runId === this.#greeting?.runId) return
+    } catch {
+      // The announced primary cannot be reached yet. Writes to the old one would be lost all the same.
+    } finally {
+      connection?.close()
+    }
+    if (link === this.#link) this.#lose(new Error('Sentinel has announced a new primary'))
   }
 
   close(): void {
     this.#isClosed = true
     this.#cancelRetry()
+    this.#probe.stop()
     this.#disconnect()
   }
 
-  async #open(): Promise<void> {
+  async #open(dialing: Promise<Target>): Promise<void> {
     let link: Link | undefined
     try {
-      const target = await this.#host.dial()
+      const target = await dialing
       if (this.#isClosed) return
       link = this.#connect(target)
       this.#link = link
-      await Promise.all([link.commands.ready, link.subscriber.ready])
-      await this.#greet(link.commands)
+      const commands = link.commands.first
+      await Promise.all([commands.ready, link.subscriber.first.ready])
+      await this.#adopt(commands, await greet(commands))
+      // Ahead of the first call, or a thousand buses that open together would each send the text.
+      for (const { text } of Object.values(scripts())) commands.send(['SCRIPT', 'LOAD', text]).catch(() => {})
     } catch (error) {
       if (link === this.#link && !this.#isClosed) this.#lose(error)
       return
     }
     if (link !== this.#link) return
     this.#isUp = true
-    this.#failures = 0
     this.#lastError = undefined
     for (const stream of this.streams.values()) void this.#subscribe(link, stream)
   }
 
   #connect(target: Target): Link {
     const onLost = (error: unknown) => this.#lose(error)
-    const commands = new Connection(target, { onLost, onSlow: () => this.#host.onUnreachable() })
+    const redial = () => this.#host.redial()
     const link: Link = {
-      database: databaseOf(target.model),
-      commands,
+      database: databaseAt(target),
       dropped: new WeakSet(),
-      subscriber: new Connection(target, {
+      commands: new OnDemandConnection(target, {
         onLost,
+        redial,
+        approve: async (connection) => this.#adopt(connection, await this.#greetAgain(connection)),
+        onSlow: () => this.#host.onUnreachable(),
+      }),
+      subscriber: new OnDemandConnection(target, {
+        onLost,
+        redial,
+        approve: (connection) => this.#greetAgain(connection),
         onMessage: (key, message) => this.#onMessage(link, key, message),
         onSlotMoved: (key) => this.#onSlotMoved(link, key),
       }),
       reader: new StreamReader({
         streams: this.streams,
-        commands,
+        send: (args) => this.send(args),
         connect: () => {
           link.blocking = new Connection(target, { onLost })
           return link.blocking
@@ -155,39 +206,44 @@ export class RedisServer {
     return link
   }
 
-  /** Throws if the server will not do. */
-  async #greet(commands: Connection): Promise<void> {
-    // Some users may not run these commands, and go without the reply.
-    const ask = (...args: string[]) => commands.send(args).then(String, () => '')
-    const [clientId, info] = await Promise.all([ask('CLIENT', 'ID'), ask('INFO')])
-    const version = /^redis_version:([0-6]\.\S*)/m.exec(info)?.[1]
-    if (version)
-      throw new RedisRefusal(
-        'backend_unsupported',
-        `Redis 7 or later is required, but the server is ${version}`,
-      )
-    if (/^loading:1/m.test(info)) throw new Error('LOADING Redis is loading its data')
-    if (this.#needsPrimary && info.includes('role:slave')) throw new Error('READONLY this Redis is a replica')
-    const runId = /run_id:\w+/.exec(info)?.[0] ?? ''
-    const previous = this.#previous
+  /** Makes a connection the one for commands. Rejects if its server is a replica where a primary is needed. */
+  async #adopt(commands: Connection, greeting: Greeting): Promise<void> {
+    if (this.#needsPrimary && greeting.isReplica) throw notPrimary()
+    const previous = this.#greeting
     // Redis may still have to read commands of the lost connection. They must not run after what is sent now.
-    if (previous.clientId && runId && runId === previous.runId)
-      await ask('CLIENT', 'KILL', 'ID', previous.clientId)
-    this.#previous = { clientId, runId }
-    // Ahead of the first call, or a thousand buses that open together would each send the text.
-    for (const { text } of Object.values(scripts())) void ask('SCRIPT', 'LOAD', text)
+    if (previous?.clientId && greeting.runId && greeting.runId === previous.runId)
+      await commands.send(['CLIENT', 'KILL', 'ID', previous.clientId]).catch(() => {})
+    this.#greeting = greeting
+  }
+
+  /** Rejects unless the connection leads to the same server as the rest of the link. */
+  async #greetAgain(connection: Connection): Promise<Greeting> {
+    const greeting = await greet(connection)
+    if (greeting.runId !== this.#greeting?.runId) throw new Error('the address leads to another Redis now')
+    return greeting
+  }
+
+  /** A failover may close no connection. The address leads to the new primary, but only for a new connection. */
+  #leaveReplica(cause?: unknown): Error {
+    const error = notPrimary(cause)
+    this.#needsPrimary = true
+    this.#lose(error)
+    return error
   }
 
   /** A stream becomes available only once hints flow. Its followers then sync, and so miss nothing in between. */
   async #subscribe(link: Link, stream: WatchedStream): Promise<void> {
     link.dropped.delete(stream)
-    const refusal = await link.subscriber.subscribe(stream.key).then(
-      () => undefined,
-      (error) => error,
-    )
+    const refusal = await link.subscriber
+      .use((connection) => connection.subscribe(stream.key))
+      .then(
+        () => undefined,
+        (error) => error,
+      )
     if (!this.#isCurrent(link, stream)) return
     const code = refusal && replyCodeOf(refusal)
     if (!refusal) link.reader.unsubscribed.delete(stream)
+    else if (needsLogin(refusal)) return this.#lose(refusal)
     else if (code !== 'NOPERM' && code !== 'ERR') {
       // The slot has moved, or the cluster is down.
       if (code === 'MOVED') this.#host.onSlotMoved()
@@ -198,7 +254,7 @@ export class RedisServer {
       this.#subscribeLater(link, stream)
       return
     } else {
-      const obstacle = await this.#obstacleToReading(link, stream, refusal)
+      const obstacle = await this.#obstacleToReading(stream, refusal)
       if (!this.#isCurrent(link, stream)) return
       if (obstacle) {
         stream.setUnavailable(obstacle)
@@ -206,12 +262,13 @@ export class RedisServer {
         return
       }
       link.reader.unsubscribed.add(stream)
+      if (code === 'ERR') this.#host.onPubSubMissing(refusal)
     }
     stream.setAvailable()
   }
 
   /** Why the fallback reader cannot replace a refused subscription, if it cannot. */
-  async #obstacleToReading(link: Link, { key }: WatchedStream, refusal: unknown): Promise<unknown> {
+  async #obstacleToReading({ key }: WatchedStream, refusal: unknown): Promise<unknown> {
     if (this.#isSharded) {
       if (replyCodeOf(refusal) !== 'NOPERM') {
         return new RedisRefusal(
@@ -224,7 +281,7 @@ export class RedisServer {
         'on Redis Cluster, the ACL user needs +@pubsub and a channel pattern that matches its keys'
       return new RedisRefusal('permission_denied', `${messageOf(refusal)} (${advice})`, refusal)
     }
-    return link.commands.send(['XREAD', 'STREAMS', key, '$']).then(
+    return this.send(['XREAD', 'STREAMS', key, '$']).then(
       () => undefined,
       (error) => (replyCodeOf(error) === 'NOPERM' ? explain(error, key) : undefined),
     )
@@ -235,7 +292,7 @@ export class RedisServer {
     if (!stream) return
     const prefix = broadcastPrefix(link.database)
     if (message.startsWith(prefix)) {
-      for (const follower of stream.followers) follower.onBroadcast(message.slice(prefix.length))
+      for (const follower of stream.followers.keys()) follower.onBroadcast(message.slice(prefix.length))
       return
     }
     const announcement = parseAnnouncement(message)
@@ -265,9 +322,12 @@ export class RedisServer {
   #lose(error: unknown): void {
     this.#disconnect(error)
     this.#lastError = error
+    const retry = () => {
+      this.#opening = this.#open(this.#host.redial())
+    }
     // With jitter, so that a crowd of processes does not come back in step.
     const pause = Math.min(FIRST_PAUSE_MS * 2 ** this.#failures++, LONGEST_PAUSE_MS)
-    this.#cancelRetry = after(pause * (0.75 + Math.random() / 2), () => void this.#open(), 'awaited')
+    this.#cancelRetry = after(pause * (0.75 + Math.random() / 2), retry, 'awaited')
     for (const stream of this.streams.values()) {
       // Repeating it for every attempt would cost an outage time for every open bus.
       const isKnown =

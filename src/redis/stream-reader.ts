@@ -2,13 +2,16 @@
  * The fallback for streams whose events are not announced: a blocking `XREAD` over all of them, on a third connection.
  *
  * It reads the streams that this process may not subscribe to. After an entry from a writer that does not announce, such as an
- * earlier version during a rolling deploy, it reads all streams for a while.
+ * earlier version during a rolling deploy, it reads all streams for a while. Streams without a reader are left out.
+ *
+ * `XREAD` has no limit in bytes. It therefore only waits for one entry, once `read.lua` has read everything page by page.
  */
 
 import { after, now } from '../util/timer.ts'
 import type { Connection } from './connection.ts'
-import { isEvent, type StreamEntry, toLogEntry, wasAnnounced } from './entries.ts'
+import { isEvent, type PageReply, type StreamEntry, toLogEntry, wasAnnounced } from './entries.ts'
 import { replyCodeOf } from './errors.ts'
+import { runScript, type Send, scripts } from './scripts.ts'
 import type { WatchedStream } from './watched-stream.ts'
 
 const BLOCK_MS = 2000
@@ -16,13 +19,16 @@ const BLOCK_MS = 2000
 const POLL_MS = 50
 const RETRY_MS = 1000
 const READ_ALL_MS = 300_000
-const PAGE_ENTRIES = 64
 /** Each read lists every stream, so a pause in proportion to their number bounds the CPU that reads take. */
 const STREAMS_PER_MS = 50
 
+/** Streams, and the ID after which to read each. */
+type Positions = ReadonlyMap<WatchedStream, number>
+
 export interface ReaderHost {
   readonly streams: ReadonlyMap<string, WatchedStream>
-  readonly commands: Connection
+  /** Sends on the connection for commands. */
+  readonly send: Send
   connect(): Connection
   /** The server refuses to read several keys at once. */
   onCrossSlot(): void
@@ -35,10 +41,12 @@ export class StreamReader {
   #readAllUntil = 0
   #isRunning = false
   #isStopped = false
-  /** The streams of the blocked read, and the ID after which it reads each. */
-  #blockedOn: ReadonlyMap<WatchedStream, number> | undefined
+  /** Those of the read in progress. */
+  #blockedOn: Positions | undefined
   readonly #latecomers = new Set<WatchedStream>()
   #isPolling = false
+  /** The stream that filled the last page. The next page starts after it, so that it cannot starve the others. */
+  #lastServed: string | undefined
 
   constructor(host: ReaderHost) {
     this.#host = host
@@ -55,12 +63,20 @@ export class StreamReader {
 
   /** To be called when a stream has become readable, or must be read from an earlier ID. */
   include(stream: WatchedStream): void {
-    if (stream.hintedId === undefined || !(this.#isReadingAll || this.unsubscribed.has(stream))) return
+    if (stream.hintedId === undefined || !this.#needsReading(stream)) return
     if (!this.#isRunning) void this.#run()
     else if (this.#blockedOn && (this.#blockedOn.get(stream) ?? Infinity) > stream.hintedId) {
       this.#latecomers.add(stream)
       if (!this.#isPolling) void this.#poll()
     }
+  }
+
+  /** To be called when a stream gets its first reader. */
+  resume(stream: WatchedStream): void {
+    if (!this.#needsReading(stream)) return
+    // Its buses catch up by themselves. Their sync then includes the stream.
+    stream.hintedId = undefined
+    stream.hint()
   }
 
   stop(): void {
@@ -71,21 +87,32 @@ export class StreamReader {
     return this.#readAllUntil > 0 && now() < this.#readAllUntil
   }
 
+  #needsReading(stream: WatchedStream): boolean {
+    return (this.#isReadingAll || this.unsubscribed.has(stream)) && stream.isRead
+  }
+
   async #run(): Promise<void> {
     if (this.#isStopped) return
     this.#isRunning = true
     const connection = this.#host.connect()
     // A lost connection stops this reader.
     await connection.ready.catch(() => this.stop())
+    const send: Send = (args) => connection.send(args)
+    let hasBacklog = true
     while (!this.#isStopped) {
       const positions = positionsOf(this.#isReadingAll ? this.#host.streams.values() : this.unsubscribed)
       if (positions.size === 0) break
       this.#blockedOn = positions
+      hasBacklog ||= this.#latecomers.size > 0
       this.#latecomers.clear()
-      await this.#read(connection, positions, ['BLOCK', `${BLOCK_MS}`])
+      hasBacklog = await this.#attempt(
+        positions,
+        hasBacklog ? this.#readPage(send, positions) : this.#wait(send, positions),
+      )
     }
     connection.close()
     this.#blockedOn = undefined
+    this.#latecomers.clear()
     this.#isRunning = false
   }
 
@@ -95,41 +122,57 @@ export class StreamReader {
       await pause(POLL_MS)
       const positions = positionsOf(this.#latecomers)
       if (positions.size === 0 || this.#isStopped || !this.#isRunning) break
-      await this.#read(this.#host.commands, positions, [])
+      await this.#attempt(positions, this.#readPage(this.#host.send, positions))
     }
     this.#isPolling = false
   }
 
-  async #read(connection: Connection, positions: Map<WatchedStream, number>, block: string[]): Promise<void> {
+  /** Resolves with whether there may be more to read. */
+  async #readPage(send: Send, positions: Positions): Promise<boolean> {
+    const all = [...positions]
+    const start = all.findIndex(([{ key }]) => key === this.#lastServed) + 1
+    const inTurn = [...all.slice(start), ...all.slice(0, start)]
+    const keys = inTurn.map(([{ key }]) => key)
+    const ids = inTurn.map(([, id]) => `0-${id}`)
+    const [isFull, pages] = (await runScript(send, scripts().read, keys, ['+', ...ids])) as PageReply
+    for (const [index, entries] of pages) {
+      this.#lastServed = keys[index] as string
+      this.#deliver(this.#lastServed, entries)
+    }
+    if (isFull || pages.length === 0) return isFull === 1
+    return pauseAfterRead(positions)
+  }
+
+  /** Blocks until a stream has an entry. Resolves with whether there may be more to read. */
+  async #wait(send: Send, positions: Positions): Promise<boolean> {
     const keys = Array.from(positions.keys(), ({ key }) => key)
     const ids = Array.from(positions.values(), (id) => `0-${id}`)
+    const streams = streamsIn(
+      await send(['XREAD', 'COUNT', '1', 'BLOCK', `${BLOCK_MS}`, 'STREAMS', ...keys, ...ids]),
+    )
+    for (const [key, entries] of streams) this.#deliver(key, entries)
+    if (streams.length === 0) return false
+    await pauseAfterRead(positions)
+    return true
+  }
+
+  /** Handles the failure of a read, after which there may be more to read. */
+  async #attempt(positions: Positions, read: Promise<boolean>): Promise<boolean> {
     try {
-      const reply = await connection.send([
-        'XREAD',
-        'COUNT',
-        `${PAGE_ENTRIES}`,
-        ...block,
-        'STREAMS',
-        ...keys,
-        ...ids,
-      ])
-      let isBehind = false
-      for (const [key, entries] of streamsIn(reply)) {
-        const stream = this.#host.streams.get(key)
-        if (stream) this.#deliver(stream, entries)
-        isBehind ||= entries.length === PAGE_ENTRIES
-      }
-      if (!isBehind && keys.length >= STREAMS_PER_MS) await pause(keys.length / STREAMS_PER_MS)
+      return await read
     } catch (error) {
       const code = replyCodeOf(error)
-      if (code === 'CROSSSLOT') return this.#host.onCrossSlot()
+      if (code === 'CROSSSLOT') this.#host.onCrossSlot()
       // One key fails the whole read. Its own sync finds out which, and takes it off the list.
       if (code === 'WRONGTYPE' || code === 'NOPERM') for (const stream of positions.keys()) stream.hint()
       await pause(RETRY_MS)
+      return true
     }
   }
 
-  #deliver(stream: WatchedStream, entries: readonly StreamEntry[]): void {
+  #deliver(key: string, entries: readonly StreamEntry[]): void {
+    const stream = this.#host.streams.get(key)
+    if (!stream) return
     const events = entries.filter(isEvent).map(toLogEntry)
     const last = events.at(-1)
     this.inspect(stream, entries)
@@ -145,9 +188,17 @@ function pause(ms: number): Promise<void> {
   return new Promise((resolve) => after(Math.ceil(ms), resolve))
 }
 
-function positionsOf(streams: Iterable<WatchedStream>): Map<WatchedStream, number> {
+/** Resolves with whether it has paused, which lets entries pile up. */
+async function pauseAfterRead({ size }: Positions): Promise<boolean> {
+  if (size >= STREAMS_PER_MS) await pause(size / STREAMS_PER_MS)
+  return size >= STREAMS_PER_MS
+}
+
+function positionsOf(streams: Iterable<WatchedStream>): Positions {
   const positions = new Map<WatchedStream, number>()
-  for (const stream of streams) if (stream.hintedId !== undefined) positions.set(stream, stream.hintedId)
+  for (const stream of streams) {
+    if (stream.hintedId !== undefined && stream.isRead) positions.set(stream, stream.hintedId)
+  }
   return positions
 }
 

@@ -1,4 +1,4 @@
--- The atomic operations on the stream of a bus, other than appending. ARGV[1] names the operation.
+-- The atomic operations on the stream of a bus, other than appending and reading. ARGV[1] names the operation.
 --
 -- The events of a bus are one key, so that they are created, replicated, restored and deleted as a whole:
 --   * Event N is the entry 0-N. Its fields are <epoch> <JSON without the ID>, then mark <dedup key>. With a byte limit,
@@ -107,11 +107,17 @@ local function is_taken()
   return type(reply) == 'table' and string.find(reply.err or '', 'WRONGTYPE', 1, true)
 end
 
+-- Tries a write that changes nothing, since no group has this name. Unlike INFO, it needs no further permission.
+local function is_replica()
+  local reply = redis.pcall('XGROUP', 'DESTROY', key, 'epoch:')
+  return type(reply) == 'table' and string.find(reply.err or '', 'READONLY', 1, true)
+end
+
 local operations = {}
 
 -- Arguments: a fresh epoch, the epoch that the bus knows, the last ID it has read, the mark of that, time to live, byte limit.
 -- Returns the epoch, the last inherited ID, the first ID, the first within the byte limit, the last ID, 1 if the stream has
--- ended, and the mark of the last event.
+-- ended, the mark of the last event, and 1 if the server is a replica.
 function operations.sync(fresh, known, head, mark, ttl, cap)
   local epoch, inherited, stream
   if redis.call('EXISTS', key) == 1 then
@@ -137,7 +143,8 @@ function operations.sync(fresh, known, head, mark, ttl, cap)
   local last_entry = entry_at(stream, stream.last)
   local last_mark = last_entry and field(last_entry[2], 'mark') or ''
   local ended = stream.has_ended and 1 or 0
-  return { epoch, digits(inherited), digits(stream.first), digits(within), digits(stream.last), ended, last_mark }
+  local replica = is_replica() and 1 or 0
+  return { epoch, digits(inherited), digits(stream.first), digits(within), digits(stream.last), ended, last_mark, replica }
 end
 
 -- Arguments: the epoch, the database. Returns 'epoch' if the stream has another one, else 'ended'.

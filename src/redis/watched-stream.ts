@@ -3,7 +3,8 @@ import type { LogBounds, LogEntry, LogFollower } from '../log/shared-log.ts'
 /** A key that has open buses in this process. They share one subscription. */
 export class WatchedStream {
   readonly key: string
-  readonly followers = new Set<LogFollower>()
+  /** The `checkIntervalMs` of each bus, or undefined while it is idle. */
+  readonly followers = new Map<LogFollower, number | undefined>()
   /** Undefined while it is being subscribed. */
   status: { readonly isAvailable: boolean; readonly error?: unknown } | undefined
   /** Every follower was told of the events up to here. Undefined unless the stream is known to exist and to take events. */
@@ -16,8 +17,22 @@ export class WatchedStream {
     this.key = key
   }
 
+  /** Whether any of its buses has a reader. */
+  get isRead(): boolean {
+    for (const intervalMs of this.followers.values()) if (intervalMs !== undefined) return true
+    return false
+  }
+
+  /** The shortest of the buses that have a reader, or `Infinity`. */
+  get checkIntervalMs(): number {
+    let shortestMs = Infinity
+    for (const intervalMs of this.followers.values())
+      shortestMs = Math.min(shortestMs, intervalMs ?? Infinity)
+    return shortestMs
+  }
+
   add(follower: LogFollower): void {
-    this.followers.add(follower)
+    this.followers.set(follower, undefined)
     if (this.status?.isAvailable) follower.onAvailable()
     else if (this.status) follower.onUnavailable(this.status.error)
   }
@@ -25,18 +40,18 @@ export class WatchedStream {
   setAvailable(): void {
     this.status = { isAvailable: true }
     this.hintedId = undefined
-    for (const follower of this.followers) follower.onAvailable()
+    for (const follower of this.followers.keys()) follower.onAvailable()
   }
 
   setUnavailable(error: unknown): void {
     this.status = { isAvailable: false, error }
     this.hintedId = undefined
-    for (const follower of this.followers) follower.onUnavailable(error)
+    for (const follower of this.followers.keys()) follower.onUnavailable(error)
   }
 
   /** Without entries, the followers read the stream themselves. */
   hint(entries: readonly LogEntry[] = []): void {
-    for (const follower of this.followers) {
+    for (const follower of this.followers.keys()) {
       if (entries.length > 0) follower.onEntries(entries)
       else follower.onChange()
     }

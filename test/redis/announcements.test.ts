@@ -76,7 +76,7 @@ describeOnRedis('announcements', () => {
     const reader = await observed(shared())
     const event = await (await node(shared().url)).bus.publish({ type: 'large', data: 'x'.repeat(300_000) })
     expect((await reader.follower.upTo(event as BusEvent)).events).toEqual([event])
-    expect(reader.operations).toEqual(['sync', 'XRANGE'])
+    expect(reader.operations).toEqual(['sync', 'read'])
   })
 
   it('of another database are ignored, even for a copy of the stream, and so are other messages', async () => {
@@ -138,12 +138,14 @@ describeOnRedis('a writer that does not announce, such as an earlier version', (
     const server = shared()
     const client = separateClient(server.url)
     const rooms = await Promise.all(range(0, 2).map((n) => node('', { client, key: `room:${n}` })))
+    for (const { bus } of rooms) bus.subscribe()
     const [first] = rooms as [Node]
     await write(server, 'room:0', first)
     await publish(first.bus, 1)
     rooms.push(await node('', { client, key: 'room:3' }))
     for (const [n, room] of rooms.entries()) {
       const { lastEventId } = room.bus
+      room.bus.subscribe()
       await write(server, `room:${n}`, room)
       await until(() => room.bus.lastEventId === lastEventId + 1)
     }
@@ -161,7 +163,7 @@ describeOnRedis('a writer that does not announce, such as an earlier version', (
 })
 
 describeOnRedis('an idle process', () => {
-  it('checks a fixed number of rooms in one go, each in its turn, and none that has ended', async () => {
+  it('checks a fixed number of rooms in one go, each in its turn, and none that has ended or has no reader', async () => {
     const server = shared()
     const checked: string[] = []
     let together = 0
@@ -174,8 +176,10 @@ describeOnRedis('an idle process', () => {
       return send(args)
     })
     const keys = range(1, 250).map((n) => `room:${n}`)
-    await Promise.all(keys.map((key) => node('', { client, key })))
-    await (await node('', { client, key: 'ended' })).bus.end()
+    const rooms = await Promise.all([...keys, 'ended'].map((key) => node('', { client, key })))
+    await node('', { client, key: 'unread' })
+    for (const { bus } of rooms) bus.subscribe()
+    await rooms.at(-1)?.bus.end()
     checked.length = mostTogether = 0
     await until(() => checked.length >= keys.length)
     expect(checked.slice(0, keys.length).sort()).toEqual(keys.sort())

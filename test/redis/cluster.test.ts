@@ -1,6 +1,9 @@
+import { execFileSync } from 'node:child_process'
+import { type AddressInfo, connect } from 'node:net'
+import { createServer } from 'node:tls'
 import { Redis } from 'ioredis'
 import { createClient } from 'redis'
-import { expect, it, vi } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../src/redis/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { checkBus } from '../../src/testing/index.ts'
@@ -10,7 +13,7 @@ import { RedisCluster } from '../support/redis-cluster.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
 import { Follower, last, publish, withoutSweep } from '../support/shared-bus.ts'
-import { until } from '../support/until.ts'
+import { until, untilAsync } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -30,6 +33,30 @@ function clientsOf(cluster: RedisCluster, auth = {}): RedisClient[] {
 async function anotherPrimary(cluster: RedisCluster, key: string): Promise<RedisServer> {
   const owner = await cluster.primaryOf(key)
   return (await cluster.primaries()).find((primary) => primary !== owner) as RedisServer
+}
+
+/** A key and a self-signed certificate for one subject alternative name. */
+function certificateFor(name: string): Buffer {
+  const args = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -days 1 -subj'.split(
+    ' ',
+  )
+  return execFileSync('openssl', [...args, `/CN=${name}`, '-addext', `subjectAltName=${name}`], {
+    stdio: 'pipe',
+  })
+}
+
+/** Puts TLS in front of a node, and has it announce that port. */
+async function terminateTls(server: RedisServer, pem: Buffer) {
+  const proxy = createServer({ key: pem, cert: pem }, (socket) => {
+    const upstream = connect(server.port, '127.0.0.1')
+    socket.on('error', () => upstream.destroy()).pipe(upstream)
+    upstream.on('error', () => socket.destroy()).pipe(socket)
+  })
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
+  onTestFinished(() => void proxy.close())
+  const { port } = proxy.address() as AddressInfo
+  await server.call('CONFIG', 'SET', 'cluster-announce-port', `${port}`)
+  return { port, use: (other: Buffer) => proxy.setSecureContext({ key: other, cert: other }) }
 }
 
 describeOnRedis('Redis Cluster', () => {
@@ -126,6 +153,56 @@ describeOnRedis('Redis Cluster', () => {
     ]
     for (const client of clients) await publish((await node('', { client })).bus, 1)
     expect(await server.call('XLEN', 'app:bus')).toBe(2)
+  })
+
+  it('accepts a node with a certificate for the configured name or its announced IP address, and no other', async () => {
+    const cluster = await RedisCluster.start({
+      primaries: 2,
+      options: ['--cluster-announce-ip', '127.0.0.1'],
+    })
+    const ca = ['DNS:localhost', 'IP:127.0.0.1', 'DNS:other.test'].map(certificateFor)
+    const [forName, forAddress, forOther] = ca as [Buffer, Buffer, Buffer]
+    const [owner, other] = [await cluster.primaryOf('bus'), await anotherPrimary(cluster, 'bus')]
+    const [target, { port }] = [await terminateTls(owner, forName), await terminateTls(other, forName)]
+    await untilAsync(
+      async () => `${await other.call('CLUSTER', 'SLOTS')}`.includes(`,${target.port},`),
+      'the port to be announced',
+    )
+    const address = { host: 'localhost', family: 4, port }
+    const clients = [
+      createClient({ socket: { ...address, tls: true, ca } }),
+      new Redis({ ...address, tls: { ca }, lazyConnect: true }),
+    ]
+    for (const pem of [forName, forAddress]) {
+      target.use(pem)
+      for (const client of clients) await (await node('', { client })).bus.close()
+    }
+    target.use(forOther)
+    const refused = { cause: { code: 'ERR_TLS_CERT_ALTNAME_INVALID' } }
+    await Promise.all(
+      clients.map((client) =>
+        expect(createRedisBus({ client, key: 'bus', timeoutMs: 2000 })).rejects.toMatchObject(refused),
+      ),
+    )
+  })
+
+  it('follows a password that is changed in the options of a cluster client', async () => {
+    const cluster = await RedisCluster.start({
+      primaries: 1,
+      options: ['--cluster-announce-ip', '127.0.0.1'],
+    })
+    const server = cluster.nodes[0] as RedisServer
+    await server.call('ACL', 'SETUSER', 'app', 'on', '>old', '~*', '&*', '+@all')
+    const auth = { username: 'app', password: 'old' }
+    const ioRedis = cluster.ioRedis({ redisOptions: { ...auth } })
+    const clients = [cluster.nodeRedis({ defaults: auth }), ioRedis]
+    const nodes = await Promise.all(clients.map((client) => node('', { client })))
+    for (const options of [auth, ioRedis.options.redisOptions])
+      Object.assign(options ?? {}, { password: 'new' })
+    await server.call('ACL', 'SETUSER', 'app', 'resetpass', '>new')
+    await server.call('CLIENT', 'KILL', 'USER', 'app')
+    for (const { bus } of nodes) await publish(bus, 1)
+    expect(await server.call('XLEN', 'bus')).toBe(2)
   })
 
   it('loses nothing under load while slots move and subscriber connections drop', async () => {

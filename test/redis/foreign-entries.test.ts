@@ -121,7 +121,8 @@ describeOnRedis('ids', () => {
     const { bus, reports } = await node(server.url)
     const text = '{"v":1,"type":"tick","data":0}'
     await server.call('XADD', KEY, `0-${Number.MAX_SAFE_INTEGER - 2}`, bus.epoch, text, 'mark', 'x.1.1')
-    await until(() => bus.lastEventId === Number.MAX_SAFE_INTEGER - 2)
+    await bus.catchUp()
+    expect(bus.lastEventId).toBe(Number.MAX_SAFE_INTEGER - 2)
     const three = await Promise.all([1, 2, 3].map((n) => bus.publish({ type: 'tick', data: n })))
     expect(three.map((event) => event?.id)).toEqual([
       Number.MAX_SAFE_INTEGER - 1,

@@ -166,7 +166,7 @@ describeOnRedis('what is published without waiting', () => {
       server.url,
       async (args, send, cut) => {
         // The one that published has not read it either.
-        if (args[0] === 'XRANGE' && !isCut) throw new Error('TRYAGAIN later')
+        if (operationOf(args) === 'read' && !isCut) throw new Error('TRYAGAIN later')
         if (operationOf(args) !== 'append' || isLost) return send(args)
         isLost = true
         await send(args)

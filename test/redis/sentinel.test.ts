@@ -1,8 +1,10 @@
 import { expect, it, vi } from 'vitest'
 import { range } from '../support/frames.ts'
+import { node } from '../support/redis-bus.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { PRIMARY_NAME, RedisSentinel } from '../support/redis-sentinel.ts'
-import { describeOnRedis } from '../support/redis-server.ts'
+import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
+import { Follower, last, publish } from '../support/shared-bus.ts'
 import { untilAsync } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
@@ -15,13 +17,7 @@ describeOnRedis('Redis Sentinel', () => {
       const ports = sentinel.sentinels.map(({ port }) => port)
       const keys = range(1, 4).map((n) => `room:${n}`)
       const load = await RoomLoad.start('sentinel', { ports, primaryName: PRIMARY_NAME, keys })
-      const old = await sentinel.primary()
       const next = await sentinel.failOver(by)
-      if (by === 'command') {
-        // The old primary takes writes until it is demoted. Sentinel does that after several seconds.
-        await load.progress()
-        await old.call('REPLICAOF', '127.0.0.1', `${next.port}`)
-      }
       await untilAsync(
         async () => `${await next.call('PUBSUB', 'SHARDNUMSUB', 'room:1')}` === 'room:1,2',
         'both to move',
@@ -30,4 +26,38 @@ describeOnRedis('Redis Sentinel', () => {
       if (by === 'command') expect(resynced).toEqual(keys)
     },
   )
+
+  it('is followed in a planned failover before the old primary is demoted, with one reconnect', async () => {
+    const group = await RedisSentinel.start({ sentinels: 1 })
+    const [old, next] = group.servers as [RedisServer, RedisServer]
+    const [sentinel] = group.sentinels as [RedisServer]
+    const clients = [group.nodeRedis(), group.ioRedis()]
+    const nodes = await Promise.all(clients.map((client) => node('', { client, checkIntervalMs: Infinity })))
+    const followers = nodes.map(({ bus }) => new Follower(bus))
+    await next.follow(old)
+    await untilAsync(
+      async () => String(await sentinel.call('CLIENT', 'LIST')).match(/ p?sub=[1-9]/g)?.length === 2,
+      'both to listen to the sentinel',
+    )
+    // The old primary stays one, and keeps its clients.
+    await old.call('ACL', 'SETUSER', 'default', '-slaveof', '-replicaof', '-client|kill')
+    await untilAsync(
+      () => sentinel.call('SENTINEL', 'FAILOVER', PRIMARY_NAME).then(Boolean, () => false),
+      'a failover',
+    )
+    await untilAsync(
+      async () => `${await next.call('PUBSUB', 'SHARDNUMSUB', 'bus')}` === 'bus,2',
+      'both to move',
+    )
+
+    const events = []
+    for (const { bus } of nodes) events.push(...(await publish(bus, 1)))
+    for (const follower of followers) expect((await follower.upTo(last(events))).events).toEqual(events)
+    expect([await next.call('XLEN', 'bus'), await old.call('XLEN', 'bus')]).toEqual([2, 0])
+    for (const { bus, changes } of nodes) {
+      expect(changes).toEqual(['backend_unavailable', 'backend_available'])
+      await bus.close()
+    }
+    await untilAsync(async () => (await sentinel.clients()).length === 0, 'both to leave the sentinel')
+  })
 })

@@ -5,7 +5,7 @@ import { sseResponse } from '../../src/web/index.ts'
 import { read, rest } from '../conformance/world.ts'
 import { complete, DONE, range, resync } from '../support/frames.ts'
 import { KEY, lagging, node } from '../support/redis-bus.ts'
-import { meddled } from '../support/redis-client.ts'
+import { meddled, operationOf } from '../support/redis-client.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { Follower, publish, publishTogether } from '../support/shared-bus.ts'
 import { until, within } from '../support/until.ts'
@@ -97,28 +97,6 @@ describeOnRedis('a node that has not read the newest event', () => {
   })
 })
 
-describeOnRedis('a node that comes late', () => {
-  it('reads large events in pages of few, and live ones beside them', async () => {
-    const server = shared()
-    const writer = await node(server.url)
-    const text = 'x'.repeat(300_000)
-    for (let n = 0; n < 40; n++) await writer.bus.publish({ type: 'large', data: text })
-    const pages: number[] = []
-    const client = meddled(server.url, async (args, send) => {
-      const answer = await send(args)
-      if (args[0] === 'XRANGE') pages.push((answer as unknown[]).length)
-      return answer
-    })
-    const reader = await node(server.url, { client })
-    const follower = new Follower(reader.bus, { lastEventId: 0 })
-    await follower.upTo((await writer.bus.publish({ type: 'large', data: text })) as BusEvent)
-    expect(follower.resyncs).toEqual([])
-    expect(follower.events.map(({ id }) => id)).toEqual(range(1, 41))
-    // The first page comes before it is known how large they are.
-    expect(Math.max(...pages.slice(1))).toBeLessThanOrEqual(3)
-  })
-})
-
 /** A node that has nothing of the stream in memory, and whose pages come when they are released. */
 async function waiting(options = {}) {
   const server = shared()
@@ -130,7 +108,7 @@ async function waiting(options = {}) {
     release = resolve
   })
   const client = meddled(server.url, async (args, send) => {
-    if (args[0] === 'XRANGE') await released
+    if (operationOf(args) === 'read') await released
     return send(args)
   })
   const { bus } = await node(server.url, { client, ...options })

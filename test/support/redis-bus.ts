@@ -3,7 +3,7 @@
 import { Redis, type RedisOptions } from 'ioredis'
 import { createClient } from 'redis'
 import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../src/redis/index.ts'
-import { meddled } from './redis-client.ts'
+import { meddled, operationOf } from './redis-client.ts'
 import type { RedisServer } from './redis-server.ts'
 import { type Node, openNode } from './shared-bus.ts'
 
@@ -61,7 +61,8 @@ export async function lagging(
   const client = meddled(
     server.url,
     async (args, send) => {
-      const isAhead = args[0] === 'XRANGE' && Number(args[2]?.slice(2)) > (opened?.bus.lastEventId ?? 0)
+      const isAhead =
+        operationOf(args) === 'read' && Number(args[5]?.slice(2)) >= (opened?.bus.lastEventId ?? 0)
       if (isHeld && isAhead) throw new Error('TRYAGAIN later')
       return send(args)
     },

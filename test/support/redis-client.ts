@@ -2,6 +2,7 @@
 
 import { createClient } from 'redis'
 import type { RedisClient } from '../../src/redis/index.ts'
+import { scripts } from '../../src/redis/scripts.ts'
 
 type Send = (args: readonly string[]) => Promise<unknown>
 
@@ -41,6 +42,7 @@ export function meddled(url: string, meddle: Meddle, hears = () => true): RedisC
 /** A step of events, or what else is asked of a script. */
 export function operationOf(args: readonly string[]): string {
   if (args[0] !== 'EVALSHA') return `${args[0]}`
+  if (args[1] === scripts().read.sha) return 'read'
   if (args[2] === '2') return `${args[5]}`
   return args[4] === 'sync' || args[4] === 'end' ? args[4] : 'append'
 }

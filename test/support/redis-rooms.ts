@@ -86,19 +86,26 @@ async function storedIn(server: RedisServer, key: string): Promise<BusEvent[]> {
 
 /**
  * The last epoch is what Redis holds. An earlier one is gone, so it is rebuilt from the acknowledged publishes, as far as the
- * reader got. While two primaries take writes, an ID is acknowledged twice, and either event is right.
+ * reader got. While two primaries take writes, an ID is acknowledged twice, and either event is right. An event whose reply
+ * was lost with the old primary is sent again, so it is acknowledged only with the ID that the new one has given it.
  */
 function epochsOf({ firstEpoch, frames }: RoomReport, acknowledged: BusEvent[], stored: BusEvent[]) {
   const epochs = new Map<string, BusEvent[]>()
+  const acknowledgedByName = new Map(acknowledged.map((event) => [nameOf(event), event]))
+  const storedByName = new Map(stored.map((event) => [nameOf(event), event]))
   let epoch = firstEpoch
   let received: BusEvent[] = []
   for (const frame of frames) {
     if (frame.id !== undefined) received.push(frame as BusEvent)
     if (frame.type !== 'state_resync_required') continue
-    const names = new Set(received.map(nameOf))
+    expect(new Set(received.map(nameOf)).size).toBe(received.length)
+    const byId = new Map(received.map((event) => [event.id, event]))
     const eventWith = (id: number) => {
-      const candidates = acknowledged.filter((event) => event.id === id)
-      return (candidates.find((event) => names.has(nameOf(event))) ?? candidates[0]) as BusEvent
+      const got = byId.get(id)
+      const confirmed = got && acknowledgedByName.get(nameOf(got))
+      if (confirmed?.id === id) return confirmed
+      const wasResent = confirmed && storedByName.get(nameOf(confirmed))?.id === confirmed.id
+      return (wasResent ? got : acknowledged.find((event) => event.id === id)) as BusEvent
     }
     epochs.set(epoch, range(1, received.at(-1)?.id ?? 0).map(eventWith))
     epoch = (frame as StateResyncRequired).data.epoch

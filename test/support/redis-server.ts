@@ -182,6 +182,13 @@ export class RedisServer {
     return lines.filter((line) => line !== '' && !line.includes(' cmd=client|list '))
   }
 
+  /** How often each command has run, including in scripts, apart from those that `call` itself sends. */
+  async commandCounts(): Promise<Record<string, number>> {
+    const lines = String(await this.call('INFO', 'commandstats')).matchAll(/^cmdstat_([^:]+):calls=(\d+)/gm)
+    const counts = Array.from(lines, ([, name = '', calls]) => [name, Number(calls)] as const)
+    return Object.fromEntries(counts.filter(([name]) => !/^(hello|info|client|config)/.test(name)))
+  }
+
   /** A copy that follows this one, as far as this one is now. */
   async replica(): Promise<RedisServer> {
     const replica = await RedisServer.startWith({

@@ -1,0 +1,22 @@
+import { isIP } from 'node:net'
+import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
+
+/**
+ * The TLS options to add for a cluster node at `host`, for a client that was configured with `configuredHost`.
+ *
+ * A managed cluster often has one certificate for its name, and announces its nodes by IP address. Such a node may present a
+ * certificate for either.
+ */
+export function nodeTlsOptions(
+  options: ConnectionOptions,
+  configuredHost: string | undefined,
+  host: string,
+): ConnectionOptions {
+  const servername = configuredHost ?? 'localhost'
+  if (options.servername || !isIP(host) || isIP(servername)) return {}
+  const check = options.checkServerIdentity ?? checkServerIdentity
+  return {
+    servername,
+    checkServerIdentity: (_, certificate) => check(servername, certificate) && check(host, certificate),
+  }
+}
