@@ -10,12 +10,10 @@ const CHECK_EVERY_MS = 1000
 const CHECKS_UNTIL_SLOW = 2
 /** Well above a pause that Redis may make. */
 const CHECKS_UNTIL_LOST = 15
-/**
- * A connection that has been unused for this long may have been dropped by the network. It is given up sooner, so that a publish
- * can still be repeated within its default timeout. Longer than the default period of the probe.
- */
-const UNUSED_MS = 6000
-const CHECKS_UNTIL_LOST_IF_UNUSED = 3
+/** So that a publish on a dropped connection can still be repeated within its default timeout. */
+const CHECKS_UNTIL_LOST_IF_STALE = 3
+/** Longer than the default period of the probe. */
+const STALE_MS = 6000
 
 export interface ConnectionEvents extends Partial<Omit<LibraryEvents, 'onLost'>> {
   /** Called at most once, and not after `close`. A connection is in use while it has a request in flight or has subscribed. */
@@ -58,6 +56,11 @@ export class Connection {
     return this.#hasSubscribed
   }
 
+  /** Whether it has carried nothing for so long that the network may have dropped it. */
+  get isStale(): boolean {
+    return this.#inFlight.size === 0 && now() - this.#lastHeardAt > STALE_MS
+  }
+
   send(args: readonly string[]): Promise<unknown> {
     return this.#request(() => this.#socket.send(args))
   }
@@ -93,9 +96,7 @@ export class Connection {
         callback(result)
       }
       send().then(settle(resolve), settle(reject))
-      if (this.#inFlight.size === 0 && now() - this.#lastHeardAt > UNUSED_MS) {
-        this.#checksUntilLost = CHECKS_UNTIL_LOST_IF_UNUSED
-      }
+      if (this.isStale) this.#checksUntilLost = CHECKS_UNTIL_LOST_IF_STALE
       this.#inFlight.add(reject)
       if (!this.#cancelCheck) this.#checkLater()
     })

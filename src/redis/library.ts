@@ -108,7 +108,8 @@ function ioRedisSocket({ model, address, database }: Target, events: LibraryEven
   })
   return {
     connect: () => client.connect(),
-    send: (args) => client.call(args[0] as string, args.slice(1)),
+    // Early releases of version 5 allow only the lowercase name on a subscribed connection.
+    send: (args) => client.call(args[0] === 'PING' ? 'ping' : (args[0] as string), args.slice(1)),
     subscribe: (channel) =>
       new Promise((resolve, reject) => {
         if (withoutPubSub.has(Object.getPrototypeOf(client)))

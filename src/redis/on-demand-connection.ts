@@ -28,6 +28,10 @@ export class OnDemandConnection {
     this.first = this.#connection = this.#connect(target)
   }
 
+  get isStale(): boolean {
+    return this.#connection.isStale
+  }
+
   /** Makes a request, after replacing the connection if necessary. */
   use(request: (connection: Connection) => Promise<unknown>): Promise<unknown> {
     if (this.#isUsable || this.#isClosed) return request(this.#connection)

@@ -98,7 +98,10 @@ export class RedisServer {
   /** One of the stream's buses has gained a reader. `wasRead` tells whether another had one. */
   onReader(stream: WatchedStream, wasRead: boolean): void {
     this.#probe.include(stream)
-    if (!wasRead) this.link?.reader.resume(stream)
+    if (wasRead) return
+    this.link?.reader.resume(stream)
+    // The reader would otherwise wait on a dropped connection until the next probe, if there is one.
+    if (this.#link?.subscriber.isStale) this.#link.subscriber.ping()
   }
 
   async send(args: readonly string[]): Promise<unknown> {

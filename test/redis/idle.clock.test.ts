@@ -80,6 +80,18 @@ describeOnRedis('the periodic commands', () => {
       expect(await commandsIn(3)).toEqual({})
     })
 
+    it('are not needed for a new reader to get events after the network has dropped an idle connection', async () => {
+      const proxy = await chaosProxy(shared().port)
+      const client = create(`redis://127.0.0.1:${proxy.port}`)
+      const { bus } = await node('', { client, checkIntervalMs: Infinity })
+      await vi.advanceTimersByTimeAsync(600_000)
+      proxy.silence()
+      const follower = new Follower(bus)
+      const events = await publish((await node(shared().url)).bus, 1)
+      await vi.advanceTimersByTimeAsync(3500)
+      expect((await follower.upTo(last(events))).events).toEqual(events)
+    })
+
     it('are not needed to publish in time after the network has dropped an idle connection', async () => {
       const proxy = await chaosProxy(shared().port)
       const opened = await node('', { client: create(`redis://127.0.0.1:${proxy.port}`) })
