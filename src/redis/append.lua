@@ -1,22 +1,34 @@
 -- Appends a batch of events, all or none, and announces it. See stream.lua for both formats.
 -- ARGV: epoch, maximum entries, time to live, byte limit (0 for none), dedup key, the last ID that is older than the batch,
--- database, then the JSON of each event.
+-- database, 1 for a repeat, then the JSON of each event.
 -- Returns the last ID as text, or 'epoch' or 'ended' if nothing was appended.
 --
 -- Every event comes through here, so this script is on its own and defines no functions.
 
-local key, epoch, max_entries, ttl, cap, mark, after, database = KEYS[1], unpack(ARGV, 1, 7)
-local first_event = 8
+local key, epoch, max_entries, ttl, cap, mark, after, database, is_repeat = KEYS[1], unpack(ARGV, 1, 8)
+local first_event = 9
+local group = 'epoch:' .. epoch
 -- Subscribers read a longer batch from the stream. Redis disconnects a subscriber whose output buffer fills up.
 local max_announced_bytes = 262144
 
 -- Fails if the stream has no such group, and is cheaper than a list of the groups.
-local no_group = redis.pcall('XPENDING', key, 'epoch:' .. epoch).err
+local no_group = redis.pcall('XPENDING', key, group).err
 if no_group then return string.find(no_group, 'NOGROUP', 1, true) and 'epoch' or { err = no_group .. ' (XPENDING)' } end
 
 -- A batch whose reply was lost is sent again. The first command may have stored it, or may only arrive now, after the second.
-for _, entry in ipairs(redis.call('XREVRANGE', key, '+', '(0-' .. after, 'COUNT', 10000)) do
+local newer = redis.call('XREVRANGE', key, '+', '(0-' .. after, 'COUNT', 10000)
+for _, entry in ipairs(newer) do
   if string.sub(entry[2][4] or '', 1, #mark + 1) == mark .. '.' then return string.sub(entry[1], 3) end
+end
+
+-- A batch that was trimmed cannot be recognized. This one may be such a batch if it is a repeat, or if it is older than one.
+local is_trimmed = newer[1] and tonumber(string.sub(newer[#newer][1], 3)) > tonumber(after) + 1
+local last_repeat
+if is_trimmed or is_repeat == '1' then
+  for _, consumer in ipairs(redis.pcall('XINFO', 'CONSUMERS', key, group)) do
+    last_repeat = string.match(consumer[2], '^repeat:(%d+)$') or last_repeat
+  end
+  if is_trimmed and (is_repeat == '1' or tonumber(after) < tonumber(last_repeat or 0)) then return 'epoch' end
 end
 
 -- The bytes of all events that were published so far.
@@ -49,6 +61,12 @@ for i = first_event, #ARGV do
   batch_bytes = batch_bytes + #ARGV[i]
 end
 local last_id = string.sub(id, 3)
+
+-- The events are stored, so a host or a user without these commands must not make the script fail.
+if is_repeat == '1' then
+  if last_repeat then redis.pcall('XGROUP', 'DELCONSUMER', key, group, 'repeat:' .. last_repeat) end
+  redis.pcall('XGROUP', 'CREATECONSUMER', key, group, 'repeat:' .. last_id)
+end
 
 if announces then
   local message = '[' .. database .. ',"' .. epoch .. '",' .. last_id .. ',"' .. mark .. '"]'

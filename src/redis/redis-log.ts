@@ -113,6 +113,7 @@ export class RedisLog implements SharedLog {
     epoch,
     dedupKey,
     afterId,
+    isRepeat,
     events,
     maxEntries,
     maxBytes,
@@ -126,6 +127,7 @@ export class RedisLog implements SharedLog {
       dedupKey,
       `${afterId}`,
       `${this.#link?.database ?? 0}`,
+      isRepeat ? '1' : '0',
     ]
     const reply = await this.#deployment.run(scripts().append, [key], settings.concat(events))
     return reply === 'epoch' || reply === 'ended' ? reply : Number(reply)

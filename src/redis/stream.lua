@@ -5,6 +5,7 @@
 --     before <bytes published before this event> follows. The last field is announced, with no value, if the event was announced.
 --   * The epoch is the name of a consumer group, epoch:<epoch>, that nobody reads through. A stream that was taken over from an
 --     earlier epoch keeps its events, which carry the earlier name. The last delivered id of the group is the last of them.
+--   * A consumer of that group, repeat:<id>, names the last event that was stored by a repeated batch.
 --   * The end is the entry 1-0 with the field end <last id>. Redis takes no event after it.
 --
 -- An announcement is a message on the shard channel that has the name of the key. Its first line is the JSON array
