@@ -53,6 +53,10 @@ export interface BlockReports {
 export interface BlockReader {
   /** A disconnect loses nothing even if the stream has no cursor. */
   readonly needsNoCursor?: boolean
+  /** Replaces the option for the next response. */
+  readonly maxBufferSize?: number
+  /** How long the next poll may take to load. */
+  readonly patienceMs?: number
   /** Takes a block with an id or with data. A cursor block is called `cursor` and has no data. */
   read(id: string | undefined, event: string | undefined, data: string): void
   /** Takes a block that has more data than `maxBufferSize`. `data` may be its beginning only. */
@@ -61,11 +65,16 @@ export interface BlockReader {
   onOpen?(cursor: string | undefined): void
   /** The head of a response has arrived. */
   onResponse?(response: Omit<SseOpen, 'cursor'>): void
+  /** The server has ended a response as planned, with no replay left. */
+  onUpToDate?(): void
   /** The connection is over, and another one will follow. */
   onCut?(): void
 }
 
 export type ReaderFactory<T> = (buffer: FrameBuffer<T>, reports: BlockReports) => BlockReader
+
+/** The start of a control frame's JSON. The group is its type. */
+const CONTROL_FRAME = /^\{"v":1,"type":"(\w+)"/
 
 export abstract class BaseStream<T> implements SseStream<T> {
   protected readonly options: StreamOptions
@@ -77,6 +86,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
   #isCancelled = false
   #wasHandedOver = false
   #hasCompletedReplay = false
+  #wasOpenedWithCursor = false
 
   constructor(
     options: StreamOptions,
@@ -141,6 +151,12 @@ export abstract class BaseStream<T> implements SseStream<T> {
     return this
   }
 
+  /** See `BlockReader`. A stream that asked for no replay must not see the end of the one that follows a handover. */
+  onUpToDate(): void {
+    this.#hasCompletedReplay ||= !this.#wasOpenedWithCursor
+    this.reader.onUpToDate?.()
+  }
+
   /** See `BlockReports`. */
   protected abstract onLastFrame(type: string, details: EndDetails): void
   /** Nothing more is read on this connection. */
@@ -158,6 +174,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
     if (this.#wasHandedOver) return
     this.#readyState = 1
     this.#hasCompletedReplay = false
+    this.#wasOpenedWithCursor = open.cursor !== undefined
     callSafely(() => this.options.onOpen?.(open))
   }
 
@@ -171,8 +188,10 @@ export abstract class BaseStream<T> implements SseStream<T> {
   protected readBlock(id: string | undefined, event: string | undefined, data: string): void {
     if (id === undefined) {
       if (event === EPHEMERAL_EVENT && this.#takeEphemeral(data)) return
-      if (event === 'state_resync_required') this.#hasCompletedReplay = false
-      else if (event === 'replay_complete') {
+      // The transports of sessions write no event names.
+      const type = event ?? CONTROL_FRAME.exec(data)?.[1]
+      if (type === 'state_resync_required') this.#hasCompletedReplay = false
+      else if (type === 'replay_complete') {
         if (this.#wasHandedOver && this.#hasCompletedReplay) return
         this.#hasCompletedReplay = true
       }

@@ -6,6 +6,7 @@
  */
 
 import type { ChannelEntry, ChannelMarker } from '../protocol/channels.ts'
+import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../protocol/stream-params.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { now } from '../util/timer.ts'
@@ -29,8 +30,8 @@ export interface ChannelHub {
   readonly jitter: number
   /** The channel is wanted from now on. */
   join(channel: ChannelMember): void
-  /** The channel gets no more blocks until it joins again. */
-  leave(channel: ChannelMember): void
+  /** The channel gets no more blocks until it joins again. `hadWorked`: it was lost after it had worked. */
+  leave(channel: ChannelMember, hadWorked?: boolean): void
   /** The channel's stream is over. */
   remove(channel: ChannelMember): void
   reconnect(): void
@@ -39,6 +40,8 @@ export interface ChannelHub {
 export type ChannelMember = Omit<ChannelStream<unknown>, 'next' | typeof Symbol.asyncIterator>
 
 export class ChannelStream<T> extends BaseStream<T> {
+  /** How long a poll is asked to wait for this channel. It grows when the channel fails, or a slow one would never load. */
+  patienceMs = 0
   readonly #name: string
   readonly #hub: ChannelHub
   readonly #retries: RetryPolicy
@@ -72,7 +75,12 @@ export class ChannelStream<T> extends BaseStream<T> {
   /** This channel in a request. */
   get entry(): ChannelEntry {
     const cursor = this.buffer.cursor?.slice(0, MAX_CURSOR_LENGTH) ?? ''
+    if (this.patienceMs > 0) return [this.#name, cursor, this.onEphemeral !== undefined, this.patienceMs]
     return this.onEphemeral ? [this.#name, cursor, true] : [this.#name, cursor]
+  }
+
+  get maxBufferSize(): number {
+    return this.options.maxBufferSize
   }
 
   onMarker(marker: ChannelMarker, response: Omit<SseOpen, 'cursor'>): void {
@@ -81,11 +89,14 @@ export class ChannelStream<T> extends BaseStream<T> {
       this.onOpened({ ...response, cursor: this.buffer.cursor })
     } else if (marker === 'complete') this.end()
     else if (marker === 'refused') this.end(this.#error('channel_refused', 'refused'))
-    else if (marker === 'failed') void this.#retry({ error: this.#error('channel_failed', 'could not open') })
-    else if (marker === 'end') void this.#retry({})
+    else if (marker === 'failed') {
+      this.patienceMs = nextPatienceMs(this.patienceMs)
+      void this.#retry({ error: this.#error('channel_failed', 'could not open') })
+    } else if (marker === 'end') void this.#retry({})
   }
 
   onBlock(id: string | undefined, event: string | undefined, data: string): void {
+    if (id !== undefined || event === 'replay_complete') this.patienceMs = 0
     if (data.length > this.options.maxBufferSize) {
       this.reader.skip(id, event, data)
       return
@@ -152,7 +163,7 @@ export class ChannelStream<T> extends BaseStream<T> {
     if (!this.#isWanted) return
     const hasWorked = (!error || wasEvicted) && (this.#hasDelivered || now() - this.#openedAt >= WORKING_MS)
     this.#hasDelivered = false
-    this.#hub.leave(this)
+    this.#hub.leave(this, hasWorked)
     this.onConnectionLost()
     this.#retries.schedule.retryMs = this.#hub.retryMs ?? this.options.retryMs
     const mayRetry = await this.#retries.wait({ error, hasWorked, wasEvicted }, this.#stopped.signal)
@@ -166,6 +177,12 @@ export class ChannelStream<T> extends BaseStream<T> {
     const error = new Error(`the server ${what} the channel ${JSON.stringify(this.#name)}`, { cause })
     return Object.assign(error, { code, channel: this.#name })
   }
+}
+
+/** Starts over after the longest wait, so that a channel that never loads does not delay the others that long each time. */
+function nextPatienceMs(patienceMs: number): number {
+  if (patienceMs === MAX_PATIENCE_MS) return 0
+  return Math.min(4 * (patienceMs || MIN_PATIENCE_MS), MAX_PATIENCE_MS)
 }
 
 /** The parser returns slices, each of which would keep a whole chunk of other channels' traffic in memory. */

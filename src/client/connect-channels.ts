@@ -75,7 +75,7 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
   if (!/^(GET|POST)$/.test(option(options, 'method', 'string', 'GET'))) {
     throw new RangeError("method must be 'GET' or 'POST'")
   }
-  const { signal, retryMs, maxRetryMs, maxRetries, onEvicted } = checkStreamOptions(options)
+  const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)
   const checkRequests = () => void new StreamRequests(url, options)
   if (!isOnServer) checkRequests()
@@ -97,7 +97,7 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
       'of a channel belongs to connectChannels',
     )
     if (isOnServer) checkRequests()
-    const inherited = Object.entries({ retryMs, maxRetryMs, maxRetries, onEvicted }).filter(
+    const inherited = Object.entries({ retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize }).filter(
       ([name]) => own[name as keyof ConnectBusOptions] === undefined,
     )
     return {

@@ -4,7 +4,13 @@
  * When it is over, the connection knows how it went. The stream decides by that whether and when to connect again.
  */
 
-import { MIN_POLL_MS, POLL_END, POLL_START, type PollResult } from '../protocol/stream-params.ts'
+import {
+  HANDOVER_END,
+  MIN_POLL_MS,
+  POLL_END,
+  POLL_START,
+  type PollResult,
+} from '../protocol/stream-params.ts'
 import { now } from '../util/timer.ts'
 import { Exchange } from './exchange.ts'
 import { HeartbeatMonitor } from './heartbeat.ts'
@@ -30,6 +36,10 @@ export interface ConnectionPlan extends RequestParams {
   readonly isBus: boolean
   /** A response without a byte may be stuck in a proxy, and times out like one without a head. */
   readonly expectsOpening: boolean
+  /** How much longer than usual a poll may take to arrive, since a proxy may hold it while the server loads a snapshot. */
+  readonly patienceMs: number
+  /** It continues a connection that had worked, and so inherits that. */
+  readonly followsHandover: boolean
 }
 
 export class SseConnection {
@@ -38,7 +48,8 @@ export class SseConnection {
   readonly pollMs: number | undefined
   /** The server has confirmed that this is a poll, so the response ends by itself. */
   isPoll = false
-  pollResult: PollResult | undefined
+  /** Set if the server has ended the response as planned: a poll, or a stream at its `maxDurationMs`. */
+  result: PollResult | undefined
   hasCompletedReplay = false
   isOver = false
   /** The address of the response, after redirects. */
@@ -82,7 +93,7 @@ export class SseConnection {
 
   /** It ended as planned, and the next one continues it. */
   get isHandedOver(): boolean {
-    return !this.hasEnded && !this.isReplaced && (this.#isYielded || this.pollResult !== undefined)
+    return !this.hasEnded && !this.isReplaced && (this.#isYielded || this.result !== undefined)
   }
 
   /** It ends as soon as the client is up to date, unless the server has turned out not to know polls. */
@@ -105,6 +116,11 @@ export class SseConnection {
     return this.#exchange.hasTimedOut
   }
 
+  /** It is a poll that timed out before its first byte. */
+  get wasHeldTooLong(): boolean {
+    return this.hasTimedOut && this.pollMs !== undefined && this.#firstByteAt === Infinity
+  }
+
   get ageMs(): number {
     return now() - this.#requestedAt
   }
@@ -117,7 +133,9 @@ export class SseConnection {
   /** It delivered an event or stood for a second, and the server did not end it with an error. */
   get hasWorked(): boolean {
     if (this.endError && !this.wasEvicted) return false
-    return this.#hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
+    return (
+      this.#plan.followsHandover || this.#hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
+    )
   }
 
   get wasOpen(): boolean {
@@ -145,10 +163,7 @@ export class SseConnection {
    */
   async open(cursor: string | undefined, retries: RetryPolicy): Promise<Response | undefined> {
     const exchange = this.#exchange
-    exchange.limitTo(
-      this.#options.connectTimeoutMs + (this.pollMs ?? 0),
-      'no response within connectTimeoutMs',
-    )
+    exchange.limitTo(this.#options.connectTimeoutMs + this.#holdMs, 'no response within connectTimeoutMs')
     const response = await exchange.open((signal) => this.#requests.send(cursor, signal, this.#plan))
     this.status = response.status
     this.url = response.url || this.url
@@ -164,6 +179,7 @@ export class SseConnection {
       throw refusal.error
     }
     exchange.stopTimer()
+    exchange.readAhead()
     retries.onConnected()
     this.#openedAt = performance.now()
     return response
@@ -174,7 +190,7 @@ export class SseConnection {
     const exchange = this.#exchange
     const { idleTimeoutMs, connectTimeoutMs } = this.#options
     const isFirst = this.#firstByteAt === Infinity
-    const waitMs = isFirst ? (this.pollMs ?? 0) : 0
+    const waitMs = isFirst ? this.#holdMs : 0
     // The poll that follows a silent response has no such limit, so a server that simply sends nothing is left in peace.
     const expectsOpening = this.isLongPoll || (this.#plan.expectsOpening && this.pollMs === undefined)
     if (idleTimeoutMs !== undefined) {
@@ -201,13 +217,14 @@ export class SseConnection {
   }
 
   onComment(comment: string): void {
-    const text = this.pollMs === undefined ? '' : comment.trim()
-    const [, result, openMs] = POLL_END.exec(text) ?? []
-    if (text === POLL_START) this.isPoll = true
+    const text = comment.trim()
+    const wantsPoll = this.pollMs !== undefined
+    const [, result, openMs = 0] = (wantsPoll && POLL_END.exec(text)) || HANDOVER_END.exec(text) || []
+    if (wantsPoll && text === POLL_START) this.isPoll = true
     else if (!result) this.heartbeat.onComment(comment)
     // The body is still read to its end, so that the next request can reuse the socket.
     else if (!this.hasEnded) {
-      this.pollResult = result as PollResult
+      this.result = result as PollResult
       this.#pollOpenMs = Number(openMs)
     }
   }
@@ -238,5 +255,10 @@ export class SseConnection {
   replace(): void {
     this.isReplaced = true
     this.cut()
+  }
+
+  /** How long the server and a buffering proxy may hold the response. */
+  get #holdMs(): number {
+    return this.pollMs === undefined ? 0 : this.pollMs + this.#plan.patienceMs
   }
 }

@@ -6,13 +6,15 @@
  */
 
 import { type ChannelEntry, type ChannelMarker, MARKER_EVENT } from '../protocol/channels.ts'
+import { captureContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after, now } from '../util/timer.ts'
 import type { BlockReader } from './base-stream.ts'
 import { ChannelRequests } from './channel-requests.ts'
 import type { ChannelHub, ChannelMember } from './channel-stream.ts'
-import type { ConnectBusOptions, SseOpen } from './options.ts'
+import { type ConnectBusOptions, checkStreamOptions, type SseOpen, type StreamOptions } from './options.ts'
+import { RetryPolicy, type SseRetry } from './retry-policy.ts'
 import { ResumingStream, type StreamKind } from './stream.ts'
 import { busStreamKind } from './stream-source.ts'
 
@@ -32,8 +34,17 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   readonly needsNoCursor = true
   readonly #url: string | URL
   readonly #options: ConnectBusOptions
+  readonly #checked: StreamOptions
+  /** `headers` and `fetch` belong to the caller of `connectChannels`, not to the channel that happens to connect. */
+  readonly #context = captureContext()
   /** Outlives a connection that closes for lack of channels, with what it has learned about the path. */
   readonly #kind: StreamKind<never>
+  #requests: ChannelRequests | undefined
+  /** Lasts as long as any channel does. During a deploy, all of them wait to retry, and there is no connection in between. */
+  #retries: RetryPolicy | undefined
+  #statedRetryMs: number | undefined
+  /** A channel that had worked was lost since the last request. */
+  #hasLostChannel = false
   /** Every channel whose stream is not over. */
   readonly #channels = new Set<ChannelMember>()
   readonly #wanted = new Set<ChannelMember>()
@@ -57,22 +68,36 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   constructor(url: string | URL, options: ConnectBusOptions) {
     this.#url = url
     this.#options = options
+    this.#checked = checkStreamOptions(options)
     this.#kind = { ...busStreamKind(options, true), isMultiplexed: true, createReader: () => this }
   }
 
   get retryMs(): number | undefined {
-    return this.#stream?.statedRetryMs
+    return this.#stream?.statedRetryMs ?? this.#statedRetryMs
+  }
+
+  /** Each channel applies its own limit to the blocks that pass this one. */
+  get maxBufferSize(): number {
+    return this.#listed.reduce(
+      (max, channel) => Math.max(max, channel.maxBufferSize),
+      this.#checked.maxBufferSize,
+    )
+  }
+
+  get patienceMs(): number {
+    return [...this.#wanted].reduce((max, channel) => Math.max(max, channel.patienceMs), 0)
   }
 
   join(channel: ChannelMember): void {
     this.#channels.add(channel)
     this.#wanted.add(channel)
     if (this.#stream) this.#syncIn(JOIN_DELAY_MS + this.#served.size)
-    else runSoon(() => this.#connect())
+    else runSoon(() => this.#context(() => this.#connect()))
   }
 
-  leave(channel: ChannelMember): void {
+  leave(channel: ChannelMember, hadWorked = false): void {
     if (!this.#wanted.delete(channel)) return
+    this.#hasLostChannel ||= hadWorked
     this.#unready.delete(channel)
     if (this.#served.delete(channel)) this.#abandoned.add(channel)
     if (this.#wanted.size === 0) this.#disconnect()
@@ -84,6 +109,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   remove(channel: ChannelMember): void {
     this.#channels.delete(channel)
     this.leave(channel)
+    if (this.#channels.size === 0) this.#retries = undefined
   }
 
   reconnect(): void {
@@ -112,6 +138,10 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   onResponse(response: Omit<SseOpen, 'cursor'>): void {
     this.#response = response
     this.#hasSelected = false
+  }
+
+  onUpToDate(): void {
+    for (const channel of this.#served) channel.onUpToDate()
   }
 
   onCut(): void {
@@ -146,20 +176,12 @@ export class Demultiplexer implements ChannelHub, BlockReader {
 
   #connect(): void {
     if (this.#stream || this.#wanted.size === 0) return
-    const options = this.#options
-    const stream = new ResumingStream<never>(
-      new ChannelRequests(this.#url, options, () => this.#list()),
-      {
-        ...options,
-        onRetry: (retry) => {
-          callSafely(() => options.onRetry?.(retry))
-          // A copy, since a callback may open a stream.
-          for (const channel of [...this.#wanted])
-            if (this.#wanted.has(channel)) channel.onConnectionRetry(retry)
-        },
-      },
-      this.#kind,
-    )
+    this.#requests ??= new ChannelRequests(this.#url, this.#options, () => this.#list())
+    this.#retries ??= new RetryPolicy({ ...this.#checked, onRetry: (retry) => this.#onRetry(retry) })
+    const stream = new ResumingStream<never>(this.#requests, this.#options, {
+      ...this.#kind,
+      retries: this.#retries,
+    })
     this.#stream = stream
     const onEnded = (error?: unknown) => {
       if (this.#stream === stream) this.#end(error)
@@ -170,6 +192,14 @@ export class Demultiplexer implements ChannelHub, BlockReader {
     stream.next().then(() => onEnded(), onEnded)
   }
 
+  #onRetry(retry: SseRetry): void {
+    callSafely(() => this.#checked.onRetry?.(retry))
+    // A copy, since a callback may open a stream.
+    for (const channel of [...this.#wanted]) {
+      if (this.#wanted.has(channel)) channel.onConnectionRetry(retry)
+    }
+  }
+
   #end(error: unknown): void {
     this.#wanted.clear()
     this.#disconnect()
@@ -178,7 +208,10 @@ export class Demultiplexer implements ChannelHub, BlockReader {
 
   #disconnect(): void {
     const stream = this.#stream
+    this.#statedRetryMs = this.retryMs
     this.#stream = undefined
+    // The retry of the channels is the first one of the connection, whose later ones then expect a restart.
+    if (this.#hasLostChannel) this.#retries?.schedule.next({ hasWorked: true })
     this.#list()
     stream?.close()
   }
@@ -190,6 +223,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
     this.#requestedAt = now()
     this.#listed = [...this.#wanted]
     this.#selected = undefined
+    this.#hasLostChannel = false
     this.#abandoned.clear()
     for (const set of [this.#served, this.#unready]) {
       set.clear()

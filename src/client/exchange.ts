@@ -6,6 +6,7 @@
 
 import { after } from '../util/timer.ts'
 import { abortReason } from './abort.ts'
+import { ReadAhead } from './read-ahead.ts'
 
 const MAX_TEXT_LENGTH = 65_536
 const MAX_TEXT_MS = 1000
@@ -18,7 +19,7 @@ export class Exchange {
   #reason: unknown
   #response: Response | undefined
   /** Acquired by the first read, so that an unread response can be passed on. */
-  #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
+  #reader: ReadAhead | undefined
   #stopTimer = () => {}
 
   /** Sends the request. Resolves when the response headers have arrived. */
@@ -38,10 +39,16 @@ export class Exchange {
     })
   }
 
+  /** Begins to read the body, as the first `read` does otherwise. */
+  readAhead(): void {
+    const body = this.#response?.body
+    if (body) this.#reader ??= new ReadAhead(body.getReader())
+  }
+
   /** The next bytes of the body, or undefined at its end. */
   async read(): Promise<Uint8Array | undefined> {
     try {
-      this.#reader ??= this.#response?.body?.getReader()
+      this.readAhead()
       const bytes = this.#reader ? (await this.#reader.read()).value : await this.#readBuffered()
       this.stopTimer()
       // A body that was cut ends, or fails in a way of its own. The reason of the cut says more.

@@ -10,6 +10,7 @@
 
 import type { AnyEvents, EventMap, Frame, SnapshotFrame, StateResyncRequired } from '../index.ts'
 import { readCursor } from '../protocol/cursor.ts'
+import { bindContext } from '../util/async-context.ts'
 import { check, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -153,13 +154,9 @@ class Gate<Events> {
   #failure: Thrown | undefined
 
   constructor(options: ResyncGateOptions<Events>) {
-    this.#onResync = option(options, 'onResync', 'function')
-    this.#passthrough = option(
-      options,
-      'passthrough',
-      'function',
-      ({ id }: Frame<Events>) => id === undefined,
-    )
+    this.#onResync = bindContext(option(options, 'onResync', 'function'))
+    this.#passthrough =
+      bindContext(option(options, 'passthrough', 'function')) ?? (({ id }) => id === undefined)
     this.#maxHeld = option(options, 'maxHeld', 'number', 1024)
   }
 

@@ -1,6 +1,7 @@
 /** The options of an event stream, and what its callbacks are given. */
 
 import type { AnyEvents, EphemeralOf, EventOf } from '../core/event.ts'
+import { bindContext } from '../util/async-context.ts'
 import { checkSignal, option } from '../util/check.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type SseRetry } from './retry-policy.ts'
@@ -65,7 +66,10 @@ export interface SseOptions {
    * 0 = never. A 404 before the first connection is always final.
    */
   notFoundGraceMs?: number | undefined
-  /** How long to wait for response headers. Default: 10,000 ms; 0 disables the timeout. */
+  /**
+   * How long to wait for response headers. Default: 10,000 ms; 0 disables the timeout. A poll that follows one that timed out gets
+   * up to 70 seconds more, since a proxy may hold it until a slow snapshot has loaded.
+   */
   connectTimeoutMs?: number | undefined
   /**
    * Reconnects after this many milliseconds without data; 0 disables the timeout. Default: derived from the server's
@@ -142,7 +146,7 @@ export const BUS_STREAM_OPTIONS: OptionNames<ConnectBusOptions> = {
 /** Checks what `ConnectBusOptions` adds. Throws `TypeError` naming the option. */
 export function checkBusStreamOptions(options: ConnectBusOptions) {
   return {
-    onEphemeral: option(options, 'onEphemeral', 'function'),
+    onEphemeral: bindContext(option(options, 'onEphemeral', 'function')),
     longPolling: option(options, 'longPolling', 'boolean'),
     limitConnections: option(options, 'limitConnections', 'boolean', true),
   }
@@ -150,7 +154,7 @@ export function checkBusStreamOptions(options: ConnectBusOptions) {
 
 export type StreamOptions = ReturnType<typeof checkStreamOptions>
 
-/** Throws `TypeError` or `RangeError` naming the option. */
+/** Binds the callbacks to the caller's async context. Throws `TypeError` or `RangeError` naming the option. */
 export function checkStreamOptions(options: SseOptions) {
   const ms = (
     name: 'retryMs' | 'maxRetryMs' | 'connectTimeoutMs' | 'idleTimeoutMs' | 'maxRetries',
@@ -171,8 +175,8 @@ export function checkStreamOptions(options: SseOptions) {
     /** Undefined where the heartbeats of the server decide. */
     idleTimeoutMs: options.idleTimeoutMs === undefined ? undefined : ms('idleTimeoutMs', 0) || Infinity,
     maxBufferSize: option(options, 'maxBufferSize', 'number', 33_554_432),
-    onOpen: option(options, 'onOpen', 'function'),
-    onRetry: option(options, 'onRetry', 'function'),
-    onError: option(options, 'onError', 'function'),
+    onOpen: bindContext(option(options, 'onOpen', 'function')),
+    onRetry: bindContext(option(options, 'onRetry', 'function')),
+    onError: bindContext(option(options, 'onError', 'function')),
   }
 }

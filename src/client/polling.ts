@@ -5,13 +5,15 @@
  * also tests the path: if its first bytes arrive before the server has ended it, the next request is a stream again.
  */
 
-import { MIN_POLL_MS } from '../protocol/stream-params.ts'
+import { MAX_PATIENCE_MS, MIN_POLL_MS } from '../protocol/stream-params.ts'
 import type { SseConnection } from './connection.ts'
 
 /** Below the timeouts of common proxies. */
 const LONG_POLL_MS = 20_000
 
 export class Polling {
+  /** See `ConnectionPlan`. It grows with each poll that times out, or a slow snapshot would never arrive. */
+  patienceMs = 0
   readonly isAutomatic: boolean
   #isBuffered: boolean
   /** Nothing but an event is worth waiting for. Until then, the client needs a response to know that it is connected. */
@@ -29,7 +31,10 @@ export class Polling {
   }
 
   learnFrom(connection: SseConnection): void {
-    this.#isUpToDate = connection.pollResult === 'done'
+    this.#isUpToDate = connection.result === 'done'
+    if (this.#isUpToDate) this.patienceMs = 0
+    else if (connection.wasHeldTooLong)
+      this.patienceMs = Math.min(Math.round(3 * connection.ageMs), MAX_PATIENCE_MS)
     if (!this.isAutomatic) return
     if (connection.hasTimedOut) this.#isBuffered = true
     else if (connection.hasStreamed) this.#isBuffered = false

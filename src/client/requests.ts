@@ -94,14 +94,14 @@ export class StreamRequests {
     const init: RequestInit = { ...this.#init, headers: plainHeaders(headers), signal }
     // Such polls share the connections that are left with the page's other requests, which go first.
     if (pollMs === 0) init.priority = 'low'
-    // Not called as a method: the `fetch` of a page refuses that.
-    const fetch = this.#fetch ?? globalThis.fetch
-    return fetch(...this.complete(url, init))
+    return this.dispatch(url, init)
   }
 
-  /** For subclasses: changes a request just before it is sent. */
-  protected complete(url: string, init: RequestInit): [url: string, init: RequestInit] {
-    return [url, init]
+  /** Sends a request. Subclasses may change it first. */
+  protected dispatch(url: string, init: RequestInit): Promise<Response> {
+    // Not called as a method: the `fetch` of a page refuses that.
+    const fetch = this.#fetch ?? globalThis.fetch
+    return fetch(url, init)
   }
 }
 

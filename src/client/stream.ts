@@ -2,7 +2,7 @@
  * One event stream over as many connections as it takes.
  *
  * - *Connecting*: a request waits for its response, or the stream waits before the next request.
- * - *Open*: the body is read, but only while a `next()` waits. What a reader does not take stays with the server, which can
+ * - *Open*: the body is parsed only while a `next()` waits, and read a little ahead of that. What a reader does not take stays with the server, which can
  *   then tell that the reader is slow. A stream that polls is also open between its polls.
  * - *Over*: the server, the reader or too many failures ended the stream. What was read before may still be handed out.
  *
@@ -37,6 +37,8 @@ export interface StreamKind<T> {
   readonly polling?: Polling | undefined
   /** Without it, the stream always has a connection to itself. */
   readonly joinBudget?: typeof joinBudget | undefined
+  /** For a stream that continues the retries of an earlier one. Default: a new policy. */
+  readonly retries?: RetryPolicy
   readonly onEphemeral?: ConnectBusOptions['onEphemeral']
   readonly createReader: ReaderFactory<T>
 }
@@ -67,7 +69,8 @@ export class ResumingStream<T> extends BaseStream<T> {
     super(checked, requests.startCursor, kind.createReader, kind.onEphemeral)
     this.#requests = requests
     this.#kind = kind
-    this.#retries = new RetryPolicy(kind.hasNotFoundGrace ? checked : { ...checked, notFoundGraceMs: 0 })
+    this.#retries =
+      kind.retries ?? new RetryPolicy(kind.hasNotFoundGrace ? checked : { ...checked, notFoundGraceMs: 0 })
     this.#forgetSignal = onAbort(checked.signal, this.close)
     if (this.isOver) return
     this.#forgetBrowser = onBrowserWake((reason) => this.#onBrowserWake(reason))
@@ -120,6 +123,7 @@ export class ResumingStream<T> extends BaseStream<T> {
 
   /** Connects, reads and waits, until the stream is over. */
   async #run(): Promise<void> {
+    let followsHandover = false
     while (!this.isOver) {
       const { allowance } = this.#share
       if (allowance === 'none') {
@@ -128,10 +132,12 @@ export class ResumingStream<T> extends BaseStream<T> {
       }
       const pollMs = allowance === 'stream' ? this.#kind.polling?.waitMs(this.#hasNewRequest) : 0
       this.#hasNewRequest = false
-      const connection = new SseConnection(this.#requests, this.options, {
+      const connection: SseConnection = new SseConnection(this.#requests, this.options, {
         isBus: this.#kind.isBus,
         pollMs,
         expectsOpening: this.#kind.polling?.isAutomatic === true,
+        patienceMs: Math.max(this.#kind.polling?.patienceMs ?? 0, this.reader.patienceMs ?? 0),
+        followsHandover,
         wantsEphemeral: this.onEphemeral !== undefined,
       })
       this.#connection = connection
@@ -139,8 +145,11 @@ export class ResumingStream<T> extends BaseStream<T> {
       if (this.isOver) return
       if (connection.isFinal) return this.end(error)
       this.#kind.polling?.learnFrom(connection)
-      if (connection.isHandedOver) await this.#restAfter(connection)
-      else {
+      followsHandover = connection.isHandedOver && (connection.result !== undefined || connection.hasWorked)
+      if (connection.isHandedOver) {
+        if (connection.result === 'done') this.onUpToDate()
+        await this.#restAfter(connection)
+      } else {
         this.onDisconnected()
         if (connection.wasOpen) this.#retries.schedule.isPathInDoubt = connection.wentSilent
         if (!connection.isReplaced) await this.#pause(connection, error ?? connection.endError)
@@ -171,7 +180,10 @@ export class ResumingStream<T> extends BaseStream<T> {
     const head = { url: connection.url, headers: response.headers }
     this.reader.onResponse?.(head)
     this.onOpened({ ...head, cursor })
-    const parser = new BlockParser(this.#handlerFor(connection), this.options.maxBufferSize)
+    const parser = new BlockParser(
+      this.#handlerFor(connection),
+      this.reader.maxBufferSize ?? this.options.maxBufferSize,
+    )
     while (!connection.hasEnded && !this.isOver) {
       await this.buffer.untilWanted()
       const bytes = await connection.read()
@@ -224,15 +236,15 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.buffer.interrupt()
   }
 
-  async #restAfter({ pollResult, hasWorked, responseMs, pollMs, ageMs }: SseConnection): Promise<void> {
-    if (pollResult || hasWorked) {
+  async #restAfter({ result, hasWorked, responseMs, pollMs, ageMs }: SseConnection): Promise<void> {
+    if (result || hasWorked) {
       this.#retries.schedule.restart()
       this.#retries.schedule.isPathInDoubt = false
     }
-    if (pollResult === 'more' || this.#hasNewRequest) return
+    if (result === 'more' || this.#hasNewRequest) return
     if (this.#share.allowance !== 'poll') {
       // The server takes this long, but a cache in between might respond at once, again and again.
-      if (pollResult && pollMs && ageMs < MIN_POLL_MS) await this.#rest(MIN_POLL_MS - ageMs)
+      if (result && pollMs !== 0 && ageMs < MIN_POLL_MS) await this.#rest(MIN_POLL_MS - ageMs)
       return
     }
     const { minMs, maxMs, responseTimes } = POLL_PAUSE

@@ -21,6 +21,7 @@ import {
   answerTransport,
   type Bytes,
   openTransport,
+  reportGone,
   type SseAnswer,
   SseRequest,
 } from '../web/internal.ts'
@@ -74,7 +75,7 @@ const nodeBytes: Bytes = {
  *
  * Subscribes synchronously, so the next published event is included; a pipelined request subscribes when its turn
  * comes. Resolves when the stream ends for any reason. Rejects only for an invalid option, with a `TypeError` or
- * `RangeError`, leaving the response untouched. Does nothing if the response has already ended.
+ * `RangeError`, leaving the response untouched. Only calls `onClose` if the response has already ended.
  *
  * Takes Node's `req` and `res`, as provided by Express, Koa (with `ctx.respond = false`) and Fastify (after
  * `reply.hijack()`). Headers already set on `res` are preserved. With Fastify, pass `headers: reply.getHeaders()` to
@@ -94,6 +95,7 @@ export function serveSse<Events = AnyEvents>(
     res,
     () => check('bus', bus, 'object'),
     (request) => answerSse(bus, request, options as SseStreamOptions, nodeBytes),
+    () => reportGone(bus, options as SseStreamOptions),
   )
 }
 
@@ -133,18 +135,20 @@ function serve(
   res: NodeResponse,
   checkArguments: () => void,
   answerTo: (request: SseRequest) => SseAnswer | Promise<SseAnswer>,
+  onGone?: () => void,
 ): Promise<void> {
   // An error that is thrown in here rejects. An async function would hold a second promise as long as the stream lasts.
   return new Promise((resolve) => {
     checkArguments()
     checkPair(req, res)
     if (isGone(req, res)) {
+      onGone?.()
       resolve()
       return
     }
     const turn = untilItsTurn(req, res)
     if (turn) {
-      resolve(turn.then(() => serve(req, res, checkArguments, answerTo)))
+      resolve(turn.then(() => serve(req, res, checkArguments, answerTo, onGone)))
       return
     }
     const answer = answerTo(new SseRequest(req, (name) => req.headers[name]))

@@ -7,6 +7,8 @@ import type { Socket } from 'node:net'
 import process from 'node:process'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
+import { hasEndedByShutdown } from '../stream/shutdown.ts'
+import { bindContext } from '../util/async-context.ts'
 import { check } from '../util/check.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
@@ -49,9 +51,11 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
       isComplete = true
     }
     res.on('finish', onFinish)
-    const forgetClient = onDisconnect(req, res, () => {
+    // Abort listeners and the body's `cancel` belong to this request, not to its connection.
+    const onGone = bindContext(() => {
       if (!isComplete) gone.abort()
     })
+    const forgetClient = onDisconnect(req, res, onGone)
     let forgetRequest: (() => void) | undefined
     try {
       const request = requestOf(req, gone.signal)
@@ -116,9 +120,19 @@ async function sendResponse(
   res.flushHeaders()
   discardUnreadBody(req)
   const source = sourceOf(body as ReadableStream)
+  // A stream that fails, as when it gives up on its client, must not wait for that client to read.
+  if (isStream) reader.closed.catch(() => tearSoon(res, gone))
   if (source) await sendSource(source, res, gone)
   else await sendBody(reader, res, gone, isStream)
-  if (!gone.aborted) await endResponse(res, gone, isStream)
+  if (!gone.aborted) await endResponse(res, gone, isStream, hasEndedByShutdown(body as ReadableStream))
+}
+
+function tearSoon(res: ServerResponse, gone: AbortSignal): void {
+  if (!gone.aborted)
+    res.once(
+      'close',
+      after(CLOSE_TIMEOUT_MS, () => tearVisibly(res)),
+    )
 }
 
 async function sendBody(
@@ -172,19 +186,27 @@ async function untilDrained(res: ServerResponse, gone: AbortSignal): Promise<voi
   await new Promise<void>((resolve) => nodeLoop.enter(resolve))
 }
 
-async function endResponse(res: ServerResponse, gone: AbortSignal, isStream: boolean): Promise<void> {
+async function endResponse(
+  res: ServerResponse,
+  gone: AbortSignal,
+  isStream: boolean,
+  isBusClosed: boolean,
+): Promise<void> {
   const { session } = (res as unknown as Http2ServerResponse).stream ?? {}
   const socket = res.socket as (Socket & { server?: Server }) | null
+  const server = socket?.server
   const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => res.destroy()) : () => {}
   const finished = eventOrAbort(res, 'finish', gone)
   res.end()
   await finished
   cancelTimeout()
   if (!isStream) return
-  if (session) session.close()
+  const isServerClosed = server?.listening === false
+  // HTTP/2 has no `Connection: close`: `server.close()` would wait for the client to leave.
+  if (session && (isBusClosed || isServerClosed)) session.close()
   // `server.close()` closes the connections that are idle then, and would wait for seconds for this one. Not by a header ahead of
   // the body: up to Node 24, `fetch` then takes a body that is cut off for complete.
-  else if (socket?.server?.listening === false) socket.end()
+  else if (!session && isServerClosed) socket?.end()
 }
 
 /** Settles with the event, or when the client has gone: the event does not come then. */

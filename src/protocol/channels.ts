@@ -11,8 +11,13 @@ export const CHANNELS_PARAM = 'channels'
 /** In UTF-16 code units. */
 export const MAX_CHANNEL_NAME_LENGTH = 1024
 
-/** One channel of a request. An empty cursor is none. */
-export type ChannelEntry = readonly [name: string, cursor?: string, wantsEphemeral?: boolean]
+/** One channel of a request. An empty cursor is none. `patienceMs` is how long a poll may wait for its resolver or snapshot. */
+export type ChannelEntry = readonly [
+  name: string,
+  cursor?: string,
+  wantsEphemeral?: boolean,
+  patienceMs?: number,
+]
 
 /** The event name of marker blocks. They have no ID, unlike every event of a channel. */
 export const MARKER_EVENT = 'channel'

@@ -31,3 +31,17 @@ export function pollEnd(result: PollResult, openMs: number): string {
 
 /** Matches `pollEnd`. The groups are its arguments. */
 export const POLL_END = /^poll (done|more) (\d+)$/
+
+/** The last comment of a stream that has reached its `maxDurationMs`. `more`: a replay or a snapshot is unfinished. */
+export function handoverEnd(result: PollResult): string {
+  return `handover ${result}`
+}
+
+/** Matches `handoverEnd`. The group is its argument. */
+export const HANDOVER_END = /^handover (done|more)$/
+
+/** How long a channel that is loading may delay a poll in which other channels have events, unless its client asks for more. */
+export const MIN_PATIENCE_MS = 5000
+
+/** The longest that a poll may take to load: ten seconds for a resolver, and a minute for a snapshot. */
+export const MAX_PATIENCE_MS = 70_000

@@ -20,11 +20,12 @@ import type { BusEvent, Frame } from '../core/event.ts'
 import { noSnapshot } from './errors.ts'
 
 export interface StateHandler {
+  /** The state may be older than the connection. The events after it follow, and then `onCaughtUp`. */
   onSnapshot(state: unknown): void
   onEvent(event: BusEvent): void
   /** The state has every event that was there when the connection began. */
   onCaughtUp(): void
-  /** The connection is over, or events are missing. The state is old until `onCaughtUp` or the next snapshot. */
+  /** The connection is over, or events are missing. The state is old until `onCaughtUp`. */
   onOld(): void
   /** The state can no longer follow the stream. */
   onFailure(error: unknown): void

@@ -1,7 +1,7 @@
 /**
  * A state that follows the stream of a bus.
  *
- * - *Connecting*: the state is `initial`, since nothing has come yet.
+ * - *Connecting*: the state is `initial`, or a snapshot that still lacks the events after it.
  * - *Live*: events are applied as they come.
  * - *Reconnecting*: the connection was lost, or events are. The state is an old one until the next connection has brought what is
  *   missing: the events, or the state itself.
@@ -18,6 +18,7 @@ import {
   pinSource,
 } from '../client/internal.ts'
 import type { BusEvent } from '../core/event.ts'
+import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -57,7 +58,7 @@ export interface StateStore<State> {
   readonly status: StoreStatus
   /** Why the store ended. Undefined while it runs, after `close()`, and when the bus has ended. */
   readonly error: unknown
-  /** Resolves when the store is live for the first time. Rejects if it ends before. */
+  /** Resolves when the store is live for the first time: it has a state and the events published before it connected. Rejects if it ends before. */
   readonly ready: Promise<void>
   /** Closes the stream, keeps the current state and stops notifying listeners. */
   readonly close: () => void
@@ -95,6 +96,8 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   readonly #options: StoreOptions<State, Event>
   readonly #subscribers = new Set<{ readonly listener: () => void }>()
   readonly #url: string | URL | Channel
+  /** For the options' callbacks. A listener may open the connection, and a channel's is shared. */
+  readonly #context = captureContext()
   /** Listeners open and close the connection. */
   readonly #connectsOnDemand: boolean = false
   /** Where the next stream starts. */
@@ -142,9 +145,10 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
 
   readonly subscribe = (listener: () => void): (() => void) => {
     // An object of its own, since the same function may subscribe twice.
-    const subscriber = { listener: check('listener', listener, 'function') }
+    const subscriber = { listener: bindContext(check('listener', listener, 'function')) }
     this.#subscribers.add(subscriber)
-    if (this.#connectsOnDemand && !this.#stream && this.#status !== 'closed') this.#connect()
+    if (this.#connectsOnDemand && !this.#stream && this.#status !== 'closed')
+      this.#context(() => this.#connect())
     return () => {
       this.#subscribers.delete(subscriber)
       // Deferred, because React unsubscribes and subscribes again in one step, as in StrictMode.
@@ -159,12 +163,11 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
 
   onSnapshot(state: unknown): void {
     this.#setState(freezeState(state as State))
-    this.#setStatus('live')
   }
 
   onEvent(event: BusEvent): void {
     try {
-      this.#setState(nextState(this.#options as Reducer<State>, this.#state, event))
+      this.#setState(this.#context(nextState<State>, this.#options as Reducer<State>, this.#state, event))
     } catch (error) {
       this.onFailure(error)
     }

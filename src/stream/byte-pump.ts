@@ -7,13 +7,16 @@
  *
  * In each state, a stream whose client takes nothing for `stallTimeoutMs` is cut off. That is judged by what the sink still
  * holds: a small heartbeat to a dead peer is always written without an error.
+ *
+ * A stream with a duration limit finishes with a handover shortly before it, and is cut off when it is reached.
  */
 
 import { after, now } from '../util/timer.ts'
+import { limitDuration } from './max-duration.ts'
 
 /** Why a stream ended. */
 export type EndReason =
-  /** The client has gone. */
+  /** The client has gone, or continues with another request, as after a poll or `maxDurationMs`. */
   | 'disconnected'
   /** The option `signal` aborted. */
   | 'aborted'
@@ -62,10 +65,19 @@ export interface Source {
   onAccepted?(): void
   /** The chunk for an idle stream; may be empty. */
   heartbeat(): Uint8Array
+  /** The last chunk of a stream that reaches its duration limit; may be empty. */
+  handover?(): Uint8Array
   /** Nothing more is asked of the source. Its client may still have to take what was written. */
   onFinishing(): void
   /** The stream is closed: the source frees what it holds. */
   onClosed(reason: EndReason): void
+}
+
+/** How long a stream may stay open. Both may be `Infinity`. */
+export interface DurationLimits {
+  readonly maxDurationMs: number
+  /** Applies after `onUnobserved`. */
+  readonly unobservedDurationMs: number
 }
 
 /** How many times within `stallTimeoutMs` a pump looks whether its client is stuck. */
@@ -77,6 +89,7 @@ export class BytePump {
   readonly #source: Source
   readonly #heartbeatMs: number
   #stallTimeoutMs: number
+  readonly #limits: DurationLimits | undefined
   #sink: Sink | undefined
   #isReady = false
   /** The source has nothing, and will wake this. */
@@ -92,12 +105,15 @@ export class BytePump {
   #lastTakenAt = 0
   #takenBytes = 0
   #cancelTimer: (() => void) | undefined
+  #isHandoverDue = false
+  #cancelDuration: (() => void) | undefined
 
   /**
    * An idle stream gets a heartbeat every `heartbeatMs`. A client may take nothing for `stallTimeoutMs` while there is something
    * for it. Both may be `Infinity`.
    */
-  constructor(source: Source, heartbeatMs: number, stallTimeoutMs: number) {
+  constructor(source: Source, heartbeatMs: number, stallTimeoutMs: number, limits?: DurationLimits) {
+    this.#limits = limits
     this.#source = source
     this.#heartbeatMs = heartbeatMs
     this.#stallTimeoutMs = stallTimeoutMs
@@ -117,6 +133,7 @@ export class BytePump {
       sink.onClosed(this.#endReason)
       return
     }
+    this.#limitDuration(this.#limits?.maxDurationMs)
     const opening = this.#source.opening()
     if (opening.length > 0) this.#write(opening)
     // Nothing was written, but a sink that never asks for the first chunk is stuck all the same.
@@ -140,12 +157,18 @@ export class BytePump {
     this.#run()
   }
 
+  /** The sink may never learn that its client has gone. Only a client that returns after a handover is known to be there. */
+  onUnobserved(): void {
+    this.#limitDuration(this.#limits?.unobservedDurationMs)
+  }
+
   /** Everything was delivered, or the client has gone. */
   onClosed(reason: EndReason = 'disconnected'): void {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#endReason ??= reason
     this.#cancelTimer?.()
+    this.#cancelDuration?.()
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }
@@ -177,6 +200,15 @@ export class BytePump {
     this.#expectProgress()
   }
 
+  #limitDuration(ms = Infinity): void {
+    if (ms === Infinity || this.#isClosed) return
+    const onHandover = () => {
+      this.#isHandoverDue = true
+      this.wake()
+    }
+    this.#cancelDuration ??= limitDuration(ms, onHandover, () => this.abort('disconnected'))
+  }
+
   #run(): void {
     while (this.#isReady && !this.#isWaiting && !this.#endReason) {
       const chunk = this.#next()
@@ -190,7 +222,9 @@ export class BytePump {
 
   #next(): ReturnType<Source['next']> {
     try {
-      return this.#source.next()
+      if (!this.#isHandoverDue) return this.#source.next()
+      this.finish('disconnected', this.#source.handover?.())
+      return undefined
     } catch {
       // The bus's backend failed. The client comes back with the cursor of what was written.
       return 'error'

@@ -100,6 +100,11 @@ export function answerSse(
   }
 }
 
+/** For a request whose client has left before it could be served. */
+export function reportGone(bus: BusLike, options: SseStreamOptions): void {
+  callUser(bus, options?.onClose, { reason: 'disconnected', frames: 0, bytes: 0, lastId: undefined })
+}
+
 /** A cursor, even an invalid one, takes the place of `from`. */
 export function subscribeOptionsOf(
   { cursor, invalid }: StreamClient,
@@ -140,12 +145,13 @@ export function answerTransport(
 export function headAnswer(
   { method }: { readonly method?: string | undefined },
   headers: Headers,
+  allowedHeaders = 'last-event-id',
 ): SseAnswer {
   if (method === 'HEAD') return { status: 200, headers }
   const allowed = 'access-control-allow-headers'
   headers.delete('content-type')
   headers.set('allow', 'GET, HEAD, POST, OPTIONS')
-  if (!headers.has(allowed)) headers.set(allowed, 'last-event-id')
+  if (!headers.has(allowed)) headers.set(allowed, allowedHeaders)
   return { status: 204, headers }
 }
 

@@ -4,9 +4,10 @@
  */
 
 import { utf8 } from '../core/encoding-cache.ts'
-import type { BytePump, Sink } from '../stream/byte-pump.ts'
+import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { LoopShare } from '../stream/loop-share.ts'
+import { markEndedByShutdown } from '../stream/shutdown.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
@@ -31,11 +32,26 @@ export function responseBody(
     return undefined
   }
   const source = new BodySource(pump, signal)
-  return new ReadableStream(source, { highWaterMark: 0 })
+  source.body = new ReadableStream(source, { highWaterMark: 0 })
+  return source.body
+}
+
+/**
+ * Tells the pump if the host pipes the body without a signal. h3 1 does that, into a sink that ignores a closed socket, and its
+ * requests never abort: nothing else would end the stream of a client that has gone.
+ */
+export function watchForUnobservedPipe(body: ReadableStream<Uint8Array>, pump: BytePump): void {
+  const { pipeTo } = body
+  body.pipeTo = (destination, options) => {
+    if (!options?.signal) pump.onUnobserved()
+    return pipeTo.call(body, destination, options)
+  }
 }
 
 /** The source of a `ReadableStream`, which is the sink of a pump. */
 class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
+  /** Set once it is constructed. */
+  body: ReadableStream<Uint8Array> | undefined
   readonly #pump: BytePump
   readonly #signal: AbortSignal | undefined
   #controller!: ReadableStreamDefaultController<Uint8Array>
@@ -108,8 +124,9 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     }
   }
 
-  onClosed(): void {
+  onClosed(reason: EndReason): void {
     this.#forgetSignal?.()
+    if (reason === 'closed' && this.body) markEndedByShutdown(this.body)
   }
 
   get #isTaken(): boolean {

@@ -1,6 +1,7 @@
 /** The options of a channel endpoint, and of one of its channels. */
 
 import type { AnyEvents, BusLike } from '../index.ts'
+import { captureContext } from '../util/async-context.ts'
 import { check, option, rejectOptions } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
@@ -37,7 +38,7 @@ type Resolution = ChannelSource<any> | undefined | null | false
 export interface ServeChannelsOptions
   extends Pick<
     SseStreamOptions,
-    'headers' | 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'closeTimeoutMs'
+    'headers' | 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'maxDurationMs' | 'closeTimeoutMs'
   > {
   /** Maximum channels per connection. Default: 1,000. A request for more gets a 400. */
   maxChannels?: number | undefined
@@ -55,6 +56,7 @@ const ENDPOINT_OPTIONS: OptionNames<ServeChannelsOptions> = {
   heartbeatMs: true,
   retryMs: true,
   stallTimeoutMs: true,
+  maxDurationMs: true,
   closeTimeoutMs: true,
   maxChannels: true,
   signal: true,
@@ -91,7 +93,7 @@ export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOp
   const { settings, headers } = checkServerOptions(options)
   const maxChannels = option(options, 'maxChannels', 'number', 1000)
   const onError = option(options, 'onError', 'function')
-  return { endpoint: { resolve, settings, maxChannels, onError }, headers }
+  return { endpoint: { resolve, settings, maxChannels, onError, context: captureContext() }, headers }
 }
 
 /** Shared by channels without options. Every delivery reads its settings, and these stay in the CPU's cache. */

@@ -33,7 +33,9 @@ export function answerChannels(
   bytes: Bytes,
 ): SseAnswer | Promise<SseAnswer> {
   const { endpoint, headers } = checkEndpoint(resolve, options)
-  if (request.method === 'HEAD' || request.method === 'OPTIONS') return headAnswer(request, headers)
+  if (request.method === 'HEAD' || request.method === 'OPTIONS') {
+    return headAnswer(request, headers, 'last-event-id, content-type')
+  }
 
   const refuse = ({ status, code, message }: BadRequest): SseAnswer => {
     headers.set('content-type', 'application/json')
@@ -99,7 +101,12 @@ function parseEntries(list: string | null, maxChannels: number): readonly Channe
 
 function isEntry(entry: unknown): boolean {
   if (!Array.isArray(entry)) return false
-  const [name, cursor = '', wantsEphemeral = false] = entry
+  const [name, cursor = '', wantsEphemeral = false, patienceMs = 0] = entry
   const isName = typeof name === 'string' && name.length > 0 && name.length <= MAX_CHANNEL_NAME_LENGTH
-  return isName && typeof cursor === 'string' && typeof wantsEphemeral === 'boolean'
+  return (
+    isName &&
+    typeof cursor === 'string' &&
+    typeof wantsEphemeral === 'boolean' &&
+    typeof patienceMs === 'number'
+  )
 }

@@ -5,30 +5,31 @@
 
 import type { BusLike } from '../index.ts'
 import { type ChannelEntry, type ChannelMarker, markerBlock } from '../protocol/channels.ts'
+import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../protocol/stream-params.ts'
 import type { EndReason } from '../stream/byte-pump.ts'
 import { callSafely } from '../util/call-safely.ts'
-import { checkBus, isThenable } from '../util/check.ts'
-import { after } from '../util/timer.ts'
 import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
 import { callUser } from './call-user.ts'
 import { type ChannelEndpoint, type ChannelSource, checkSource } from './channel-options.ts'
 import { type Bytes, controlBlock, errorFrame } from './encoder.ts'
 import { EventStream, type Outlet } from './event-stream.ts'
+import { Load, type LoadBudget } from './load-budget.ts'
 import { readClientCursor } from './request.ts'
-
-const RESOLVE_TIMEOUT_MS = 10_000
+import { Resolution, type ResolutionHandler } from './resolution.ts'
 
 /** The multiplexer, as its channels see it. */
 export interface ChannelHost {
   readonly endpoint: ChannelEndpoint
   readonly bytes: Bytes
   readonly isPoll: boolean
+  readonly budget: LoadBudget
+  readonly startedAt: number
   /** The channel has something to write. */
   schedule(channel: Channel): void
   onChannelEnded(reason: EndReason): void
 }
 
-export class Channel implements Outlet {
+export class Channel implements Outlet, ResolutionHandler {
   readonly position: number
   bytes = 0
   isFinishing = false
@@ -44,7 +45,9 @@ export class Channel implements Outlet {
   #prelude: Uint8Array[] | undefined
   #isFiltered = false
   #isCursorDue = false
-  #cancelTimeout: (() => void) | undefined
+  /** Until the channel is opened. */
+  #resolution: Resolution | undefined
+  #load: Load | undefined
 
   constructor(host: ChannelHost, position: number, entry: ChannelEntry) {
     this.#host = host
@@ -57,21 +60,28 @@ export class Channel implements Outlet {
     return this.stream?.isPending ?? !this.isFinishing
   }
 
-  /** Asks the resolver. Subscribes synchronously if nothing is a promise. Never rejects. */
-  async resolve(): Promise<void> {
-    try {
-      const resolution = this.#host.endpoint.resolve(this.#entry[0])
-      const source = isThenable(resolution) ? await this.#limited(resolution) : resolution
-      if (source === undefined || source === null || source === false) return this.#end('error', 'refused')
-      if (source.bus === undefined) throw new TypeError('the resolver must return { bus } or undefined')
-      const bus = isThenable(source.bus) ? await this.#limited(source.bus) : source.bus
-      if (!this.isFinishing) this.#open(checkBus(bus), source)
-    } catch (error) {
-      this.fail(error)
-    } finally {
-      this.#cancelTimeout?.()
-      this.#cancelTimeout = undefined
-    }
+  /** Whether the client has all that it asked for, apart from live events. */
+  get isUpToDate(): boolean {
+    return !this.#prelude && (this.stream?.isUpToDate ?? this.isFinishing)
+  }
+
+  /** When a poll stops waiting for this channel. Only resolvers and snapshots get more time: a replay may wait forever. */
+  get overdueAt(): number {
+    const [, , , patienceMs = 0] = this.#entry
+    const askedMs = (this.stream?.needsSnapshot ?? true) ? Math.min(patienceMs, MAX_PATIENCE_MS) : 0
+    return (this.#load?.waitingSince ?? this.#host.startedAt) + Math.max(MIN_PATIENCE_MS, askedMs)
+  }
+
+  /** Asks the resolver. Subscribes synchronously if nothing is a promise. */
+  resolve(): void {
+    const { resolve, context } = this.#host.endpoint
+    this.#resolution = new Resolution(context, this)
+    this.#resolution.start(resolve, this.#entry[0])
+  }
+
+  /** See `EventStream`. */
+  lastCursorUpdate(): string {
+    return (this.#prelude ? undefined : this.stream?.lastCursorUpdate()) ?? ''
   }
 
   /** The next chunk, or undefined until the channel schedules itself again. */
@@ -101,9 +111,14 @@ export class Channel implements Outlet {
     this.#end(reason, 'end')
   }
 
+  refuse(): void {
+    this.#end('error', 'refused')
+  }
+
   fail(error: unknown): void {
     this.#end('error', 'failed')
-    callSafely(() => this.#host.endpoint.onError?.(error, this.#entry[0]))
+    const { onError, context } = this.#host.endpoint
+    if (onError) callSafely(() => context(onError, error, this.#entry[0]))
   }
 
   /** Releases everything, and writes nothing more. */
@@ -111,22 +126,15 @@ export class Channel implements Outlet {
     const { stream } = this
     this.isFinishing = true
     this.stream = undefined
-    this.#cancelTimeout?.()
+    this.#resolution?.cancel(reason)
+    this.#resolution = undefined
     stream?.onClosed(reason)
   }
 
-  #limited<T>(promise: PromiseLike<T>): PromiseLike<T> {
-    if (this.isFinishing) return promise
-    this.#cancelTimeout ??= after(RESOLVE_TIMEOUT_MS, () => {
-      const error = new Error(`the resolver took more than ${RESOLVE_TIMEOUT_MS} ms`)
-      this.fail(Object.assign(error, { code: 'resolver_timeout' }))
-    })
-    return promise
-  }
-
-  #open(bus: BusLike, source: ChannelSource): void {
+  open(bus: BusLike, source: ChannelSource): void {
+    this.#resolution = undefined
     const [, cursor, wantsEphemeral = false] = this.#entry
-    const { endpoint, bytes, isPoll } = this.#host
+    const { endpoint, bytes, isPoll, budget } = this.#host
     const settings = checkSource(source, endpoint.settings)
     // The spread comes last, so that all clients share a hidden class: see `checkSettings`.
     const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
@@ -144,7 +152,9 @@ export class Channel implements Outlet {
         const options = subscribeOptionsOf(client, source)
         // Bound, since a closure would keep this scope alive as long as the channel.
         const wake = this.wake.bind(this)
-        this.#start(new EventStream(bus, options, client, settings, bytes, () => this, wake))
+        const load = new Load(budget, wake)
+        this.#load = load
+        this.#start(new EventStream(bus, options, client, settings, bytes, () => this, { wake, load }))
       }
     } catch (error) {
       if ((error as { code?: unknown } | null)?.code !== LIMIT.code) throw error
@@ -154,8 +164,11 @@ export class Channel implements Outlet {
 
   #start(stream: EventStream<Channel>): void {
     this.stream = stream
-    this.#write(this.#host.bytes.encode(markerBlock('open')))
-    this.#write(stream.opening())
+    const { bytes } = this.#host
+    const marker = bytes.encode(markerBlock('open'))
+    const opening = stream.opening()
+    // One chunk: a handover between the two would leave the channel open without a cursor.
+    this.#write(bytes.join([marker, opening], marker.length + opening.length))
     stream.onOpened()
   }
 

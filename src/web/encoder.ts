@@ -1,6 +1,6 @@
 /**
- * Frames as bytes of an event stream. The bytes of an event are kept with it: it is encoded once for each format and epoch,
- * however many streams carry it.
+ * Frames as bytes of an event stream. The bytes of an event are kept with it: it is encoded once for each built-in format and
+ * epoch, however many streams carry it.
  */
 
 import type { BusHooks } from '../core/bus-hooks.ts'
@@ -27,6 +27,7 @@ export interface EncodedFrame {
   readonly lastId: number | undefined
   /** JSON cannot carry the event, or the format threw. The bytes say that it is missing. */
   readonly isLost?: boolean
+  readonly completesReplay?: boolean
 }
 
 /** How a runtime makes bytes. */
@@ -42,13 +43,9 @@ interface Encoding {
   /** See `formOf`. */
   readonly form: number
   readonly epoch: string
-  /** Null if the format leaves the event out. */
   readonly encoded: EncodedFrame | null
   readonly next: Encoding | undefined
 }
-
-/** Encodings by the `format` functions of users. Held weakly: a handler may make a new `format` for each request. */
-type CustomEncodings = WeakMap<object, Encoding>
 
 export class FrameEncoder {
   /** For reports: what `format` throws, and which events JSON cannot carry. */
@@ -56,6 +53,11 @@ export class FrameEncoder {
   readonly #settings: StreamSettings
   readonly #bytes: Bytes
   readonly #form: number
+  /**
+   * Whether other streams may use the same bytes. The result of a `format` may depend on the user of its async context. There may
+   * be a `view` per user, and the ring would retain a copy of each event for each one.
+   */
+  readonly #isShared: boolean
   /** The last result of `viewEpoch`. */
   #hashed: { readonly epoch: string; readonly hash: string } | undefined
 
@@ -64,6 +66,7 @@ export class FrameEncoder {
     this.#settings = settings
     this.#bytes = bytes
     this.#form = formOf(settings)
+    this.#isShared = settings.format === undefined && settings.view === undefined
   }
 
   /** An event, or null if the format leaves it out. */
@@ -135,42 +138,30 @@ export class FrameEncoder {
   }
 
   #textOf(frame: Frame, cache: EncodingCache, epoch?: string): string | undefined {
-    const { format, data, event, cursor } = this.#settings
-    return format ? format(frame) : frameBlock(frame, cache, { epoch, data, event, omitsId: !cursor })
+    const { format, context, data, event, cursor } = this.#settings
+    return format
+      ? context(format, frame)
+      : frameBlock(frame, cache, { epoch, data, event, omitsId: !cursor })
   }
 
   /** `cache` is that of the frame whose JSON is in the text, if there is one. */
   #encode(text: string, cache: EncodingCache | undefined): Uint8Array {
-    const { view, format, data } = this.#settings
-    if (view !== undefined) return this.#bytes.encode(text)
+    if (!this.#isShared) return this.#bytes.encode(text)
     const bytes = this.#bytes.encodeUnpooled(text)
-    if (cache && !format) cacheBlock(cache, text, bytes, data)
+    if (cache) cacheBlock(cache, text, bytes, this.#settings.data)
     return bytes
   }
 
   #find(cache: EncodingCache, epoch: string): Encoding | undefined {
-    if (this.#settings.view !== undefined) return undefined
-    let encoding = this.#encodingsOf(cache)
+    if (!this.#isShared) return undefined
+    let encoding = cache.encodings as Encoding | undefined
     while (encoding && (encoding.form !== this.#form || encoding.epoch !== epoch)) encoding = encoding.next
     return encoding
   }
 
   #store(cache: EncodingCache, epoch: string, encoded: EncodedFrame | null): EncodedFrame | null {
-    const { view, format } = this.#settings
-    // There may be a view per user, and the ring would retain a copy of each event for each one. The JSON is still shared.
-    if (view !== undefined) return encoded
-    const encoding = { form: this.#form, epoch, encoded, next: this.#encodingsOf(cache) }
-    if (format) {
-      const custom = (cache.customEncodings ?? new WeakMap()) as CustomEncodings
-      cache.customEncodings = custom.set(format, encoding)
-    } else cache.encodings = encoding
+    if (this.#isShared) cache.encodings = { form: this.#form, epoch, encoded, next: cache.encodings }
     return encoded
-  }
-
-  #encodingsOf({ encodings, customEncodings }: EncodingCache): Encoding | undefined {
-    const { format } = this.#settings
-    if (format) return (customEncodings as CustomEncodings | undefined)?.get(format)
-    return encodings as Encoding | undefined
   }
 
   #epochInId(epoch: string): string | undefined {

@@ -11,12 +11,13 @@
  * snapshot that it needs: if the connection broke between the two, the client would never get the snapshot.
  */
 
-import { hooksOf, reserveSlot } from '../core/bus-hooks.ts'
+import { hooksOf, isDurable, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import { replayComplete } from '../core/replay.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
+import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -25,8 +26,15 @@ import { callUser } from './call-user.ts'
 import { type Bytes, type EncodedFrame, errorFrame, FrameEncoder } from './encoder.ts'
 import { EphemeralBuffer } from './ephemeral-buffer.ts'
 import { joined } from './join.ts'
+import type { Load, LoadKind } from './load-budget.ts'
 import { OpenStreams } from './open-streams.ts'
-import { HEARTBEAT, type StreamSettings } from './options.ts'
+import {
+  commentBlock,
+  HEARTBEAT,
+  type StreamClosed,
+  type StreamOpened,
+  type StreamSettings,
+} from './options.ts'
 import type { PollProgress } from './poll.ts'
 import type { StreamClient } from './request.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
@@ -38,6 +46,13 @@ const MAX_POLL_BYTES = 2 ** 20
 
 /** What takes the chunks of a stream: the pump of its response, or one channel of a response. */
 export type Outlet = Pick<BytePump, 'bytes' | 'isFinishing' | 'wake' | 'finish' | 'abort'>
+
+/** What a stream gets that shares its response with others. */
+export interface SharedResponse {
+  /** Replaces the deferred `pump.wake`, so it may be called within a publish or within `next`. */
+  readonly wake: () => void
+  readonly load: Load
+}
 
 export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   readonly pump: Pump
@@ -55,6 +70,8 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   readonly #snapshotReader: SnapshotReader | undefined
   /** Only for a client that asked for ephemeral events. */
   readonly #ephemeral: EphemeralBuffer | undefined
+  /** Only for a stream that shares its response, and whose snapshots or replays take memory of their own. */
+  readonly #load: Load | undefined
   /** The position at which the subscription began. */
   readonly #startId: number
   /** The last id that was written. */
@@ -74,9 +91,6 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
 
   /**
    * Subscribes as `subscribeOptions` say, and throws what `subscribe` throws. The stream begins with `pump.start`.
-   *
-   * `wakeDirectly` is for an outlet that defers its own work. It replaces the deferred `pump.wake`, so it may be called within a
-   * publish or within `next`.
    */
   constructor(
     bus: BusLike,
@@ -85,13 +99,13 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     settings: StreamSettings,
     bytes: Bytes,
     createPump: (stream: Source & PollProgress) => Pump,
-    wakeDirectly?: () => void,
+    shared?: SharedResponse,
   ) {
     OpenStreams.checkLimit(bus)
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
     // An event calls back within its `publish`, which is not to wait for formats and sockets.
     const wake = () => this.pump.wake()
-    const onReady = wakeDirectly ?? (() => runSoon(wake))
+    const onReady = shared?.wake ?? (() => runSoon(wake))
     // A format may redact events, and knows nothing of these.
     if (client.wantsEphemeral && !settings.format && settings.data === 'envelope') {
       this.#ephemeral = new EphemeralBuffer()
@@ -103,10 +117,18 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     if (settings.snapshot) {
       // A format may leave out events, and a client whose view has changed may be past a recent snapshot.
       const freshness = settings.format || settings.view !== undefined ? 'current' : 'recent'
-      this.#snapshotReader = new SnapshotReader(bus, options, settings.snapshot, freshness, onReady)
+      this.#snapshotReader = new SnapshotReader(
+        bus,
+        options,
+        settings.snapshot,
+        freshness,
+        settings.context,
+        onReady,
+      )
     }
     this.#reader = this.#snapshotReader ?? new SubscriptionReader(bus.subscribe(options), onReady)
     this.#bus = bus
+    this.#load = settings.snapshot || isDurable(bus) ? shared?.load : undefined
     const hooks = hooksOf(bus, this.#reader.subscription)
     this.#streams = OpenStreams.of(bus, hooks)
     this.#settings = settings
@@ -125,7 +147,16 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   }
 
   get isPending(): boolean {
-    return !this.isFull && (this.#replay !== undefined || this.#snapshotReader?.needsSnapshot === true)
+    return !this.isFull && !this.#load?.isQueued && !this.isUpToDate
+  }
+
+  /** The client needs no snapshot, and has the end of its replay. */
+  get isUpToDate(): boolean {
+    return this.#replay === undefined && !this.needsSnapshot && !this.#upcoming?.completesReplay
+  }
+
+  get needsSnapshot(): boolean {
+    return this.#snapshotReader?.needsSnapshot === true
   }
 
   get isFull(): boolean {
@@ -150,10 +181,10 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   }
 
   onOpened(): void {
-    const { signal, onOpen } = this.#settings
+    const { signal, onOpen, context } = this.#settings
     const { cursor } = this.#client
     if (signal) this.#forgetSignal = onAbort(signal, () => this.#onAbort())
-    callUser(this.#bus, onOpen, { cursor, resumed: cursor !== undefined })
+    context(callUser<StreamOpened>, this.#bus, onOpen, { cursor, resumed: cursor !== undefined })
   }
 
   next(): Uint8Array | EndReason | undefined {
@@ -177,13 +208,24 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
 
   heartbeat(): Uint8Array {
     const { heartbeatEvent, heartbeatMs } = this.#settings
-    const { position, epoch } = this.#reader.subscription
     let text = ''
     if (heartbeatMs < Infinity) text = heartbeatEvent ? `event: ${heartbeatEvent}\ndata: {}\n\n` : HEARTBEAT
-    // Events that were filtered move the cursor, too. Otherwise the client's would leave the ring at some time.
-    const mayMove = !this.#snapshotReader?.needsSnapshot && !this.isFull
-    if (mayMove && position > (this.#lastId ?? this.#startId)) text += this.#cursorBlock(position, epoch)
-    return this.#bytes.encode(text)
+    return this.#bytes.encode(text + this.#cursorUpdate())
+  }
+
+  handover(end: (result: PollResult) => string = handoverEnd): Uint8Array {
+    const cursor = this.lastCursorUpdate()
+    const { cursor: writesIds } = this.#settings
+    const hasCursor = this.#lastId !== undefined || this.#client.cursor !== undefined
+    // A client that cannot resume may miss events, so its reader has to see a disconnect.
+    const canResume = writesIds && (hasCursor || this.#snapshotReader !== undefined)
+    return this.#bytes.encode(canResume ? cursor + commentBlock(end(this.isUpToDate ? 'done' : 'more')) : '')
+  }
+
+  /** A cursor block for a stream that is about to end, unless the client still lacks a frame before that position. */
+  lastCursorUpdate(): string {
+    if (!this.#settings.filter && !this.#settings.format) return ''
+    return !this.isUpToDate || this.#peek() || this.#load?.isQueued ? '' : this.#cursorUpdate()
   }
 
   /** The response keeps its place among the subscribers until the client has taken it. */
@@ -203,11 +245,13 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   onClosed(reason: EndReason): void {
     this.#reader.close()
     void this.#slotHolder?.return()
+    this.#load?.release()
     this.#streams.delete(this)
     this.#forgetSignal?.()
     this.#cancelDeadline?.()
     const closed = { reason, frames: this.#frameCount, bytes: this.pump.bytes, lastId: this.#lastId }
-    callUser(this.#bus, this.#settings.onClose, closed)
+    const { onClose, context } = this.#settings
+    context(callUser<StreamClosed>, this.#bus, onClose, closed)
   }
 
   /** See `OpenStreams`. */
@@ -246,6 +290,13 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     return text + this.#cursorBlock(this.#startId, this.#reader.subscription.epoch)
   }
 
+  /** Moves the cursor past filtered events. Otherwise the client's would leave the ring at some time. */
+  #cursorUpdate(): string {
+    const { position, epoch } = this.#reader.subscription
+    const mayMove = !this.needsSnapshot && !this.isFull && !this.#load?.isQueued
+    return mayMove && position > (this.#lastId ?? this.#startId) ? this.#cursorBlock(position, epoch) : ''
+  }
+
   /** A cursor block, if the stream has such blocks. */
   #cursorBlock(id: number, epoch: string): string {
     const block = this.#encoder.cursor(id, epoch)
@@ -256,12 +307,39 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   /** The next frame that has something to write, if it is there. */
   #peek(): EncodedFrame | null {
     while (!this.#upcoming) {
-      const frame = this.#reader.next() ?? this.#closingFrame()
+      const frame = this.#load ? this.#readWithin(this.#load) : this.#read()
       if (!frame) break
       this.hasNews ||= frame.type !== 'replay_complete'
       this.#upcoming = frame.id === undefined ? this.#encodeControl(frame) : this.#encodeEvent(frame)
     }
     return this.#upcoming
+  }
+
+  #read(): Frame | undefined {
+    return this.#reader.next() ?? this.#closingFrame()
+  }
+
+  /** Reading is what starts a load, so a read that may start one waits for room in the budget. */
+  #readWithin(load: Load): Frame | undefined {
+    const kind = this.#nextLoad()
+    if (!kind) load.release()
+    else if (!load.acquire(kind)) return undefined
+    const frame = this.#read()
+    if (frame) load.onArrived()
+    // A filter may have dropped the rest of a replay.
+    else if (!this.#nextLoad()) load.release()
+    else load.onWaiting()
+    return frame
+  }
+
+  /** What the next read loads, or takes from an earlier load. */
+  #nextLoad(): LoadKind | undefined {
+    if (this.needsSnapshot) return 'snapshot'
+    const { subscription } = this.#reader
+    if (!subscription.isReplaying)
+      return subscription.isBehind && subscription.queued === 0 ? 'replay' : undefined
+    const isAtHead = subscription.position === this.#bus.lastEventId && subscription.epoch === this.#bus.epoch
+    return isAtHead ? undefined : 'replay'
   }
 
   /** Ephemeral events come last, so that they never delay the others. */
@@ -300,8 +378,8 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
         }
         this.#replay = undefined
         // No event of the replay wrote an id. Without a cursor block, the client would ask for the same replay again.
-        if (!replay?.hasWrittenId) return this.#encodeText(frame, { id: position, epoch })
-        break
+        const encoded = this.#encodeText(frame, replay?.hasWrittenId ? undefined : { id: position, epoch })
+        return encoded && { completesReplay: true, ...encoded }
       }
       case 'snapshot':
         return this.#encodeSnapshot(this.#snapshotReader as SnapshotReader)
@@ -322,7 +400,9 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     this.#replay = replay
     this.#streams.makeRoomFor(this)
     try {
-      const encoded = this.#encoder.snapshot(snapshots.handOut())
+      const snapshot = snapshots.handOut()
+      this.#load?.onSnapshot(snapshot.length)
+      const encoded = this.#encoder.snapshot(snapshot)
       replay.hasWrittenId = encoded?.lastId !== undefined
       return encoded
     } catch (error) {

@@ -9,7 +9,7 @@ import type { AnyEvents, BusLike } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { check, wrongType } from '../util/check.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
-import { responseBody, webBytes } from './body.ts'
+import { responseBody, watchForUnobservedPipe, webBytes } from './body.ts'
 import type { ChannelResolver, ServeChannelsOptions } from './channel-options.ts'
 import { answerChannels } from './channel-request.ts'
 import type { SseStreamOptions } from './options.ts'
@@ -69,13 +69,13 @@ export function sseTransport(
 ): { transport: TransportStream; response: Response } {
   sseRequestOf(request)
   const open = openTransport(options, webBytes)
-  const answer = answerTransport(request, open)
-  const body = answer.stream && responseBody(answer.stream, request)
-  return { transport: open.transport, response: new Response(body, answer) }
+  return { transport: open.transport, response: responseOf(answerTransport(request, open), request) }
 }
 
 function responseOf(answer: SseAnswer, request: Request): Response {
-  const body = answer.stream ? responseBody(answer.stream, request) : (answer.body as BodyInit | undefined)
+  if (!answer.stream) return new Response(answer.body as BodyInit | undefined, answer)
+  const body = responseBody(answer.stream, request)
+  if (body) watchForUnobservedPipe(body, answer.stream)
   return new Response(body, answer)
 }
 

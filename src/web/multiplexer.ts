@@ -1,6 +1,7 @@
 /** Merges channels into one response. They take turns, a chunk each, so that a flooded channel delays no other. */
 
 import { type ChannelEntry, markerBlock } from '../protocol/channels.ts'
+import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -10,8 +11,12 @@ import type { ChannelEndpoint } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
 import { CHUNK_BYTES } from './event-stream.ts'
 import { createJoiner } from './join.ts'
-import { HEARTBEAT } from './options.ts'
+import { LOAD_BUDGET_BYTES, LoadBudget } from './load-budget.ts'
+import { commentBlock, HEARTBEAT } from './options.ts'
 import { CURSOR_MS, createPump, type PollProgress } from './poll.ts'
+
+/** A poll that has something for its client begins no more loads after this long, since a proxy may hold all of it. */
+const POLL_LOADING_MS = 2000
 
 /** The block that selects each position. Shared, so that clients with the same channels also share joined chunks. */
 const selectors: Uint8Array[] = []
@@ -24,6 +29,8 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   readonly endpoint: ChannelEndpoint
   readonly bytes: Bytes
   readonly isPoll: boolean
+  readonly budget = new LoadBudget()
+  readonly startedAt = now()
   readonly #channels: readonly Channel[]
   /** The channels that may have something to write, linked in the order of their turns. */
   #first: Channel | undefined
@@ -59,11 +66,21 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   }
 
   get isFull(): boolean {
-    return this.#channels.some(({ stream }) => stream?.isFull)
+    return this.budget.hasQueue || this.#channels.some(({ stream }) => stream?.isFull)
   }
 
-  failPending(error: Error): void {
-    for (const channel of this.#channels) if (channel.isPending) channel.fail(error)
+  failOverdue(): number {
+    const time = now()
+    let nextAt = Infinity
+    for (const channel of this.#channels) {
+      if (!channel.isPending) continue
+      if (channel.overdueAt > time) nextAt = Math.min(nextAt, channel.overdueAt)
+      else {
+        const error = new Error('the channel held up a poll in which other channels have events')
+        channel.fail(Object.assign(error, { code: 'resolver_timeout' }))
+      }
+    }
+    return nextAt - time
   }
 
   opening(): Uint8Array {
@@ -73,13 +90,14 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   onOpened(): void {
     this.#forgetSignal = onAbort(this.endpoint.settings.signal, () => this.pump.finish('aborted'))
     for (const channel of this.#channels) {
-      if (!channel.isFinishing) void channel.resolve()
+      if (!channel.isFinishing) channel.resolve()
     }
   }
 
   next(): Uint8Array | EndReason | undefined {
     // Not left to the heartbeat: while one channel is busy, there is none.
     if (now() - this.#cursorsRefreshedAt >= CURSOR_MS) this.#refreshCursors()
+    if (this.isPoll && this.#hasLoadedEnough) this.budget.close()
     const chunks: Uint8Array[] = []
     let size = 0
     while (size < CHUNK_BYTES && this.#first) {
@@ -108,11 +126,22 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     return this.bytes.encode(this.endpoint.settings.heartbeatMs < Infinity ? HEARTBEAT : '')
   }
 
+  handover(end: (result: PollResult) => string = handoverEnd): Uint8Array {
+    let text = ''
+    for (const channel of this.#channels) {
+      const cursor = channel.lastCursorUpdate()
+      if (cursor) text += markerBlock(channel.position) + cursor
+    }
+    const isUpToDate = this.#channels.every((channel) => channel.isUpToDate)
+    return this.bytes.encode(text + commentBlock(end(isUpToDate ? 'done' : 'more')))
+  }
+
   /** The channels keep their subscriptions, and with them their places, until the client has taken the response. */
   onFinishing(): void {}
 
   onClosed(reason: EndReason): void {
     this.#forgetSignal?.()
+    this.budget.close()
     for (const channel of this.#channels) channel.close(reason)
   }
 
@@ -129,6 +158,12 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     if (--this.#openCount === 0 && reason === 'closed') {
       this.pump.limitStall(Math.max(1, this.endpoint.settings.closeTimeoutMs))
     }
+  }
+
+  /** The queued channels are left to the next poll. */
+  get #hasLoadedEnough(): boolean {
+    if (this.pump.bytes >= LOAD_BUDGET_BYTES) return true
+    return this.budget.hasQueue && now() - this.startedAt >= POLL_LOADING_MS && this.budget.hasDelivered
   }
 
   #enqueue(channel: Channel): void {

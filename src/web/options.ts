@@ -2,7 +2,9 @@
 
 import type { AnyEvents, EventOf, Frame, SubscribeOptions } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
-import type { EndReason } from '../stream/byte-pump.ts'
+import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
+import { checkMaxDuration } from '../stream/max-duration.ts'
+import { type AsyncContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, type Kind, wrongType } from '../util/check.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
@@ -82,11 +84,17 @@ export interface SseStreamOptions<Events = AnyEvents>
    * timeout.
    */
   stallTimeoutMs?: number | undefined
+  /**
+   * Ends each response within this time, at a random point from 75% to 90% of it. This package's clients continue with a new
+   * request, unnoticed by their readers, and others reconnect as usual. A client that does not read is disconnected at the limit.
+   * 0 disables the limit. Default: none, or twice `stallTimeoutMs` on a host that may not report disconnects, such as h3 1.
+   */
+  maxDurationMs?: number | undefined
   /** How long a client may take to read the rest when the bus closes; default 500 ms, 0 = destroyed immediately. */
   closeTimeoutMs?: number | undefined
   /** Additional response headers. Connection-specific headers throw a `TypeError`. */
   headers?: ResponseHeaders | undefined
-  /** Formats a frame as an SSE block, or returns undefined to skip it. Called once per event, function and epoch. */
+  /** Formats a frame as an SSE block, or returns undefined to skip it. Called for each frame of each stream. */
   format?: ((frame: Frame<Events>) => string | undefined) | undefined
   /** The query parameter that may hold the cursor if the header is missing; default `lastEventId`. */
   lastEventIdParam?: string | undefined
@@ -124,6 +132,7 @@ export const STREAM_OPTIONS: OptionNames<SseStreamOptions> = {
   heartbeatEvent: true,
   retryMs: true,
   stallTimeoutMs: true,
+  maxDurationMs: true,
   closeTimeoutMs: true,
   headers: true,
   format: true,
@@ -139,6 +148,7 @@ export interface CommonStreamOptions {
   heartbeatMs?: number | undefined
   retryMs?: number | readonly [number, number] | undefined
   stallTimeoutMs?: number | undefined
+  maxDurationMs?: number | undefined
   headers?: ResponseHeaders | undefined
 }
 
@@ -148,10 +158,12 @@ export interface StreamSettings
     Defaults {
   /** The first text of a stream: the `retry:` block, and how often there are heartbeats. Each may be left out. */
   readonly opening: string
+  /** Runs a callback in the async context of the call that passed these options. */
+  readonly context: AsyncContext
 }
 
 /** `heartbeatMs` is `Infinity` if there are no heartbeats, `stallTimeoutMs` if a client may be stuck for ever. */
-interface Defaults {
+interface Defaults extends DurationLimits {
   heartbeatMs: number
   stallTimeoutMs: number
   closeTimeoutMs: number
@@ -163,6 +175,10 @@ interface Defaults {
 
 /** A comment: no client shows it, and no cursor moves. */
 export const HEARTBEAT = ': heartbeat\n\n'
+
+export function commentBlock(text: string): string {
+  return `: ${text}\n\n`
+}
 
 /** From this comment, `HeartbeatMonitor` in src/client knows after how long a silence the connection is dead. */
 function heartbeatNotice(heartbeatMs: number): string {
@@ -214,17 +230,32 @@ export function checkSettings(options: SseStreamOptions): StreamSettings {
   checkViewOption(options)
   const { headers, retryMs, data = 'envelope', ...rest } = options
   const heartbeatMs = (options.heartbeatMs ?? 8000) || Infinity
+  const stallTimeoutMs = (options.stallTimeoutMs ?? 30_000) || Infinity
+  const cursor = options.cursor ?? 'epoch'
+  const cursorBlocks = options.cursorBlocks ?? true
+  // A limit that nobody asked for must not lose events.
+  const mayLimitDuration = options.maxDurationMs === undefined && cursor !== false && cursorBlocks
   // With a leading spread, V8 in Node 20 gives each result a hidden class of its own: 500 bytes, and a cache miss per read.
   return Object.assign(rest, {
     heartbeatMs,
-    stallTimeoutMs: (options.stallTimeoutMs ?? 30_000) || Infinity,
+    stallTimeoutMs,
+    maxDurationMs: checkMaxDuration(options),
+    unobservedDurationMs: mayLimitDuration ? 2 * stallTimeoutMs : Infinity,
     closeTimeoutMs: options.closeTimeoutMs ?? 500,
-    cursor: options.cursor ?? 'epoch',
-    cursorBlocks: options.cursorBlocks ?? true,
+    cursor,
+    cursorBlocks,
     data,
     event: options.event ?? data === 'envelope',
     opening: retryBlock(retryMs) + heartbeatNotice(heartbeatMs),
+    context: contextOf(options),
   })
+}
+
+const anyContext: AsyncContext = (callback, ...args) => callback(...args)
+
+/** A stream without callbacks does not keep its request's context alive. A filter's is captured by `subscribe`. */
+function contextOf({ snapshot, format, onOpen, onClose }: SseStreamOptions): AsyncContext {
+  return typeof snapshot === 'function' || format || onOpen || onClose ? captureContext() : anyContext
 }
 
 function checkOption(name: string, value: unknown, rule: Kind | RegExp): void {
@@ -271,7 +302,8 @@ const HEADERS_OF_THE_CONNECTION =
 
 const DEFAULT_HEADERS = {
   'content-type': 'text/event-stream',
-  'cache-control': 'no-cache, no-transform',
+  // A service worker that stores a copy of a stream keeps reading it, and so keeps it open.
+  'cache-control': 'no-store, no-transform',
   'x-accel-buffering': 'no',
 }
 

@@ -3,17 +3,14 @@
  * next request resumes from the cursor like any other, so a poll needs no state on the server.
  */
 
-import { MIN_POLL_MS, POLL_START, pollEnd } from '../protocol/stream-params.ts'
+import { MIN_POLL_MS, POLL_START, type PollResult, pollEnd } from '../protocol/stream-params.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { after, now } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
-import type { StreamSettings } from './options.ts'
+import { commentBlock, type StreamSettings } from './options.ts'
 
 /** How often an idle stream without heartbeats moves its client's cursor past events that were filtered. */
 export const CURSOR_MS = 8000
-
-/** How long a channel that is still loading may delay what other channels have for the client. */
-const MAX_PENDING_MS = 5000
 
 /** These are read after `next` has returned undefined. */
 export interface PollProgress {
@@ -21,23 +18,30 @@ export interface PollProgress {
   readonly isPending: boolean
   /** Something other than an empty replay was written. If `isPending`, by a channel that is not. */
   readonly hasNews: boolean
-  /** The size limit of a poll was reached. */
+  /** The limits of one poll have left something for the next. */
   readonly isFull: boolean
-  /** Only for channels: fails those that are pending, so that their client retries them with backoff. */
-  failPending?(error: Error): void
+  /**
+   * Only for channels: fails those that have been pending for too long, so that their client retries them with backoff. Returns
+   * the milliseconds until that applies to another one.
+   */
+  failOverdue?(): number
+  /** See `Source`. `end` gives the text of the last comment. */
+  handover(end?: (result: PollResult) => string): Uint8Array
 }
 
 /** Creates the pump of a response, which is a poll unless `pollMs` is undefined. */
 export function createPump(
   source: Source & PollProgress,
-  { heartbeatMs, stallTimeoutMs }: StreamSettings,
+  settings: StreamSettings,
   pollMs: number | undefined,
   bytes: Bytes,
 ): BytePump {
+  const { heartbeatMs, stallTimeoutMs } = settings
   const pump: BytePump = new BytePump(
     pollMs === undefined ? source : new Poll(source, pollMs, bytes, () => pump.wake()),
     heartbeatMs < Infinity ? heartbeatMs : CURSOR_MS,
     stallTimeoutMs,
+    settings,
   )
   return pump
 }
@@ -73,16 +77,11 @@ class Poll implements Source {
     const chunk = this.#source.next()
     if (chunk !== undefined) return chunk
     const openMs = now() - this.#startedAt
-    const remainingMs = this.#dueMs() - openMs
+    const remainingMs = this.#remainingMs(openMs)
     this.#cancelTimer?.()
     if (remainingMs > 0) {
       this.#cancelTimer = after(Math.ceil(remainingMs), this.#wake)
       return undefined
-    }
-    if (this.#source.isPending) {
-      const error = new Error(`the channel held up a poll for ${MAX_PENDING_MS} ms`)
-      this.#source.failPending?.(Object.assign(error, { code: 'resolver_timeout' }))
-      return this.next()
     }
     this.#isOver = true
     return this.#comment(pollEnd(this.#source.isFull ? 'more' : 'done', openMs))
@@ -90,6 +89,11 @@ class Poll implements Source {
 
   heartbeat(): Uint8Array {
     return this.#source.heartbeat()
+  }
+
+  handover(): Uint8Array {
+    if (this.#isOver) return this.#bytes.encode('')
+    return this.#source.handover((result) => pollEnd(result, now() - this.#startedAt))
   }
 
   onFinishing(): void {
@@ -101,15 +105,15 @@ class Poll implements Source {
     this.#source.onClosed(reason)
   }
 
-  /** How long after its start the response ends, as things stand. */
-  #dueMs(): number {
+  /** How long the response stays open, as things stand. */
+  #remainingMs(openMs: number): number {
     const { isPending, hasNews, isFull } = this.#source
-    if (isPending) return hasNews && this.#source.failPending ? MAX_PENDING_MS : Infinity
+    if (isPending) return (hasNews && this.#source.failOverdue?.()) || Infinity
     if (isFull) return 0
-    return hasNews ? Math.min(this.#waitMs, MIN_POLL_MS) : this.#waitMs
+    return (hasNews ? Math.min(this.#waitMs, MIN_POLL_MS) : this.#waitMs) - openMs
   }
 
   #comment(text: string): Uint8Array {
-    return this.#bytes.encode(`: ${text}\n\n`)
+    return this.#bytes.encode(commentBlock(text))
   }
 }

@@ -12,17 +12,18 @@
 
 import { isDurable, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
-import { snapshotTooOld, whenSettled } from '../core/snapshot.ts'
+import { snapshotTooOld } from '../core/snapshot.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
+import type { AsyncContext } from '../util/async-context.ts'
 import { lostEventData } from './encoder.ts'
 import {
   type Freshness,
   isProjection,
+  requestSnapshot,
   type SerialisedSnapshot,
   type SnapshotOption,
-  takeSnapshot,
 } from './snapshot-source.ts'
 
 /** How often a snapshot is asked for again if it is too old. */
@@ -37,6 +38,7 @@ export class SnapshotReader {
   readonly #bus: BusLike
   readonly #options: SubscribeOptions
   readonly #source: SnapshotOption
+  readonly #context: AsyncContext
   readonly #onReady: () => void
   /** Of the next snapshot. It is `'current'` once a snapshot was too old, or the client may be past a recent one. */
   #freshness: Freshness
@@ -48,6 +50,7 @@ export class SnapshotReader {
   /** The first frame after the snapshot. */
   #first: Frame | undefined
   #forgetRequest: (() => void) | undefined
+  #isClosed = false
   #repeats = 0
   /** An event that cannot be sent. The next snapshot must have it. */
   #lost: Required<Cursor> | undefined
@@ -57,19 +60,21 @@ export class SnapshotReader {
 
   /**
    * Subscribes as `options` say, and throws what `subscribe` throws. `onReady` is called as by `SubscriptionReader`, and perhaps
-   * more often. `freshness` applies to the first snapshot.
+   * more often. `freshness` applies to the first snapshot. A snapshot function and later subscriptions run in `context`.
    */
   constructor(
     bus: BusLike,
     options: SubscribeOptions,
     source: SnapshotOption,
     freshness: Freshness,
+    context: AsyncContext,
     onReady: () => void,
   ) {
     this.#bus = bus
     this.#options = options
     this.#source = source
     this.#freshness = freshness
+    this.#context = context
     this.#onReady = onReady
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
     if (isProjection(source) && source.epoch !== bus.epoch && !isDurable(bus)) {
@@ -145,6 +150,7 @@ export class SnapshotReader {
   }
 
   close(): void {
+    this.#isClosed = true
     this.#forgetRequest?.()
     this.#snapshot = this.#first = undefined
     this.#events?.close()
@@ -160,11 +166,14 @@ export class SnapshotReader {
   }
 
   #request(): void {
-    this.#forgetRequest ??= whenSettled(
-      takeSnapshot(this.#bus, this.#source, this.#freshness),
-      (snapshot) => this.#onSnapshot(snapshot),
-      (error) => this.fail(error),
-    )
+    this.#forgetRequest ??= requestSnapshot(this.#bus, this.#source, {
+      freshness: this.#freshness,
+      context: this.#context,
+      onSnapshot: (snapshot) => this.#onSnapshot(snapshot),
+      onError: (error) => this.fail(error),
+    })
+    // The function is user code, and may have ended the stream.
+    if (this.#isClosed) this.#forgetRequest()
   }
 
   #onSnapshot(snapshot: SerialisedSnapshot): void {

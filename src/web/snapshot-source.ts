@@ -3,11 +3,20 @@
 import { hooksOf, reportOnce } from '../core/bus-hooks.ts'
 import type { EncodingCache } from '../core/encoding-cache.ts'
 import { controlFrame, type SnapshotFrame } from '../core/event.ts'
-import { checkSnapshot, type PlacedSnapshot, type ProjectedState, type Snapshot } from '../core/snapshot.ts'
+import {
+  checkSnapshot,
+  type PlacedSnapshot,
+  type ProjectedState,
+  type Snapshot,
+  whenSettled,
+} from '../core/snapshot.ts'
 import type { BusLike } from '../index.ts'
+import type { AsyncContext } from '../util/async-context.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
 import { now } from '../util/timer.ts'
+import { onSettled } from './on-settled.ts'
 
 /** A projection, which every stream may share, or a function that makes a snapshot for one request. */
 export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snapshot>)
@@ -29,18 +38,37 @@ export function isProjection(option: SnapshotOption): option is ProjectedState {
 /** `'recent'` allows an earlier state of a projection, for a client that will get every event after it. */
 export type Freshness = 'current' | 'recent'
 
-/** Asks for the state. Rejects if the source fails, or JSON cannot carry the state. */
-export async function takeSnapshot(
+export interface SnapshotRequest {
+  readonly freshness: Freshness
+  /** Where the function and the callbacks run. */
+  readonly context: AsyncContext
+  onSnapshot(snapshot: SerialisedSnapshot): void
+  /** The source failed or timed out, JSON cannot carry the state, or `onSnapshot` threw. */
+  onError(error: unknown): void
+}
+
+/** Asks for the state. The returned function withdraws the request: a state that arrives later is not serialized. */
+export function requestSnapshot(
   bus: BusLike,
   option: SnapshotOption,
-  freshness: Freshness,
-): Promise<SerialisedSnapshot> {
-  if (isProjection(option)) {
-    await option.ready
-    return snapshotOf(bus, option, freshness)
-  }
+  { freshness, context, onSnapshot, onError }: SnapshotRequest,
+): () => void {
   const { epoch } = bus
-  return serialise(bus, checkSnapshot(await option(), epoch))
+  const serialiseResult = (result: unknown) =>
+    isProjection(option)
+      ? snapshotOf(bus, option, freshness)
+      : serialise(bus, checkSnapshot(result as Snapshot, epoch))
+  let stopWaiting: (() => void) | undefined
+  const snapshot = new Promise<SerialisedSnapshot>((resolve, reject) => {
+    const result: unknown = isProjection(option) ? option.ready : context(option)
+    const onResult = (value: unknown) => callSafely(() => resolve(context(serialiseResult, value)), reject)
+    stopWaiting = onSettled(Promise.resolve(result), onResult, reject)
+  })
+  const withdraw = context(() => whenSettled(snapshot, onSnapshot, onError))
+  return () => {
+    stopWaiting?.()
+    withdraw()
+  }
 }
 
 /** Snapshot functions are usually created per request, so a loss is reported once per bus. */

@@ -1,13 +1,14 @@
 /** One SSE stream as the transport of a session: messages in, each with the id that the session gives it. */
 
 import { cursorText } from '../protocol/cursor.ts'
+import { handoverEnd } from '../protocol/stream-params.ts'
 import { cursorBlock } from '../sse/block.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 import { check } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { Bytes } from './encoder.ts'
-import { type CommonStreamOptions, checkServerOptions, HEARTBEAT } from './options.ts'
+import { type CommonStreamOptions, checkServerOptions, commentBlock, HEARTBEAT } from './options.ts'
 
 export interface SseTransportOptions extends CommonStreamOptions {
   /** Written into each ID, `<epoch>:<id>`; default the bare ID. */
@@ -25,6 +26,7 @@ const TRANSPORT_OPTIONS: OptionNames<SseTransportOptions> = {
   heartbeatMs: true,
   retryMs: true,
   stallTimeoutMs: true,
+  maxDurationMs: true,
   headers: true,
 }
 
@@ -59,8 +61,10 @@ export function openTransport(
   const { settings, headers } = checkServerOptions(options)
   const { cursor, cursorBlocks } = settings
   const { epoch } = options
-  const source = new TextSource(encode, settings.opening)
-  const pump = new BytePump(source, settings.heartbeatMs, settings.stallTimeoutMs)
+  // A client without a cursor may miss messages or get them twice, so its reader has to see a disconnect.
+  const handover = cursor && cursorBlocks ? commentBlock(handoverEnd('done')) : ''
+  const source = new TextSource(encode, settings.opening, handover)
+  const pump = new BytePump(source, settings.heartbeatMs, settings.stallTimeoutMs, settings)
 
   const write = (textOf: () => string): Promise<void> => {
     const sent = source.add(textOf)
@@ -105,13 +109,15 @@ class TextSource implements Source {
   readonly closed: Promise<void>
   readonly #encode: Bytes['encode']
   readonly #opening: string
+  readonly #handover: string
   #onClosed!: () => void
   /** The sink has it, and may have no room for it yet. */
   #sending: QueuedText | undefined
 
-  constructor(encode: Bytes['encode'], opening: string) {
+  constructor(encode: Bytes['encode'], opening: string, handover: string) {
     this.#encode = encode
     this.#opening = opening
+    this.#handover = handover
     this.closed = new Promise((resolve) => {
       this.#onClosed = resolve
     })
@@ -143,6 +149,14 @@ class TextSource implements Source {
 
   heartbeat(): Uint8Array {
     return this.#encode(HEARTBEAT)
+  }
+
+  /** A transport that was closed has no successor, and sends the rest of its queue, which may say why. */
+  handover(): Uint8Array {
+    if (!this.endReason) return this.#encode(this.#handover)
+    const rest = this.queue.splice(0)
+    for (const { onAccepted } of rest) onAccepted()
+    return this.#encode(rest.map(({ text }) => text).join(''))
   }
 
   onFinishing(): void {

@@ -222,14 +222,14 @@ describe('reading', () => {
     stream.close()
   })
 
-  test('takes nothing from the server that nobody asked for', async () => {
+  test('parses nothing that nobody asked for, and keeps one read pending', async () => {
     const server = fakeServer()
     const stream = connectSse('http://test/', { fetch: server.fetch })
     const exchange = (await server.latest())
       .answer('id: 1\ndata: a\n\nid: 2\ndata: b\n\n')
       .send('id: 3\ndata: c\n\n')
     await flush()
-    expect([exchange.pulls, stream.readyState, stream.cursor]).toEqual([0, 1, undefined])
+    expect([exchange.pulls, stream.readyState, stream.cursor]).toEqual([1, 1, undefined])
     await stream.next()
     await stream.next()
     await flush()
@@ -241,6 +241,24 @@ describe('reading', () => {
     // The end is behind a chunk that was not read yet.
     expect(stream.readyState).toBe(1)
     expect(await stream.next()).toMatchObject({ value: { data: 'c' } })
+    stream.close()
+  })
+
+  test('reads at most 64 KiB ahead of a reader that is busy', async () => {
+    const server = fakeServer()
+    const stream = connectSse('http://test/', { fetch: server.fetch })
+    const exchange = (await server.latest()).answer()
+    const block = `data: ${'x'.repeat(16_384 - 8)}\n\n`
+    for (let n = 0; n < 6; n++) {
+      await flush()
+      exchange.send(block)
+    }
+    await flush()
+    expect(exchange.pulls).toBe(4)
+    exchange.end()
+    const blocks = []
+    for (let n = 0; n < 6; n++) blocks.push((await stream.next()).value?.data.length)
+    expect(blocks).toEqual(Array(6).fill(16_384 - 8))
     stream.close()
   })
 

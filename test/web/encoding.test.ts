@@ -124,7 +124,7 @@ describe.each([nodeHttp1, web])('an event for ten subscribers ($name)', ({ open 
     expect(calls).toBe(5)
   })
 
-  it('is formatted once by each format function, live and replayed', async () => {
+  it('is formatted once for each stream with a format function, live and replayed', async () => {
     const bus = makeBus()
     const calls: Record<string, number> = {}
     const counting =
@@ -142,25 +142,8 @@ describe.each([nodeHttp1, web])('an event for ten subscribers ($name)', ({ open 
     await Promise.all(streams.map((stream) => heard(stream, (t) => t.ids.length === 3)))
     const late = await open(bus, { format: one }, resuming('e1:0'))
     await heard(late, (t) => t.ids.length === 3)
-    expect(calls).toEqual({ 'one 1': 1, 'one 2': 1, 'one 3': 1, 'two 1': 1, 'two 2': 1, 'two 3': 1 })
+    expect(calls).toEqual({ 'one 1': 6, 'one 2': 6, 'one 3': 6, 'two 1': 5, 'two 2': 5, 'two 3': 5 })
     expect(new Set(streams.flatMap((stream) => stream.transcript.payloads))).toEqual(new Set(['one', 'two']))
-  })
-
-  it('is formatted once by each, however many format functions there are', async () => {
-    const bus = makeBus()
-    let calls = 0
-    const formats = idsFrom(1, 8).map(
-      (n): Format =>
-        (frame) => {
-          if (frame.id !== undefined) calls++
-          return `${frame.id === undefined ? '' : `id: ${frame.id}\n`}data: ${n}\n\n`
-        },
-    )
-    const streams = await Promise.all([...formats, ...formats].map((format) => open(bus, { format })))
-    await Promise.all(streams.map((stream) => heard(stream, (t) => t.cursors.length > 0)))
-    publishNotes(bus, 3)
-    await Promise.all(streams.map((stream) => heard(stream, (t) => t.ids.length === 3)))
-    expect(calls).toBe(8 * 3)
   })
 
   it('shows the value it had when it was published, where bytes are capped', async () => {

@@ -12,7 +12,7 @@ describe.each(surfaces)('the head of a stream ($name)', ({ open }) => {
     const own = [...stream.headers].filter(([name]) => !WRITTEN_BY_NODE.includes(name))
     expect(Object.fromEntries(own)).toEqual({
       'content-type': 'text/event-stream',
-      'cache-control': 'no-cache, no-transform',
+      'cache-control': 'no-store, no-transform',
       'x-accel-buffering': 'no',
     })
   })
@@ -58,7 +58,7 @@ describe.each(surfaces)('the head of a stream ($name)', ({ open }) => {
     const stream = await open(bus, {}, { method: 'HEAD', headers: { 'Last-Event-ID': 'e1:0' } })
     expect(stream.status).toBe(200)
     expect(stream.headers.get('content-type')).toBe('text/event-stream')
-    expect(stream.headers.get('cache-control')).toBe('no-cache, no-transform')
+    expect(stream.headers.get('cache-control')).toBe('no-store, no-transform')
     expect(stream.headers.get('x-accel-buffering')).toBe('no')
     await until(() => stream.ended, 'the end')
     await until(() => bus.subscriberCount === 0, 'no subscriber')
