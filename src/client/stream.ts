@@ -151,7 +151,9 @@ export class ResumingStream<T> extends BaseStream<T> {
         await this.#restAfter(connection)
       } else {
         this.onDisconnected()
-        if (connection.wasOpen) this.#retries.schedule.isPathInDoubt = connection.wentSilent
+        // The next poll waits long, so it must not be left on a dead path.
+        if (connection.wasHeldTooLong) this.#retries.schedule.isPathInDoubt = true
+        else if (connection.wasOpen) this.#retries.schedule.isPathInDoubt = connection.wentSilent
         if (!connection.isReplaced) await this.#pause(connection, error ?? connection.endError)
       }
     }

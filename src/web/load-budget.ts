@@ -15,7 +15,7 @@ const PAGE_BYTES = 2 ** 20
 /** The smallest reservation. It limits concurrent loads to 32, any of which may turn out to be large. */
 const MIN_BYTES = LOAD_BUDGET_BYTES / 32
 
-/** A load that has waited this long for its backend keeps only `MIN_BYTES`, so that other channels can pass it. */
+/** A load that has waited this long for its backend keeps only a quarter of its reservation, so that other channels can pass it. */
 const SLOW_MS = 500
 
 export type LoadKind = 'snapshot' | 'replay'
@@ -111,7 +111,7 @@ export class Load {
   onWaiting(): void {
     if (this.#bytes === 0 || this.waitingSince !== undefined) return
     this.waitingSince = now()
-    this.#cancelTimer = after(SLOW_MS, () => this.#reserve(MIN_BYTES))
+    this.#cancelTimer = after(SLOW_MS, () => this.#reserve(Math.max(MIN_BYTES, Math.ceil(this.#bytes / 4))))
   }
 
   /** The backend has responded. */

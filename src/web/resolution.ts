@@ -81,7 +81,11 @@ export class Resolution {
       this.#stopWaiting = onSettled(
         value,
         (settled) => this.#attempt(() => next(settled)),
-        (error) => this.#handler.fail(error),
+        (error) => {
+          // A query builder would run again if it were awaited again.
+          if (this.#result === value) this.#result = undefined
+          this.#handler.fail(error)
+        },
       )
     }
   }

@@ -112,6 +112,17 @@ describe.each(WAYS)('$name', (way) => {
     expect(reader.outcome).toMatchObject({ status: 404 })
   })
 
+  test('expects a restart however short its last response was', async () => {
+    site.read()
+    await pass(2000)
+    site.publish()
+    await pass(300)
+    site.outage = 502
+    site.bus.close()
+    await pass(3000)
+    expect(site.retries.length).toBeGreaterThan(3)
+  })
+
   test('applies its own `maxBufferSize`', async () => {
     site.publish(1, 'x'.repeat(500))
     const [small, large] = [200, 1000].map((maxBufferSize) => site.read({ lastEventId: 0, maxBufferSize }))
