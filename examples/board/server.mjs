@@ -74,7 +74,7 @@ async function handle(req, res) {
   if (isRoomPost) return rooms.post(path, user, req, res)
   const resolve = (channel) =>
     channel === 'jobs' ? { bus, snapshot: projection } : rooms.channel(channel, user)
-  return serveChannels(resolve, req, res, { signal: streams.signal })
+  return serveChannels(resolve, req, res, { signal: streams.signal, maxDurationMs: 30_000 })
 }
 
 const server = createServer((req, res) => handle(req, res).catch(() => res.destroy()))
