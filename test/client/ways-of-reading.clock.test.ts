@@ -43,7 +43,8 @@ class Site {
   }
 
   read(options: ConnectBusOptions = {}, user?: string): Recording {
-    return new Recording(connectBus(...this.#target(options, user)))
+    const [target, own] = this.#target(options, user)
+    return new Recording(connectBus(target, own))
   }
 
   store(options: ConnectBusOptions = {}) {
