@@ -47,6 +47,8 @@ export interface BlockReports {
   onUnreadable(error: Error, block: SseBlock): void
   /** Nothing more is read on this connection. The next one begins without a cursor. */
   startOver(): void
+  /** The server has shown that it is one of this package, which follows each snapshot with `replay_complete`. */
+  isOwnServer(): boolean
 }
 
 /** Turns the blocks of a stream into its values. */
@@ -104,6 +106,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
         this.buffer.cursor = undefined
         this.abandonConnection()
       },
+      isOwnServer: () => this.isOwnServer(),
     })
   }
 
@@ -159,6 +162,8 @@ export abstract class BaseStream<T> implements SseStream<T> {
 
   /** See `BlockReports`. */
   protected abstract onLastFrame(type: string, details: EndDetails): void
+  /** See `BlockReports`. */
+  protected abstract isOwnServer(): boolean
   /** Nothing more is read on this connection. */
   protected abstract abandonConnection(): void
   /** The stream is over. Leaves no timer, listener or socket. May be called more than once. */

@@ -137,6 +137,10 @@ export class ChannelStream<T> extends BaseStream<T> {
     else void this.#retry(ending)
   }
 
+  protected isOwnServer(): boolean {
+    return true
+  }
+
   protected abandonConnection(): void {
     void this.#retry({})
   }

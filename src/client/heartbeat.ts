@@ -23,7 +23,8 @@ export class HeartbeatMonitor {
   intervalMs = Infinity
   readonly #isBus: boolean
   readonly #startedAt = now()
-  #isStated = false
+  /** The server has stated its interval. */
+  isStated = false
   #lastAt = -Infinity
   #lastDistanceMs = Infinity
 
@@ -41,7 +42,7 @@ export class HeartbeatMonitor {
     const text = comment.trim()
     const stated = /^heartbeat (\d+)$/.exec(text)
     if (stated) {
-      this.#isStated = true
+      this.isStated = true
       this.intervalMs = Number(stated[1]) || Infinity
     } else this.#measure(NAMED_HEARTBEAT.test(text))
   }
@@ -58,7 +59,7 @@ export class HeartbeatMonitor {
   #measure(isNamed: boolean): void {
     const time = now()
     const distanceMs = time - this.#lastAt
-    if (this.#isStated || distanceMs < SAME_HEARTBEAT_MS) return
+    if (this.isStated || distanceMs < SAME_HEARTBEAT_MS) return
     if (this.#isBus && isNamed && this.intervalMs === Infinity) {
       this.intervalMs = this.#lastDistanceMs = Math.max(BUS_INTERVAL_MS, time - this.#startedAt)
     } else {

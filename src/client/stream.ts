@@ -108,6 +108,10 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.#connection?.endWith(type, details)
   }
 
+  protected isOwnServer(): boolean {
+    return this.#connection?.isPoll === true || this.#connection?.heartbeat.isStated === true
+  }
+
   protected abandonConnection(): void {
     if (this.#connection) this.#connection.hasEnded = true
   }

@@ -26,14 +26,14 @@ describe('the state', () => {
     await send('')
     expect(store.status).toBe('connecting')
     await send(snapshotText('e1:2', [1, 2]))
-    expect([store.getSnapshot(), store.status]).toEqual([[1, 2], 'connecting'])
-    await send(eventText(3) + completeText + eventText(4))
-    expect([store.getSnapshot(), store.status]).toEqual([[1, 2, 3, 4], 'live'])
+    expect([store.getSnapshot(), store.status]).toEqual([[1, 2], 'live'])
+    await send(eventText(3) + eventText(4))
+    expect(store.getSnapshot()).toEqual([1, 2, 3, 4])
   })
 
   test('goes on after its last event after a cut', async () => {
     const { store, send, cut } = openStore()
-    await send(snapshotText('e1:2', [1, 2]) + completeText + eventText(3))
+    await send(snapshotText('e1:2', [1, 2]) + eventText(3))
     expect((await cut()).lastEventId).toBe('e1:3')
     expect(store.status).toBe('reconnecting')
     await send(eventText(3) + eventText(4))
@@ -53,7 +53,7 @@ describe('the state', () => {
 
   test('is asked for again after a cut between the resync and its snapshot', async () => {
     const { store, send, cut } = openStore()
-    await send(snapshotText('e1:2', [1, 2]) + completeText + resyncText({ snapshot: true }, 'e2'))
+    await send(snapshotText('e1:2', [1, 2]) + resyncText({ snapshot: true }, 'e2'))
     expect([store.getSnapshot(), store.status]).toEqual([[1, 2], 'reconnecting'])
     expect((await cut()).lastEventId).toBe('e1:2')
     await send(resyncText({ snapshot: true }, 'e2') + snapshotText('e2:1', [1]))
@@ -89,12 +89,12 @@ describe('the state', () => {
 describe('a store whose events are missing starts over', () => {
   test('after an event that is too large', async () => {
     const { store, send, nextRequest } = openStore({ maxBufferSize: 100 })
-    await send(snapshotText('e1:1', [1]) + completeText + large(2) + eventText(3))
+    await send(snapshotText('e1:1', [1]) + large(2) + eventText(3))
     expect([store.getSnapshot(), store.status]).toEqual([[1], 'reconnecting'])
     const { exchange, ms } = await nextRequest()
     expect(exchange.lastEventId).toBeUndefined()
     expect(ms).toBeLessThanOrEqual(500)
-    await send(snapshotText('e1:3', [1, 2, 3]) + completeText)
+    await send(snapshotText('e1:3', [1, 2, 3]))
     expect([store.getSnapshot(), store.status]).toEqual([[1, 2, 3], 'live'])
   })
 
@@ -197,9 +197,7 @@ describe('a store ends with an error', () => {
       ;(state as number[]).push(id)
       return state
     }
-    const { store, send } = await reduceAll(snapshotText('e1:1', [1]) + completeText + eventText(2), {
-      reduce,
-    })
+    const { store, send } = await reduceAll(snapshotText('e1:1', [1]) + eventText(2), { reduce })
     expect([store.getSnapshot(), store.status]).toEqual([[1, 2], 'live'])
     await send(eventText(3))
     expect([store.getSnapshot(), store.error]).toEqual([[1, 2], expect.any(TypeError)])
@@ -264,14 +262,14 @@ describe('listeners', () => {
   test('are called once for what came together, and not for the same state', async () => {
     const reduce = (state: readonly number[], { id }: { id: number }) => (id % 2 ? state : [...state, id])
     const { send, seen } = openStore({ reduce })
-    await send(snapshotText('e1:1', [1]) + completeText + eventText(2) + eventText(3) + eventText(4))
+    await send(snapshotText('e1:1', [1]) + eventText(2) + eventText(3) + eventText(4))
     await send(eventText(5))
     expect(seen).toEqual([[[1, 2, 4], 'live']])
   })
 
   test('hear of a lost connection, and of the next one', async () => {
     const { send, seen, cut } = openStore()
-    await send(snapshotText('e1:1', []) + completeText)
+    await send(snapshotText('e1:1', []))
     await cut()
     await send(completeText)
     expect(seen.map(([, status]) => status)).toEqual(['live', 'reconnecting', 'live'])
@@ -281,7 +279,7 @@ describe('listeners', () => {
     const browser = fakeBrowser()
     onTestFinished(() => void vi.unstubAllGlobals())
     const { send, seen, exchanges } = openStore()
-    await send(snapshotText('e1:1', [1]) + completeText)
+    await send(snapshotText('e1:1', [1]))
     await vi.advanceTimersByTimeAsync(5000)
     browser.goOnline()
     await vi.advanceTimersByTimeAsync(1000)
@@ -292,11 +290,11 @@ describe('listeners', () => {
 
   test('hear of no live state between a cut and the resync after it', async () => {
     const { send, seen, cut } = openStore()
-    await send(snapshotText('e1:1', [1]) + completeText)
+    await send(snapshotText('e1:1', [1]))
     await cut()
     await send('')
     await send(resyncText({ snapshot: true }, 'e2'))
-    await send(snapshotText('e2:1', [5]) + completeText)
+    await send(snapshotText('e2:1', [5]))
     expect(seen).toEqual([
       [[1], 'live'],
       [[1], 'reconnecting'],
@@ -317,7 +315,7 @@ describe('listeners', () => {
       store.subscribe(() => calls.push('new'))
     })
     const removeNext = store.subscribe(() => calls.push('removed'))
-    await send(snapshotText('e1:1', [1]) + completeText)
+    await send(snapshotText('e1:1', [1]))
     expect(calls).toEqual(['throws', 'acts'])
     store.subscribe(store.close)
     store.subscribe(() => calls.push('behind the end'))
@@ -334,7 +332,7 @@ describe('listeners', () => {
     store.subscribe(() => {
       throw ofListener
     })
-    await send(snapshotText('e1:1', [1]) + completeText)
+    await send(snapshotText('e1:1', [1]))
     expect(reportError.mock.calls).toEqual([[ofListener]])
     store.close()
     const failing = openStore()
@@ -348,7 +346,7 @@ describe('listeners', () => {
     const listener = vi.fn()
     store.subscribe(listener)
     const leave = store.subscribe(listener)
-    await send(snapshotText('e1:1', [1]) + completeText)
+    await send(snapshotText('e1:1', [1]))
     expect(listener).toHaveBeenCalledTimes(2)
     leave()
     leave()
