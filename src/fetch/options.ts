@@ -1,4 +1,5 @@
 import type { BusLike } from '../core/bus-like.ts'
+import { checkMaxDuration } from '../stream/max-duration.ts'
 import { option } from '../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 
@@ -29,6 +30,11 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   /** Milliseconds that a finished response is retained, and that a full one waits for a reader; default 300,000. */
   keepMs?: number | undefined
   /**
+   * Ends each connection to `resumingFetch` within so many milliseconds, at a random point from 75% to 90% of them. The client
+   * resumes at once, and the run continues. Responses to other clients are not limited. Default: 0, no limit.
+   */
+  maxDurationMs?: number | undefined
+  /**
    * Opens the log of a run: a bus that all processes share, for example on Redis. A persistent bus is closed when its run has
    * finished, so give it a `ttlMs` of at least `keepMs`. Default: each process knows only its own runs.
    */
@@ -51,6 +57,7 @@ export interface Limits {
   readonly maxRequestBytes: number
   readonly maxTotalBytes: number
   readonly keepMs: number
+  readonly maxDurationMs: number
 }
 
 const RESUMABLE_OPTIONS: OptionNames<ResumableOptions> = {
@@ -60,6 +67,7 @@ const RESUMABLE_OPTIONS: OptionNames<ResumableOptions> = {
   maxRequestBytes: true,
   maxTotalBytes: true,
   keepMs: true,
+  maxDurationMs: true,
   open: true,
   failOpen: true,
   waitUntil: true,
@@ -76,6 +84,7 @@ export function checkResumableOptions<Req extends Request, Rest extends unknown[
     maxRequestBytes: option(options, 'maxRequestBytes', 'number', 32 * 2 ** 20, 0),
     maxTotalBytes: option(options, 'maxTotalBytes', 'number', 256 * 2 ** 20),
     keepMs: option(options, 'keepMs', 'number', 300_000, 0),
+    maxDurationMs: checkMaxDuration(options),
     open: option(options, 'open', 'function'),
     failOpen: option(options, 'failOpen', 'boolean', false),
     waitUntil: option(options, 'waitUntil', 'function'),

@@ -1,4 +1,5 @@
 import type { ChunkSource } from '../stream/chunk-source.ts'
+import { limitDuration } from '../stream/max-duration.ts'
 import { after, now } from '../util/timer.ts'
 import type { Run, RunReader } from './run.ts'
 import type { Runs } from './runs.ts'
@@ -28,6 +29,8 @@ export class RunBody implements RunReader, ChunkSource {
   #takenAt: number | undefined
   #cancelStallCheck: (() => void) | undefined
   #release: (() => void) | undefined
+  #cancelDuration: (() => void) | undefined
+  #isHandoverDue = false
   #hasEnded = false
 
   constructor(runs: Runs, run: Run, offset: number, digits: string | undefined, isPart: boolean) {
@@ -50,6 +53,10 @@ export class RunBody implements RunReader, ChunkSource {
       this.#needsOpeningMark = false
       return this.#mark
     }
+    if (this.#mark && this.#isHandoverDue) {
+      this.cancel()
+      return this.#mark.subarray(0, -1)
+    }
     const run = this.#run
     const bytes = run.recent.from(this.offset)
     if (bytes) {
@@ -71,6 +78,7 @@ export class RunBody implements RunReader, ChunkSource {
   /** Ends the body where it is. */
   cancel(): void {
     this.#hasEnded = true
+    this.#cancelDuration?.()
     this.#leave()
     this.onNews()
   }
@@ -84,6 +92,16 @@ export class RunBody implements RunReader, ChunkSource {
     this.#run.join(this)
     this.#takenAt = undefined
     this.#checkStall()
+    // Only a client with a mark resumes.
+    if (this.#mark) this.#cancelDuration ??= this.#limitDuration()
+  }
+
+  #limitDuration(): () => void {
+    const handOver = () => {
+      this.#isHandoverDue = true
+      this.onNews()
+    }
+    return limitDuration(this.#runs.maxDurationMs, handOver, () => this.cancel())
   }
 
   #leave(): void {

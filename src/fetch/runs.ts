@@ -66,6 +66,10 @@ export class Runs {
     return Math.max(MIN_READER_STALL_MS, Math.min(this.#options.keepMs, MAX_READER_STALL_MS))
   }
 
+  get maxDurationMs(): number {
+    return this.#options.maxDurationMs
+  }
+
   get freeBytes(): number {
     return Math.max(0, this.#options.maxTotalBytes - this.#totalBytes)
   }

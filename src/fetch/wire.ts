@@ -4,7 +4,8 @@
  * A request names its run in `Idempotency-Key`, and says in `Resumable-Run: <verb> <mark> [<run id>]` what it wants: `start`
  * the run or repeat its answer, `resume` it from the offset in `Range`, or `stop` it. The verb is needed because a proxy may
  * drop `Range`, and a resume must never start a run. After the last byte of the body, the server writes the end mark: a NUL
- * and the random digits that the request named. A 206 begins with the same mark, so that its head is sent at once.
+ * and the random digits that the request named. A 206 begins with the same mark, so that its head is sent at once. A body
+ * that ends one byte short of the mark is a handover: the server has reached `maxDurationMs`, and expects a resume.
  *
  * An answer says that it is ours in a header `Resumable-Run: <run id>`. Pages of another origin see that only if the server's
  * CORS settings allow it, so an answer with an end mark also says it where every page can read it and no gateway changes it:

@@ -1,5 +1,6 @@
 /** The options of a bridge: checked when it is created, with every default filled in. */
 
+import { checkMaxDuration } from '../../stream/max-duration.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check, option, wrongType } from '../../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
@@ -118,6 +119,12 @@ export interface AcpBridgeOptions {
   /** An idle stream gets a comment this often, default 8000 ms; 0 = never. */
   heartbeatMs?: number | undefined
   /**
+   * Ends each event stream within so many milliseconds, at a random point from 75% to 90% of them. The client continues with a
+   * new request. Does not apply to WebSockets, or to a request without `Last-Event-ID`, whose client may be unable to resume.
+   * Default: 0, no limit.
+   */
+  maxDurationMs?: number | undefined
+  /**
    * How long the user may take to answer `session/request_permission`, whether connected or not. After that the agent is told
    * that the permission is canceled. Default `Infinity`: as long as the session lives.
    */
@@ -138,6 +145,7 @@ const BRIDGE_OPTIONS: OptionNames<AcpBridgeOptions> = {
   ringSize: true,
   limits: true,
   heartbeatMs: true,
+  maxDurationMs: true,
   permissionTimeoutMs: true,
   onDiagnostic: true,
 }
@@ -190,6 +198,7 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     agentGraceMs: ms('agentGraceMs', 600_000),
     ringSize: option(options, 'ringSize', 'number', 8000, 0),
     heartbeatMs: ms('heartbeatMs', 8000),
+    maxDurationMs: checkMaxDuration(options),
     // 0 also means no limit.
     cancelTimeoutMs: ms('cancelTimeoutMs', 10_000) || Infinity,
     permissionTimeoutMs: ms('permissionTimeoutMs', Infinity) || Infinity,

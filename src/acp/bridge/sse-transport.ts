@@ -26,9 +26,14 @@ export interface AcpTransport {
 }
 
 /** Without `retry:`, which other ACP clients do not know, and for which ours has a delay of its own. */
-export function openAcpTransport(request: Request, epoch: string, heartbeatMs: number): AcpTransport {
+export function openAcpTransport(
+  request: Request,
+  epoch: string,
+  heartbeatMs: number,
+  maxDurationMs = 0,
+): AcpTransport {
   const { transport, stream, headers, write, queue } = openTransport(
-    { epoch, heartbeatMs, retryMs: 0 },
+    { epoch, heartbeatMs, maxDurationMs, retryMs: 0 },
     webBytes,
   )
 

@@ -175,7 +175,9 @@ export class AcpStream {
   /** The response to a GET. `hasInvalidCursor`: its `Last-Event-ID` is no cursor. The first message then says so. */
   attach(request: Request, cursor: Cursor | undefined, hasInvalidCursor: boolean): Response {
     const { epoch, earliestAvailableId } = this.#bus
-    const { transport, response } = openAcpTransport(request, epoch, this.#options.settings.heartbeatMs)
+    const { heartbeatMs, maxDurationMs } = this.#options.settings
+    // The client of the official SDK sends no cursor, and does not reconnect.
+    const { transport, response } = openAcpTransport(request, epoch, heartbeatMs, cursor ? maxDurationMs : 0)
     if (hasInvalidCursor) {
       const data = { reason: 'invalid_cursor', earliestAvailableId, epoch }
       void transport.send(this.#ownNotification('state_resync_required', data))

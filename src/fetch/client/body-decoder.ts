@@ -22,6 +22,11 @@ export class BodyDecoder {
     return this.#held.length === this.#mark.length
   }
 
+  /** At the end of a connection: the server has ended it as planned. */
+  get isHandedOver(): boolean {
+    return this.#held.length === this.#mark.length - 1
+  }
+
   /** The openai SDK cancels the body when it has read `[DONE]`. That is no request to stop. */
   get hasDeliveredDone(): boolean {
     return /data: ?\[DONE\]\r?\n/.test(this.#tail)

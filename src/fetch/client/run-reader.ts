@@ -55,7 +55,8 @@ export class RunReader {
         this.#exchange.cut()
         await this.#resume({
           error,
-          hasWorked: this.#hasDelivered || Date.now() - this.#waitingSince > WORKING_MS,
+          hasWorked:
+            this.#hasDelivered || this.decoder.isHandedOver || Date.now() - this.#waitingSince > WORKING_MS,
         })
       }
     }
