@@ -28,8 +28,9 @@ const SLOW_TESTS = [
   'test/acp/{back-pressure,bad-input,client-history,client-retries}.*',
   'test/core/garbage.*',
   'test/fetch/frameworks.*',
+  'test/log/model.*',
   'test/mcp/{bounds,sdk}.*',
-  'test/node/stalls.*',
+  'test/node/{channel-memory,stalls}.*',
   'test/sqlite/{kills,life,losses,sharing,size}.*',
 ]
 

@@ -31,9 +31,8 @@ export interface EncodingCache {
   block?: EncodedJson
   /** JSON cannot carry the event, and that was reported. */
   failed?: boolean
-  /** Encoded frames in the built-in formats, and in those of users. Their type is the business of the adapter. */
+  /** Encoded frames in the built-in formats. Their type is the business of the adapter. */
   encodings?: unknown
-  customEncodings?: unknown
 }
 
 /** UTF-8 text that contains the JSON of an event. The offsets are those of the decoded string. */

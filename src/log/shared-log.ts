@@ -106,7 +106,8 @@ export interface SharedLog {
    * last ID and appends nothing. Returns `'epoch'` if the log is gone or has another epoch, and `'ended'` if it has ended.
    *
    * A batch cannot be recognized once it is trimmed. So if entries after `afterId` are trimmed, also return `'epoch'` for a
-   * repeat, and for any batch whose `afterId` is below the ID of the last repeat that was stored.
+   * repeat, and for any batch whose `afterId` is below the ID of the last repeat that was stored. A driver that remembers
+   * batches by other means may return the last ID instead.
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
   /**

@@ -115,7 +115,10 @@ function testStoredData(
 }
 
 /** Its keys are scoped to the request, so a repeat must find the run without its ID. */
-function testRepeatedRequests(stored: typeof e65251c.sqlite, load: () => Promise<Open>): void {
+function testRepeatedRequests(
+  stored: { unowned: { key: string; hex: string } },
+  load: () => Promise<Open>,
+): void {
   test('a repeated request gets the stored response', async () => {
     const open = await load()
     const route = resumable(() => new Response('a second run'), { open: (id) => open(`run:${id}`) })

@@ -9,7 +9,7 @@ import { runUnitTests } from './unit-tests.ts'
 const FILES = [
   'test/conformance/redis.test.ts',
   'test/compatibility',
-  ...['announcements', 'cluster', 'failover', 'refusals', 'sentinel'].map(
+  ...['announcements', 'cluster', 'failover', 'hosts', 'late-batches', 'pages', 'refusals', 'sentinel'].map(
     (name) => `test/redis/${name}.test.ts`,
   ),
 ]
