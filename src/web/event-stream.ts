@@ -335,6 +335,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   /** What the next read loads, or takes from an earlier load. */
   #nextLoad(): LoadKind | undefined {
     if (this.needsSnapshot) return 'snapshot'
+    if (!isDurable(this.#bus)) return undefined
     const { subscription } = this.#reader
     if (!subscription.isReplaying)
       return subscription.isBehind && subscription.queued === 0 ? 'replay' : undefined

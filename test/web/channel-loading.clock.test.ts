@@ -17,6 +17,7 @@ afterEach(() => void vi.useRealTimers())
 
 const model = { initial: 'nothing', reduce: (state: string) => state }
 const delayed = <T>(ms: number, value: T) => new Promise<T>((resolve) => setTimeout(resolve, ms, value))
+const hanging = () => new Promise<never>(() => {})
 const state = { data: 'state', lastEventId: 0 }
 
 function respond(resolve: ChannelResolver, count = 1): Promise<Response> {
@@ -44,7 +45,6 @@ test('a client that stops reading stops the loading of snapshots', async () => {
 
 describe.each([false, true])('with longPolling: %s', (longPolling) => {
   test('snapshots that hang do not keep the others from loading', async () => {
-    const hanging = () => new Promise<never>(() => {})
     site.resolve = (name) => ({ bus: site.rooms.get(name), snapshot: name === '21' ? () => state : hanging })
     const events = connect(longPolling)
     const stores = range(1, 21).map((n) => createStore(events.channel(`${n}`), model))
@@ -76,6 +76,16 @@ describe.each([false, true])('with longPolling: %s', (longPolling) => {
       await pass(1000)
     }
     expect([store.status, busy.data.length]).toEqual(['live', 100])
+  })
+
+  test('a replay from memory does not wait for snapshots that hang', async () => {
+    site.resolve = (name) => ({ bus: site.rooms.get(name), snapshot: hanging })
+    site.say('resumed')
+    const events = connect(longPolling)
+    for (const n of range(1, 40)) createStore(events.channel(`${n}`), model)
+    const resumed = new Recording(connectBus(events.channel('resumed'), { lastEventId: 0 }))
+    await pass(longPolling ? 15_000 : 100)
+    expect(resumed.data).toEqual(['resumed'])
   })
 })
 
