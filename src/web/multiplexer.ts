@@ -76,6 +76,8 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
       if (!channel.isPending) continue
       if (channel.overdueAt > time) nextAt = Math.min(nextAt, channel.overdueAt)
       else {
+        // The queue is left to the next poll. A channel that took this one's place would delay the poll again.
+        if (this.budget.hasQueue) this.budget.close()
         const error = new Error('the channel held up a poll in which other channels have events')
         channel.fail(Object.assign(error, { code: 'resolver_timeout' }))
       }

@@ -89,6 +89,22 @@ describe.each([false, true])('with longPolling: %s', (longPolling) => {
   })
 })
 
+test('a poll that gives up on slow channels does not fail those that were queued behind them', async () => {
+  const onError = vi.fn()
+  site.options = { onError }
+  site.resolve = (name) => ({
+    bus: site.rooms.get(name),
+    snapshot: name === 'busy' ? undefined : name === 'last' ? () => state : hanging,
+  })
+  site.say('busy')
+  const events = connect(true)
+  connectBus(events.channel('busy'), { lastEventId: 0 })
+  const stores = [...range(1, 32), 'last'].map((name) => createStore(events.channel(`${name}`), model))
+  await pass(40_000)
+  expect(onError.mock.calls.map(([, name]) => name)).not.toContain('last')
+  expect(stores.at(-1)?.status).toBe('live')
+})
+
 describe('`onClose` is called once for a source that is never opened', () => {
   const failure = () => Promise.reject(new Error('down'))
   type Hooks = Pick<ChannelSource, 'onClose'>
