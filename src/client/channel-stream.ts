@@ -132,6 +132,8 @@ export class ChannelStream<T> extends BaseStream<T> {
   }
 
   protected onLastFrame(type: string, details: EndDetails): void {
+    // The server has not failed it for lack of patience. Its snapshot may have timed out.
+    this.patienceMs = 0
     const ending = endingOf(type, details, this.options.onEvicted)
     if (ending.isFinal) this.end()
     else void this.#retry(ending)

@@ -105,6 +105,22 @@ test('a poll that gives up on slow channels does not fail those that were queued
   expect(stores.at(-1)?.status).toBe('live')
 })
 
+test('a snapshot that has timed out does not hold up every later poll for a minute', async () => {
+  site.resolve = (name) => ({ bus: site.rooms.get(name), snapshot: name === 'slow' ? hanging : undefined })
+  const events = connect(true)
+  const codes: unknown[] = []
+  connectBus(events.channel('busy'), { lastEventId: 0 })
+  createStore(events.channel('slow'), {
+    ...model,
+    onRetry: ({ error }) => codes.push((error as { code?: unknown }).code),
+  })
+  for (const _ of range(1, 200)) {
+    site.say('busy')
+    await pass(1000)
+  }
+  expect(codes.slice(0, 4)).toEqual(['channel_failed', 'channel_failed', 'snapshot_failed', 'channel_failed'])
+})
+
 describe('`onClose` is called once for a source that is never opened', () => {
   const failure = () => Promise.reject(new Error('down'))
   type Hooks = Pick<ChannelSource, 'onClose'>
