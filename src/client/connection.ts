@@ -51,6 +51,8 @@ export class SseConnection {
   /** Set if the server has ended the response as planned: a poll, or a stream at its `maxDurationMs`. */
   result: PollResult | undefined
   hasCompletedReplay = false
+  /** An event or a snapshot has arrived. */
+  hasDelivered = false
   isOver = false
   /** The address of the response, after redirects. */
   url: string
@@ -77,7 +79,6 @@ export class SseConnection {
   #firstChunkSize = 0
   /** How long the server kept the poll open. */
   #pollOpenMs = 0
-  #hasDelivered = false
   #isYielded = false
   /** By the wall clock, since timers and other clocks may stand still while a machine sleeps. */
   #waitingSince = Date.now()
@@ -133,9 +134,7 @@ export class SseConnection {
   /** It delivered an event or stood for a second, and the server did not end it with an error. */
   get hasWorked(): boolean {
     if (this.endError && !this.wasEvicted) return false
-    return (
-      this.#plan.followsHandover || this.#hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
-    )
+    return this.#plan.followsHandover || this.hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
   }
 
   get wasOpen(): boolean {
@@ -209,7 +208,7 @@ export class SseConnection {
   }
 
   onBlock(id: string | undefined, event: string | undefined, data: string): void {
-    if (id && (data || event !== 'cursor')) this.#hasDelivered = true
+    if (id && (data || event !== 'cursor')) this.hasDelivered = true
     else if (event && !id) {
       this.hasCompletedReplay ||= event === 'replay_complete'
       this.heartbeat.onEvent(event)

@@ -242,12 +242,14 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.buffer.interrupt()
   }
 
-  async #restAfter({ result, hasWorked, responseMs, pollMs, ageMs }: SseConnection): Promise<void> {
+  async #restAfter(connection: SseConnection): Promise<void> {
+    const { result, hasWorked, hasDelivered, responseMs, pollMs, ageMs } = connection
     if (result || hasWorked) {
       this.#retries.schedule.restart()
       this.#retries.schedule.isPathInDoubt = false
     }
-    if (result === 'more' || this.#hasNewRequest) return
+    // Without progress, the next response may end just as soon: `maxDurationMs` may be too short for a snapshot.
+    if ((result === 'more' && hasDelivered) || this.#hasNewRequest) return
     if (this.#share.allowance !== 'poll') {
       // The server takes this long, but a cache in between might respond at once, again and again.
       if (result && pollMs !== 0 && ageMs < MIN_POLL_MS) await this.#rest(MIN_POLL_MS - ageMs)

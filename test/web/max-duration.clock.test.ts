@@ -63,6 +63,17 @@ describe.each([
   })
 })
 
+test.each([false, true])(
+  'a limit that no snapshot can meet does not cause a flood of requests (longPolling: %s)',
+  async (longPolling) => {
+    const snapshot = vi.fn(() => new Promise<never>(() => {}))
+    const fetch = faultyFetch((request) => sseResponse(bus, request, { snapshot, maxDurationMs: 10 }))
+    new Recording(connectBus('/', { fetch, longPolling }))
+    await pass(900)
+    expect(snapshot).toHaveBeenCalledTimes(4)
+  },
+)
+
 test('a stream that cannot be resumed ends without a handover', async () => {
   const text = sseResponse(bus, request(), { maxDurationMs: 1000, cursor: false }).text()
   await pass(1000)
