@@ -69,6 +69,8 @@ export interface BlockReader {
   onResponse?(response: Omit<SseOpen, 'cursor'>): void
   /** The server has ended a response as planned, with no replay left. */
   onUpToDate?(): void
+  /** A replay has ended, and the server's `format` has left out `replay_complete`. */
+  onReplayEnd?(): void
   /** The connection is over, and another one will follow. */
   onCut?(): void
 }

@@ -10,7 +10,7 @@
  * `FrameBuffer`, from which `next()` takes them.
  */
 
-import { MIN_POLL_MS } from '../protocol/stream-params.ts'
+import { MIN_POLL_MS, REPLAY_END } from '../protocol/stream-params.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
@@ -229,7 +229,10 @@ export class ResumingStream<T> extends BaseStream<T> {
       onTooLarge: (id, event, data) => {
         if (isReading()) this.reader.skip(id, event, data)
       },
-      onComment: (comment) => connection.onComment(comment),
+      onComment: (comment) => {
+        if (comment.trim() !== REPLAY_END) connection.onComment(comment)
+        else if (isReading()) this.reader.onReplayEnd?.()
+      },
       // With 0 the stream would come back at once however often the server fails. Only the caller may ask for that.
       onRetry: (ms) => {
         this.#retries.schedule.retryMs = this.statedRetryMs = ms || 1

@@ -40,6 +40,9 @@ export function handoverEnd(result: PollResult): string {
 /** Matches `handoverEnd`. The group is its argument. */
 export const HANDOVER_END = /^handover (done|more)$/
 
+/** The comment that takes the place of a `replay_complete` that a `format` leaves out, on a stream with snapshots. */
+export const REPLAY_END = 'replay_complete'
+
 /** How long a channel that is loading may delay a poll in which other channels have events, unless its client asks for more. */
 export const MIN_PATIENCE_MS = 5000
 

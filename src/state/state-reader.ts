@@ -67,6 +67,10 @@ export class StateReader implements BlockReader, FrameSink {
     this.phase = phaseAt(cursor)
   }
 
+  onReplayEnd(): void {
+    if (this.phase === 'applying') this.#handler.onCaughtUp()
+  }
+
   onCut(): void {
     this.#handler.onOld()
   }
@@ -97,7 +101,7 @@ export class StateReader implements BlockReader, FrameSink {
       // An endpoint that the application wrote itself may never send `replay_complete`.
       if (!this.#reports.isOwnServer()) this.#handler.onCaughtUp()
     } else if (frame.type === 'replay_complete') {
-      if (this.phase === 'applying') this.#handler.onCaughtUp()
+      this.onReplayEnd()
     } else if (frame.type === 'state_resync_required') {
       // A server may leave the data out.
       this.phase = frame.data?.snapshot ? 'waiting' : 'incomplete'

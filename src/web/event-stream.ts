@@ -17,7 +17,7 @@ import { replayComplete } from '../core/replay.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
-import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'
+import { handoverEnd, type PollResult, REPLAY_END } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -415,7 +415,9 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
 
   /** A control frame, with a cursor block after it if there is a cursor. */
   #encodeText(frame: Frame, cursor?: Required<Cursor>): EncodedFrame | null {
-    const text = this.#encoder.control(frame)
+    // A store is not live before it knows that the events after its snapshot have arrived.
+    const isAwaited = frame.type === 'replay_complete' && this.#snapshotReader !== undefined
+    const text = this.#encoder.control(frame) || (isAwaited ? commentBlock(REPLAY_END) : '')
     const block = cursor ? this.#encoder.cursor(cursor.id, cursor.epoch) : ''
     if (!text && !block) return null
     return { bytes: this.#bytes.encode(text + block), lastId: block ? cursor?.id : undefined }
