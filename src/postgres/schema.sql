@@ -303,7 +303,12 @@ begin
   if not is_read_committed() then perform refuse_isolation_level(); end if;
   perform pg_advisory_xact_lock(1919055219, lock_of(log_key));
   select * into log from logs where key = log_key for update;
-  if not found then
+  -- stage() takes events for an ended log that has expired. They belong to its successor.
+  if log.ended and log.expires_at < clock_timestamp() and exists (select from queued where key = log_key) then
+    delete from logs where key = log_key;
+    log := null;
+  end if;
+  if log.key is null then
     -- Left by a TRUNCATE of "logs", which fires no trigger.
     delete from events where key = log_key;
     -- Like a bus, it keeps 1,000 spare events for processes that lag.

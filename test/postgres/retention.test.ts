@@ -140,6 +140,18 @@ describeWithDatabases('the tables', (databases) => {
       expect(await heard(new Follower((await node(url)).bus, { lastEventId: 0 }), 1)).toEqual(['new'])
     })
 
+    it('that has ended and expired when a REPEATABLE READ transaction publishes to it', async () => {
+      const { url, client } = await installed()
+      await say(client, 'expired')
+      await client.query("update resumable_bus.logs set ttl = '1 hour', expires_at = now(), ended = true")
+      await client.query('begin isolation level repeatable read')
+      await say(client, 'new')
+      await client.query('commit')
+      const { bus } = await node(url)
+      expect([bus.lastEventId, bus.ended]).toEqual([1, false])
+      expect(await heard(new Follower(bus, { lastEventId: 0 }), 1)).toEqual(['new'])
+    })
+
     it('that has expired when a bus opens it', async () => {
       const { url, client } = await installed()
       await say(client, 1)
