@@ -36,6 +36,7 @@ export class BusCore implements BusHooks {
   flush: () => void = nothingToFlush
   /** Called when `hasReaders` may have changed. */
   onReadersChange: (() => void) | undefined
+  isStale: (() => boolean) | undefined
   readonly subscribers = new Set<Subscriber>()
   readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */

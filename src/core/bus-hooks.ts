@@ -32,6 +32,8 @@ export interface BusHooks {
   cacheOf(frame: Frame): EncodingCache
   /** Counts the events in memory toward a budget, unless they count toward one already. Missing on a wrapper. */
   joinBudget?(budget: HistoryBudget): void
+  /** Whether the bus stopped following its log while it was idle, and has yet to catch up. */
+  isStale?: (() => boolean) | undefined
   /** Whether all events after this id are in memory, have JSON, and take at most `maxBytes` of it. Missing on a wrapper. */
   hasSmallReplay?(afterId: number, maxBytes: number): boolean
 }

@@ -109,6 +109,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     this.#queue = queue
     this.#ended = tail.hasEnded
     core.onReadersChange = () => tail.setIdle(this.#ended || !core.hasReaders)
+    core.isStale = () => tail.isStale
     tail.listener = {
       onEvent(event, bytes, dedupKey) {
         core.deliver(event, bytes)

@@ -74,15 +74,18 @@ export class LogReplay implements ReplayRun {
   /** Begins at the subscriber's cursor, as soon as the log can be asked. */
   async place(): Promise<void> {
     const tail = this.#tail
+    const { epoch: startEpoch, head: startHead, isStale } = tail
     // An ended log no longer changes, so a cursor within it needs no request.
     if (!tail.hasEnded || this.#subscription.isHeld || this.#options.epoch !== tail.epoch) {
-      await this.#request((signal) => tail.sync(signal))
+      await this.#request((signal) => (isStale ? tail.catchUp(signal) : tail.sync(signal)))
       if (this.done || this.#error) return
     }
     const bounds = this.#retainedRange()
     const { head } = this.#view
     const { lastEventId, last = 0, epoch } = this.#options
-    const cursor = lastEventId ?? Math.max(head - last, bounds.earliestAvailableId - 1)
+    // Not counted from the new head, which may include events that were published after the call.
+    const countedFrom = bounds.epoch === startEpoch ? startHead : 0
+    const cursor = lastEventId ?? Math.max(countedFrom - last, bounds.earliestAvailableId - 1)
     if (this.#tail.backend.isClosed && epoch === bounds.epoch && cursor > head) {
       // It cannot be known whether anything came after this cursor, so there is no `replay_complete` either.
       this.#subscription.place(cursor, cursor)

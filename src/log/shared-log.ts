@@ -121,10 +121,14 @@ export interface SharedLog {
   watch?(follower: LogFollower): void
   /**
    * Called with false when the bus gets its first reader, and with true when the last one leaves. A handle starts idle. While
-   * it is idle, the driver should send no periodic requests for it, such as pings or polls, and may stop its hints. If hints
-   * may have been missed, call `onChange` when they flow again. Must not throw.
+   * it is idle, the driver should send no periodic requests for it, such as pings or polls, and may stop its hints. Must not throw.
    */
   setIdle?(isIdle: boolean): void
+  /**
+   * Whether the driver has stopped its hints because the handle is idle. Read just before `setIdle(false)`. If so, the bus
+   * reads the log, and replays and projections wait for that. Default: true without `watch`, otherwise false.
+   */
+  readonly isPaused?: boolean | undefined
   /**
    * For `publishEphemeral`. Passes one line of text, up to 65 KiB, to `onBroadcast` of every follower of this log, at most once
    * and without storing it. Without this method, ephemeral events stay in their process.

@@ -3,14 +3,15 @@
  * sync, and the epoch can change.
  *
  * Until its replay is placed, live events are queued after it, as in memory. But a subscriber whose cursor is ahead of this
- * bus, or belongs to an earlier epoch, is *held*: it gets no live events until `place` says from where on.
+ * bus, or belongs to an earlier epoch, is *held*: it gets no live events until `place` says from where on. So is one that
+ * resumes on a stale bus, whose backlog belongs in the replay.
  */
 
 import type { BusCore } from '../core/bus-core.ts'
 import { controlFrame } from '../core/event.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { BusSubscription, type RetainedEvents } from '../core/subscription.ts'
-import type { Restart } from './tail.ts'
+import type { LogTail, Restart } from './tail.ts'
 
 export class LogSubscription extends BusSubscription {
   isHeld = false
@@ -20,20 +21,17 @@ export class LogSubscription extends BusSubscription {
   readonly #core: BusCore
   readonly #label: string | undefined
 
-  /** Live from the event after `head`, which is of `epoch`. */
-  constructor(
-    core: BusCore,
-    options: CheckedSubscribeOptions,
-    { epoch, head }: { readonly epoch: string; readonly head: number },
-    retained: RetainedEvents,
-  ) {
+  /** Live from the event after the tail's head. */
+  constructor(core: BusCore, options: CheckedSubscribeOptions, tail: LogTail, retained: RetainedEvents) {
+    const { epoch, head } = tail
     super(core, options, head, retained)
     const { lastEventId, last, label } = options
     this.liveEpoch = epoch
     this.#isPlaced = lastEventId === undefined && last === undefined
     this.#core = core
     this.#label = label
-    if (lastEventId !== undefined && lastEventId > head) this.#hold()
+    // Only now, since the first subscriber is what makes a bus find out that it is stale.
+    if (!this.#isPlaced && (tail.isStale || (lastEventId ?? 0) > head)) this.#hold()
   }
 
   /** Its replay begins after `cursor`. If it was held, it is live from the event after `head` on. */

@@ -13,7 +13,7 @@ import type { BusEvent, StateResyncRequired } from '../core/event.ts'
 import { freshEpoch } from '../core/options.ts'
 import { afterTurn } from '../util/after-turn.ts'
 import { onAbort } from '../util/on-abort.ts'
-import { after } from '../util/timer.ts'
+import { after, now } from '../util/timer.ts'
 import { type Backend, retryDelay } from './backend.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
 import { EventWindow } from './event-window.ts'
@@ -25,6 +25,8 @@ const MAX_BURST = 64
 const MAX_PAST_EPOCHS = 16
 /** A bus that is further behind drops hints and reads the log instead. */
 const MAX_HINTS = 2000
+/** A bus that caught up this recently, such as one that was just opened, lags no more than one that is read. */
+const FRESH_MS = 100
 /** Read when an ended log is opened, so that a server can tell at once whether a client has missed anything. */
 const ENDED_LOG_PRELOAD = 32
 
@@ -57,6 +59,8 @@ export class LogTail implements LogFollower {
   readonly backend: Backend
   /** The last sync found that the log continues the window, and the backend has been available since. */
   isFollowing = false
+  /** No hints came while the bus was idle, and it has not caught up since, so `head` may be far behind. */
+  isStale = false
   /** The result of the last sync. */
   bounds: LogBounds | undefined
   window: EventWindow
@@ -71,6 +75,7 @@ export class LogTail implements LogFollower {
   #waiters: Set<Waiter> | undefined
   #isBusy = false
   #isIdle = true
+  #caughtUpAt = 0
   /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
   #isInterrupted = false
   #failures = 0
@@ -152,9 +157,14 @@ export class LogTail implements LogFollower {
   setIdle(isIdle: boolean): void {
     if (isIdle === this.#isIdle || this.backend.isClosed) return
     this.#isIdle = isIdle
+    const { log } = this.backend
     if (isIdle) leaveSweep(this, this.#options.checkIntervalMs)
     else joinSweep(this, this.#options.checkIntervalMs)
-    this.backend.log.setIdle?.(isIdle)
+    if (!isIdle && (log.isPaused ?? !log.watch)) {
+      this.isStale = now() - this.#caughtUpAt > FRESH_MS
+      this.onChange()
+    }
+    log.setIdle?.(isIdle)
   }
 
   close(): Promise<void> {
@@ -235,6 +245,8 @@ export class LogTail implements LogFollower {
       for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
       await this.#readToLastId()
       this.#failures = 0
+      this.isStale = false
+      this.#caughtUpAt = now()
       if (this.hasEnded) this.listener?.onEnd()
       for (const waiter of waiters) waiter.resolve()
     } catch (error) {

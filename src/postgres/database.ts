@@ -50,6 +50,10 @@ export class Database {
     this.#listener = new Listener(copyOf(listenPool, 1), this.#requests)
   }
 
+  get isPausedForIdle(): boolean {
+    return this.#listener.isPausedForIdle
+  }
+
   /** Whether the pools still have the settings that its connections use. */
   matches(pool: Pool, listenPool: Pool): boolean {
     return this.#identity === identityOfBoth(pool, listenPool)

@@ -46,6 +46,11 @@ export class Listener {
     return this.#watchers.isEmpty
   }
 
+  /** Whether idle buses are told of no changes although the server may be up. */
+  get isPausedForIdle(): boolean {
+    return !this.#outage && (this.#opening !== undefined || !this.#session?.isListening)
+  }
+
   get msSinceOutage(): number {
     return this.#outage ? 0 : now() - this.#recoveredAt
   }
@@ -67,7 +72,7 @@ export class Listener {
       return
     }
     this.#readers.add(key, watcher)
-    this.#session?.onReader(watcher)
+    this.#session?.onReader()
     // The bus learns of a failure through `onUnavailable`, or from its own requests.
     this.ready().catch(() => {})
   }

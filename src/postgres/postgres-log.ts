@@ -54,6 +54,10 @@ export class PostgresLog implements SharedLog {
     this.#join()
   }
 
+  get isPaused(): boolean {
+    return this.#database.isPausedForIdle
+  }
+
   setIdle(isIdle: boolean): void {
     this.#isIdle = isIdle
     this.#database.setIdle(this.#options.key, this.#watcher, isIdle)

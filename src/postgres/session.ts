@@ -9,7 +9,7 @@ import { Poller } from './poller.ts'
 import type { Client, Pool } from './pool.ts'
 import { isSchemaMissing, prepareSchema, readSchemaState, type SchemaState } from './schema.ts'
 import { SenderCheck } from './sender-check.ts'
-import type { KeyWatcher, WatchersByKey } from './watchers.ts'
+import type { WatchersByKey } from './watchers.ts'
 
 /** How long the result of a check is relied on. */
 const CHECK_VALID_MS = 5000
@@ -43,6 +43,11 @@ export class Session {
     this.#owner = owner
   }
 
+  /** Valid once the session is open. */
+  get isListening(): boolean {
+    return this.#poller === undefined
+  }
+
   /** Resolves when the session is open or has ended. */
   async open(pool: Pool): Promise<void> {
     try {
@@ -65,11 +70,8 @@ export class Session {
   }
 
   /** A bus has got its first reader. */
-  onReader(watcher: KeyWatcher): void {
-    if (!this.#poller) return
-    this.#poller.resume()
-    // Changes were not polled for it while it was idle.
-    watcher.onChange()
+  onReader(): void {
+    this.#poller?.resume()
   }
 
   requireCheck(): void {

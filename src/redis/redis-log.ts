@@ -63,6 +63,10 @@ export class RedisLog implements SharedLog {
     })
   }
 
+  get isPaused(): boolean {
+    return this.#link?.reader.isPaused(this.#stream) === true
+  }
+
   setIdle(isIdle: boolean): void {
     this.#isIdle = isIdle
     if (this.#member)

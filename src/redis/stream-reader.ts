@@ -71,6 +71,11 @@ export class StreamReader {
     }
   }
 
+  /** Whether a stream needs the fallback, but is left out because its buses are idle. */
+  isPaused(stream: WatchedStream): boolean {
+    return this.#isResponsibleFor(stream) && !stream.isRead
+  }
+
   /** To be called when a stream gets its first reader. */
   resume(stream: WatchedStream): void {
     if (!this.#needsReading(stream)) return
@@ -88,7 +93,11 @@ export class StreamReader {
   }
 
   #needsReading(stream: WatchedStream): boolean {
-    return (this.#isReadingAll || this.unsubscribed.has(stream)) && stream.isRead
+    return this.#isResponsibleFor(stream) && stream.isRead
+  }
+
+  #isResponsibleFor(stream: WatchedStream): boolean {
+    return this.#isReadingAll || this.unsubscribed.has(stream)
   }
 
   async #run(): Promise<void> {

@@ -212,6 +212,15 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #start(): void {
+    // Otherwise `load` would see an old `lastEventId`, and `ready` would resolve with an old state.
+    if (this.#hooks.isStale?.() && this.#bus.catchUp) {
+      this.#cancelLoad = whenSettled(
+        this.#bus.catchUp(),
+        () => this.#start(),
+        (error) => this.#retryAfter(error),
+      )
+      return
+    }
     const { epoch } = this.#bus
     this.#startEpoch = epoch
     if (!this.#options.load) {

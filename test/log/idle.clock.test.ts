@@ -1,8 +1,10 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import type { SubscribeOptions } from '../../src/index.ts'
 import { createLogBus, type LogBusOptions } from '../../src/log/index.ts'
 import { createProjection } from '../../src/state/index.ts'
+import { range } from '../support/frames.ts'
 import { MemoryServer } from '../support/memory-log.ts'
-import { openNode } from '../support/shared-bus.ts'
+import { openNode, publishTogether, replayedIds } from '../support/shared-bus.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())
@@ -64,6 +66,22 @@ test('a first reader gets what an idle bus was not told', async () => {
   const event = await writer.bus.publish({ type: 'tick' })
   const subscription = bus.subscribe({ lastEventId: 0 })
   expect([(await subscription.next()).value, (await subscription.next()).value]).toContainEqual(event)
+})
+
+test.each<[string, SubscribeOptions, number]>([
+  ['a cursor', { lastEventId: 2 }, 3],
+  ['the earliest event', { from: 'earliest' }, 1],
+  ['the last event that it knew', { from: { last: 1 } }, 3],
+])('an idle bus without hints replays from %s to the end of an ended log', async (_, options, firstId) => {
+  const server = silentServer()
+  const { bus: writer } = await open({}, server)
+  await publishTogether(writer, 3)
+  const { watch, ...unwatched } = server.log()
+  const { bus } = await openNode((all) => createLogBus(unwatched, all))
+  await publishTogether(writer, 7)
+  await writer.end()
+  await vi.advanceTimersByTimeAsync(10_000)
+  expect(await replayedIds(bus, { ...options, maxQueued: 2 })).toEqual(range(firstId, 10))
 })
 
 test.each([0, 99, -1, 1.5, Number.NaN, '1000'])('checkIntervalMs of %o is refused', async (value) => {

@@ -1,6 +1,8 @@
 import { afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest'
 import type { PostgresBusOptions } from '../../src/postgres/index.ts'
+import { createProjection } from '../../src/state/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
+import { range } from '../support/frames.ts'
 import {
   describeWithDatabases,
   heard,
@@ -12,7 +14,7 @@ import {
   uniqueName,
 } from '../support/postgres-bus.ts'
 import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres-server.ts'
-import { Follower } from '../support/shared-bus.ts'
+import { Follower, replayedIds } from '../support/shared-bus.ts'
 import { settle, until, untilAsync } from '../support/until.ts'
 
 const HOUR_MS = 3_600_000
@@ -105,6 +107,26 @@ describeWithDatabases('an idle process', (databases) => {
     },
   )
 
+  it('has caught up after a suspension when a replay completes or a projection is ready', async () => {
+    const proxy = await chaosProxy(Number(new URL(url).port || 5432))
+    const { key, bus, traffic, costOf } = await recorded(
+      `${Object.assign(new URL(url), { host: `127.0.0.1:${proxy.port}` })}`,
+    )
+    const publishWhileSuspended = async () => {
+      await costOf(0)
+      proxy.cut()
+      await until(() => traffic.open === 0)
+      await costOf(HOUR_MS)
+      await sql(url, "select resumable_bus.publish($1, 'said') from generate_series(1, 300)", [key])
+    }
+    await publishWhileSuspended()
+    expect(await replayedIds(bus, { lastEventId: 0 })).toEqual(range(1, 300))
+    await publishWhileSuspended()
+    const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1 })
+    await count.ready
+    expect(count.value).toBe(600)
+  })
+
   it('notices a restore before its next request, and deletes expired logs with it', async () => {
     const { bus, costOf } = await recorded(url)
     const { epoch } = bus
@@ -136,5 +158,8 @@ describeOnPgBouncer('an idle process behind a transaction pooler', () => {
       expect(await heard(follower, id)).toEqual([id])
       stop.abort()
     }
+    await costOf(HOUR_MS)
+    await say(poolOf(url), 3, key)
+    expect(await replayedIds(bus, { lastEventId: 2 })).toEqual([3])
   })
 })

@@ -5,7 +5,7 @@ import type { RedisClient } from '../../src/redis/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { node } from '../support/redis-bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
-import { Follower, last, publish } from '../support/shared-bus.ts'
+import { Follower, last, publish, publishTogether, replayedIds } from '../support/shared-bus.ts'
 import { settle, until, untilAsync } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
@@ -78,6 +78,9 @@ describeOnRedis('the periodic commands', () => {
         return (await connections()) === 2
       }, 'the third connection to close')
       expect(await commandsIn(3)).toEqual({})
+
+      const missed = (await publishTogether(writer, 600)).map(({ id }) => id)
+      expect(await replayedIds(bus, { lastEventId: 5 })).toEqual(missed)
     })
 
     it('are not needed for a new reader to get events after the network has dropped an idle connection', async () => {

@@ -53,6 +53,16 @@ export async function publishTogether(bus: LogBus, count: number): Promise<BusEv
   return (await Promise.all(publishes)) as BusEvent[]
 }
 
+/** Subscribes, and returns the IDs of the events before `replay_complete`. */
+export async function replayedIds(bus: LogBus, options: SubscribeOptions): Promise<number[]> {
+  const ids: number[] = []
+  for await (const { id, type } of bus.subscribe(options)) {
+    if (type === 'replay_complete') break
+    if (id !== undefined) ids.push(id)
+  }
+  return ids
+}
+
 /** Reads one subscription to its end. Whatever contradicts the books is kept, and thrown at whoever asks. */
 export class Follower {
   readonly events: BusEvent[] = []
