@@ -59,14 +59,20 @@ export async function selectionOf(client: RedisClient): Promise<Selection> {
 
 /** `redis` keeps the selection private. The server knows it best; the trace also works for a closed or blocked client. */
 async function askNodeRedis(client: NodeRedisState): Promise<number | undefined> {
-  const canReply = client.isReady && !client.isPubSubActive && !blocked.has(client)
+  // Before its first connection, a client queues commands, and a `SELECT` may be among them.
+  const isConnecting = client.isOpen && !client.socketEpoch
+  const canReply = (client.isReady || isConnecting) && !client.isPubSubActive && !blocked.has(client)
+  const unsent = new AbortController()
+  if (!canReply) unsent.abort()
   let database: number | undefined
   const onTrace = (command: unknown) => {
     database ??= (command as { database?: number }).database
   }
   const ask = async () => {
-    const abortSignal = canReply ? undefined : AbortSignal.abort()
-    const info = await client.sendCommand(['CLIENT', 'INFO'], { ...PLAIN_REPLIES, abortSignal })
+    const info = await client.sendCommand(['CLIENT', 'INFO'], {
+      ...PLAIN_REPLIES,
+      abortSignal: unsent.signal,
+    })
     const digits = / db=(\d+)/.exec(String(info))?.[1]
     if (digits) database = Number(digits)
   }
@@ -74,6 +80,8 @@ async function askNodeRedis(client: NodeRedisState): Promise<number | undefined>
   const asked = ask().catch(() => {})
   unsubscribe(COMMAND_TRACE, onTrace)
   if (!(await settlesWithin(database === undefined ? UNTRACED_REPLY_TIMEOUT_MS : REPLY_TIMEOUT_MS, asked))) {
+    // Left in the queue, it would keep the client's `close` from resolving.
+    if (!client.isReady) unsent.abort()
     blocked.add(client)
     void asked.then(() => blocked.delete(client))
   }

@@ -82,6 +82,13 @@ describeOnRedis('the database that a client has selected', () => {
     expect([await databases(), reports]).toEqual([['db4'], []])
   })
 
+  it('is found with redis if it was selected while the client was connecting', async () => {
+    const client = createClient({ url: shared().url })
+    onTestFinished(() => client.destroy())
+    await Promise.all([client.connect(), client.select(4), node('', { client })])
+    expect(await databases()).toEqual(['db4'])
+  })
+
   it('is reported as unknown, once, if neither the library nor the server tells', async () => {
     const client = Object.assign(await nodeRedis(), {
       sendCommand: () => Promise.reject(new Error('NOPERM client|info')),
