@@ -10,12 +10,15 @@ import type { SseConnection } from './connection.ts'
 
 /** Below the timeouts of common proxies. */
 const LONG_POLL_MS = 20_000
+/** On a path that has streamed, so many polls time out before a proxy is suspected. A dead connection is far more likely. */
+const TIMEOUTS_BEFORE_PATIENCE = 3
 
 export class Polling {
   /** See `ConnectionPlan`. It grows with each poll that times out, or a slow snapshot would never arrive. */
   patienceMs = 0
   readonly isAutomatic: boolean
   #isBuffered: boolean
+  #timeoutsBeforePatience = 0
   /** Nothing but an event is worth waiting for. Until then, the client needs a response to know that it is connected. */
   #isUpToDate = false
 
@@ -32,9 +35,11 @@ export class Polling {
 
   learnFrom(connection: SseConnection): void {
     this.#isUpToDate = connection.result === 'done'
-    if (this.#isUpToDate) this.patienceMs = 0
-    else if (connection.wasHeldTooLong)
+    if (this.#isUpToDate || connection.hasStreamed) this.patienceMs = 0
+    if (connection.hasStreamed) this.#timeoutsBeforePatience = TIMEOUTS_BEFORE_PATIENCE
+    else if (connection.wasHeldTooLong && this.#timeoutsBeforePatience-- <= 0) {
       this.patienceMs = Math.min(Math.round(3 * connection.ageMs), MAX_PATIENCE_MS)
+    }
     if (!this.isAutomatic) return
     if (connection.hasTimedOut) this.#isBuffered = true
     else if (connection.hasStreamed) this.#isBuffered = false
