@@ -14,6 +14,7 @@ export interface PostgresPool {
 }
 
 export interface Notification {
+  readonly channel: string
   /** The server process that sent it. */
   readonly processId: number
   readonly payload: string

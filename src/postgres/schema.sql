@@ -679,11 +679,14 @@ end $$;
 
 create or replace function resumable_bus.renew(log_key text) returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+declare
+  is_on_time boolean;
 begin
   perform refuse_readers();
+  is_on_time := exists (select from logs where key = log_key and expires_at > clock_timestamp());
   update logs set expires_at = clock_timestamp() + ttl where key = log_key;
-  -- An idle process sends nothing else that could delete them.
-  if is_read_committed() then perform expire(20); end if;
+  -- An idle process sends nothing else that could delete expired logs. After an outage, other buses first need time to renew theirs.
+  if is_on_time and is_read_committed() then perform expire(20); end if;
 end $$;
 
 create or replace function resumable_bus.broadcast(payloads text[]) returns void

@@ -148,7 +148,10 @@ export class Session {
   async #hearsProbe(): Promise<boolean> {
     const { client, query } = this.#connection
     const probe = `resumable_bus_probe_${freshEpoch()}`
-    const heard = new Promise((resolve) => client.on('notification', resolve))
+    // A pooler may pass on the probe of another process.
+    const heard = new Promise<void>((resolve) =>
+      client.on('notification', ({ channel }) => channel === probe && resolve()),
+    )
     await listen(query, probe)
     await this.#owner.query("select pg_notify($1, '')", [probe])
     return settlesWithin(PROBE_MS, heard)
