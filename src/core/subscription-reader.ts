@@ -1,5 +1,5 @@
 import type { Subscription } from './bus-like.ts'
-import type { Frame } from './event.ts'
+import type { Frame, StateResyncRequired } from './event.ts'
 
 /**
  * Reads a subscription frame by frame, for code that must not wait: it takes the next frame, or is called back when there is
@@ -39,7 +39,10 @@ export class SubscriptionReader {
   /** Every event up to this id was returned by `next`, filtered, or announced as gone. */
   get position(): number {
     const { position } = this.subscription
-    return this.#arrived?.id === undefined ? position : Math.min(position, this.#arrived.id - 1)
+    const arrived = this.#arrived
+    if (arrived?.id !== undefined) return Math.min(position, arrived.id - 1)
+    if (arrived?.type !== 'state_resync_required') return position
+    return Math.min(position, (arrived as StateResyncRequired).data.lastDeliveredId ?? position)
   }
 
   /** The next frame if it is there. Never throws: see `error`. */

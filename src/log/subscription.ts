@@ -8,7 +8,7 @@
  */
 
 import type { BusCore } from '../core/bus-core.ts'
-import { controlFrame } from '../core/event.ts'
+import { controlFrame, type Frame } from '../core/event.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { BusSubscription, type RetainedEvents } from '../core/subscription.ts'
 import type { LogTail, Restart } from './tail.ts'
@@ -18,6 +18,8 @@ export class LogSubscription extends BusSubscription {
   /** The epoch of the last live event, and of the next one. */
   liveEpoch: string
   #isPlaced: boolean
+  /** The resync frames in the queue, oldest first, each with the last ID before its gap. */
+  #unreadGaps: Map<Frame, number> | undefined
   readonly #core: BusCore
   readonly #label: string | undefined
 
@@ -55,8 +57,21 @@ export class LogSubscription extends BusSubscription {
     const { lastDeliveredId } = this
     this.start(restart.earliestAvailableId - 1, restart.earliestAvailableId - 1)
     this.lastDeliveredId = lastDeliveredId
+    this.#unreadGaps ??= new Map()
+    this.#unreadGaps.set(resync, restart.lastDeliveredId)
     this.forcePush(resync)
     this.#core.announce('resyncs', resync, this.#label)
+  }
+
+  /** Stays before a gap until its frame is read. Otherwise a reader that resumes from here would never hear of it. */
+  override get position(): number {
+    const beforeGap = this.#unreadGaps?.values().next().value ?? Infinity
+    return Math.min(super.position, beforeGap)
+  }
+
+  protected override handedOut(frame: Frame): void {
+    super.handedOut(frame)
+    this.#unreadGaps?.delete(frame)
   }
 
   /** Its replay has something ready, or is over. */

@@ -93,11 +93,13 @@ export interface HandlerSubscription {
    */
   readonly close: () => Promise<void>
   /**
-   * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId` to resume.
+   * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId`, with `epoch`, to resume.
    *
    * It never passes a call that closing aborted: one that was running, and then rejected or had taken its `signal`.
    */
   readonly position: number
+  /** The epoch of `position`. The bus may be in a later one, of which the handler has not been told yet. */
+  readonly epoch: string
   /**
    * True after `close`, or once the bus has ended and the handler has received the last event. Initially true on a
    * closed bus.
@@ -133,6 +135,9 @@ export function handleEvents<Bus extends BusLike, const Type extends string = st
     get position() {
       return subscriber.position
     },
+    get epoch() {
+      return subscriber.epoch
+    },
     get closed() {
       return subscriber.isClosed
     },
@@ -152,6 +157,8 @@ type SubscriberOptions = Omit<HandleEventsOptions, keyof EventPattern>
 const CALLS_BETWEEN_PAUSES = 64
 
 export class Subscriber implements GroupMember {
+  /** Changes when the gap is reported. */
+  epoch: string
   /** Calls that have not finished, oldest first. */
   readonly #calls = new Set<HandlerCall>()
   readonly #bus: BusLike
@@ -206,6 +213,7 @@ export class Subscriber implements GroupMember {
       warnings: false,
       onEvicted: 'resume',
     })
+    this.epoch = subscription.epoch
     this.#reader = new SubscriptionReader(subscription, () => this.#schedule())
     this.#share = new TurnShare(lastEventId === undefined ? 0 : this.#backlog())
     group.subscribers.add(this)
@@ -322,6 +330,7 @@ export class Subscriber implements GroupMember {
 
   #reportGap({ data }: StateResyncRequired): void {
     const { reason, lastDeliveredId = 0, earliestAvailableId } = data
+    this.epoch = data.epoch
     const gap = { from: reason === 'epoch_reset' ? 1 : lastDeliveredId + 1, to: earliestAvailableId - 1 }
     if (this.#onGap) void this.#callUser(() => this.#onGap?.(gap))
     else

@@ -115,7 +115,9 @@ describe('an entry for every runtime', () => {
         const reached = await moduleGraph(`dist/${entry.slice(1) || 'index'}.${end}`)
         expect.soft(reached.outside, `${entry} ${end}`).toEqual([])
         // The bundled hash function has a method named `process`.
-        for (const text of reached.texts) expect.soft(text).not.toMatch(/node:|\bBuffer\b|\bprocess\b(?!\()/)
+        for (const text of reached.texts) {
+          expect.soft(text.replace(CONTEXT_LOOKUP, '')).not.toMatch(/node:|\bBuffer\b|\bprocess\b(?!\()/)
+        }
       }
     }
   })
@@ -127,6 +129,9 @@ describe('an entry for every runtime', () => {
     }
   })
 })
+
+/** Optional, so it works in every runtime, and no bundler takes it for an import. */
+const CONTEXT_LOOKUP = 'runtime.process?.getBuiltinModule?.("async_hooks")'
 
 interface ModuleGraph {
   readonly texts: string[]
