@@ -277,8 +277,8 @@ describe('a page on HTTP/1.1', () => {
 
 test('a path that has streamed gets no longer timeouts for a few lost requests', async () => {
   const site = new Site()
-  const recording = site.read({ lastEventId: 0, connectTimeoutMs: 1000, idleTimeoutMs: 500, retryMs: 0 })
   site.options = { retryMs: 0 }
+  const recording = site.read({ lastEventId: 0, connectTimeoutMs: 1000, idleTimeoutMs: 500, retryMs: 0 })
   await pass(100)
   site.proxy = (handler) => (site.requests.length <= 5 ? () => new Promise(() => {}) : handler)
   await pass(1000)
