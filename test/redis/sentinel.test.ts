@@ -45,8 +45,9 @@ describeOnRedis('Redis Sentinel', () => {
       () => sentinel.call('SENTINEL', 'FAILOVER', PRIMARY_NAME).then(Boolean, () => false),
       'a failover',
     )
+    // The sentinel disconnects every client of the server that it promotes, perhaps including this one.
     await untilAsync(
-      async () => `${await next.call('PUBSUB', 'SHARDNUMSUB', 'bus')}` === 'bus,2',
+      async () => `${await next.call('PUBSUB', 'SHARDNUMSUB', 'bus').catch(String)}` === 'bus,2',
       'both to move',
     )
 
