@@ -1,5 +1,6 @@
 /** The nesting limit for messages, applied wherever one enters the bridge or the client. */
 
+import { createError } from '../util/errors.ts'
 import { MAX_JSON_DEPTH, toJson } from '../util/json-depth.ts'
 import {
   errorResponse,
@@ -14,7 +15,7 @@ import {
 const TOO_DEEP = `the message is nested more than ${MAX_JSON_DEPTH} levels deep`
 
 export function tooDeepError(): Error {
-  return Object.assign(new RangeError(TOO_DEEP), { code: 'too_deep' })
+  return createError('too_deep', TOO_DEEP, { type: RangeError })
 }
 
 export function tooDeepResponse(id: unknown): Message {

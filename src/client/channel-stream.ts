@@ -8,6 +8,7 @@
 import type { ChannelEntry, ChannelMarker } from '../protocol/channels.ts'
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../protocol/stream-params.ts'
 import { callSafely } from '../util/call-safely.ts'
+import { createError } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { now } from '../util/timer.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
@@ -180,8 +181,8 @@ export class ChannelStream<T> extends BaseStream<T> {
   }
 
   #error(code: 'channel_refused' | 'channel_failed', what: string, cause?: unknown): Error {
-    const error = new Error(`the server ${what} the channel ${JSON.stringify(this.#name)}`, { cause })
-    return Object.assign(error, { code, channel: this.#name })
+    const channel = this.#name
+    return createError(code, `the server ${what} the channel ${JSON.stringify(channel)}`, { cause, channel })
   }
 }
 

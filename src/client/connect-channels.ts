@@ -1,6 +1,7 @@
 import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
 import { checkName, option, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { ChannelStream } from './channel-stream.ts'
@@ -73,7 +74,7 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
   warnOfMisspelledOptions(options, CONNECTION_OPTIONS)
   rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
   if (!/^(GET|POST)$/.test(option(options, 'method', 'string', 'GET'))) {
-    throw new RangeError("method must be 'GET' or 'POST'")
+    throw outOfRange("method must be 'GET' or 'POST'")
   }
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)
@@ -108,7 +109,7 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
   }
   const channel = (name: string): Channel => {
     if (checkName('name', name).length > MAX_CHANNEL_NAME_LENGTH) {
-      throw new RangeError(`name must have at most ${MAX_CHANNEL_NAME_LENGTH} characters`)
+      throw outOfRange(`name must have at most ${MAX_CHANNEL_NAME_LENGTH} characters`)
     }
     const opener: ChannelOpener = {
       isRenderingOnServer: isOnServer,

@@ -8,6 +8,7 @@
 import { type ChannelEntry, type ChannelMarker, MARKER_EVENT } from '../protocol/channels.ts'
 import { captureContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
+import { createError } from '../util/errors.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after, now } from '../util/timer.ts'
 import type { BlockReader } from './base-stream.ts'
@@ -253,8 +254,8 @@ export class Demultiplexer implements ChannelHub, BlockReader {
 }
 
 function noChannels(): Error {
-  const error = new Error(
+  return createError(
+    'no_channels',
     'the server sent a single stream: use serveChannels or channelsResponse on this route',
   )
-  return Object.assign(error, { code: 'no_channels' })
 }

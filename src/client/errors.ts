@@ -1,3 +1,5 @@
+import { createError } from '../util/errors.ts'
+
 /**
  * The stream failed permanently: the server returned an error or a non-SSE response, or retries were exhausted. If the
  * last attempt got no response, `cause` is its error.
@@ -22,5 +24,5 @@ export class SseHttpError extends Error {
 
 /** For a block that is skipped. The stream goes on. */
 export function blockTooLarge(): RangeError {
-  return Object.assign(new RangeError('a block is larger than maxBufferSize'), { code: 'too_large' })
+  return createError('too_large', 'a block is larger than maxBufferSize', { type: RangeError })
 }

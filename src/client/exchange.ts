@@ -4,6 +4,7 @@
  * When an exchange is cut, every call that waits rejects at once. Not every `fetch` and not every body does that by itself.
  */
 
+import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import { abortReason } from './abort.ts'
 import { ReadAhead } from './read-ahead.ts'
@@ -93,7 +94,7 @@ export class Exchange {
     this.stopTimer()
     const onTimeout = () => {
       this.hasTimedOut = true
-      this.cut(new Error(reason))
+      this.cut(createError('connection_timeout', reason))
     }
     this.#stopTimer = after(ms, onTimeout, 'awaited')
   }

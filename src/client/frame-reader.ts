@@ -1,6 +1,7 @@
 /** Makes frames of the blocks that a bus writes, and drops events that came before. */
 
 import type { Frame } from '../core/event.ts'
+import { createError } from '../util/errors.ts'
 import type { BlockReader, BlockReports } from './base-stream.ts'
 import { CursorTracker, type ResyncData } from './cursor-tracker.ts'
 import { blockTooLarge } from './errors.ts'
@@ -65,6 +66,7 @@ export class FrameReader implements BlockReader {
 
 function parseFrame(data: string): Frame {
   const frame: Frame = JSON.parse(data)
-  if (frame?.v !== 1 || typeof frame.type !== 'string') throw new TypeError('invalid event envelope')
+  if (frame?.v !== 1 || typeof frame.type !== 'string')
+    throw createError('invalid_message', 'invalid event envelope', { type: TypeError })
   return frame
 }

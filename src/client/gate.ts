@@ -13,6 +13,7 @@ import { readCursor } from '../protocol/cursor.ts'
 import { bindContext } from '../util/async-context.ts'
 import { check, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 
 const GATE_OPTIONS: OptionNames<ResyncGateOptions> = {
@@ -178,7 +179,7 @@ class Gate<Events> {
   open(cursor: number | string): void {
     const text = typeof cursor === 'number' ? `${cursor}` : check('cursor', cursor, 'string or number')
     const loaded = readCursor(text)
-    if (!loaded) throw new RangeError('cursor must be <id> or <epoch>:<id>')
+    if (!loaded) throw outOfRange('cursor must be <id> or <epoch>:<id>')
     const { id, epoch = this.#epoch } = loaded
     if (!this.isShut || (this.#epoch !== '' && epoch !== this.#epoch)) return
     this.#loadedId = id

@@ -1,5 +1,8 @@
 /** The frames with which a server says why it ends a stream. */
 
+import type { ErrorCode } from '../util/error-code.ts'
+import { createError } from '../util/errors.ts'
+
 /** The data of a last frame. It may hold anything. */
 export interface EndDetails {
   readonly code?: unknown
@@ -28,5 +31,7 @@ export function endingOf(type: string, { code, error, reason }: EndDetails, onEv
   const details = error ?? reason
   // Not all that JSON can say can be made into text.
   const message = typeof details === 'string' ? `${type}: ${details}` : type
-  return { isFinal, wasEvicted, error: isFinal ? undefined : Object.assign(new Error(message), { code }) }
+  // The server's application may have chosen a code of its own.
+  const errorCode = (typeof code === 'string' ? code : type) as ErrorCode
+  return { isFinal, wasEvicted, error: isFinal ? undefined : createError(errorCode, message) }
 }

@@ -3,6 +3,7 @@
 import type { AnyEvents, EphemeralOf, EventOf } from '../core/event.ts'
 import { bindContext } from '../util/async-context.ts'
 import { checkSignal, option } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type SseRetry } from './retry-policy.ts'
 
@@ -163,7 +164,7 @@ export function checkStreamOptions(options: SseOptions) {
   const { signal } = options
   checkSignal(signal)
   const onEvicted = option(options, 'onEvicted', 'string', 'resume')
-  if (!/^(resume|end)$/.test(onEvicted)) throw new RangeError("onEvicted must be 'resume' or 'end'")
+  if (!/^(resume|end)$/.test(onEvicted)) throw outOfRange("onEvicted must be 'resume' or 'end'")
   return {
     signal,
     onEvicted,

@@ -2,6 +2,7 @@
 
 import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../protocol/stream-params.ts'
 import { check, option, wrongType } from '../util/check.ts'
+import { invalidArgument, outOfRange } from '../util/errors.ts'
 import { throwIfAborted } from './abort.ts'
 import type { SseOptions } from './options.ts'
 
@@ -36,7 +37,7 @@ export class StreamRequests {
     this.url = checkUrl(url, fetch)
     this.#headers = checkRequestHeaders(options)
     const cursorParam = option(options, 'cursorParam', 'string')
-    if (cursorParam === '') throw new RangeError('cursorParam must not be empty')
+    if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
     this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? BUS_CURSOR_PARAM : undefined)
     this.startCursor = checkLastEventId(options.lastEventId)
     if (this.#headers instanceof Headers) {
@@ -145,7 +146,7 @@ export function checkSendable<T>(name: string, make: () => T): T {
   try {
     return make()
   } catch {
-    throw new TypeError(`${name}: not valid in a fetch request`)
+    throw invalidArgument(`${name}: not valid in a fetch request`)
   }
 }
 
@@ -160,7 +161,7 @@ export function isRepeatable(body: unknown): boolean {
 export function checkLastEventId(value: unknown): string | undefined {
   if (value === undefined || value === '') return undefined
   const cursor = `${check('lastEventId', value, 'string or number', 0, Number.MAX_SAFE_INTEGER)}`
-  if (/[\r\n\0]/.test(cursor)) throw new RangeError('lastEventId must be one line')
+  if (/[\r\n\0]/.test(cursor)) throw outOfRange('lastEventId must be one line')
   return cursor
 }
 

@@ -2,6 +2,7 @@
 
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, drains, option, wrongType } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
@@ -84,7 +85,7 @@ export function checkStoredBusOptions(options: object) {
 export function checkBusOptions(options: EventBusOptions) {
   warnOfMisspelledOptions(options, BUS_OPTIONS)
   const epoch = option(options, 'epoch', 'string') ?? freshEpoch()
-  if (!VALID_EPOCH.test(epoch)) throw new RangeError(`epoch must match ${VALID_EPOCH}`)
+  if (!VALID_EPOCH.test(epoch)) throw outOfRange(`epoch must match ${VALID_EPOCH}`)
   const maxRingBytes = option(options, 'maxRingBytes', 'number', Infinity)
   const maxQueuedBytes = option(options, 'maxQueuedBytes', 'number', Infinity)
   return {
@@ -108,10 +109,10 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
   checkSignal(signal)
   const maxBytes = option(options, 'maxQueuedBytes', 'number', bus.maxQueuedBytes)
   if (maxBytes < Infinity && !bus.measured) {
-    throw new RangeError('maxQueuedBytes requires a bus with maxRingBytes or maxQueuedBytes')
+    throw outOfRange('maxQueuedBytes requires a bus with maxRingBytes or maxQueuedBytes')
   }
   const onEvicted = option(options, 'onEvicted', 'string', 'end')
-  if (!ON_EVICTED.test(onEvicted)) throw new RangeError("onEvicted must be 'end' or 'resume'")
+  if (!ON_EVICTED.test(onEvicted)) throw outOfRange("onEvicted must be 'end' or 'resume'")
   const filter = option(options, 'filter', 'function') as Filter | undefined
   return {
     lastEventId,
@@ -141,7 +142,7 @@ export function checkCloseOptions(options: CloseOptions): boolean {
 function countOf(from: NonNullable<SubscribeOptions['from']>, lastEventId: number | undefined): number {
   if (lastEventId !== undefined) throw wrongType('from', 'omitted when lastEventId is set', from)
   if (from === 'earliest') return Infinity
-  if (typeof from === 'string') throw new RangeError("from must be 'earliest' or { last }")
+  if (typeof from === 'string') throw outOfRange("from must be 'earliest' or { last }")
   return check('from.last', check('from', from, 'string or object').last, 'number', 0)
 }
 

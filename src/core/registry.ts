@@ -14,6 +14,7 @@
 
 import { check, checkBus, option } from '../util/check.ts'
 import { asyncDispose, dispose } from '../util/dispose.ts'
+import { createError, invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { after, now } from '../util/timer.ts'
 import { EventBus } from './bus.ts'
@@ -176,8 +177,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     // The timer that releases idle ones may be late.
     if (this.size >= limit) this.#releaseIdle()
     if (this.size < limit) return
-    const error = new Error(`maxBuses reached: ${limit} are in use`)
-    throw Object.assign(error, { code: 'bus_limit_exceeded' })
+    throw createError('bus_limit_exceeded', `maxBuses reached: ${limit} are in use`)
   }
 
   #make(name: string): Made {
@@ -266,7 +266,7 @@ function withBudget<Made extends BusLike | PromiseLike<BusLike>>(made: Made, bud
       return bus
     }
     void closeBus({ bus, made })
-    throw new TypeError('maxTotalBytes requires create to return a bus of this package, not a wrapper')
+    throw invalidArgument('maxTotalBytes requires create to return a bus of this package, not a wrapper')
   }
   return ('then' in made ? made.then(join) : join(made)) as Made
 }

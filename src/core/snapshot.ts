@@ -1,6 +1,7 @@
 /** A state together with the last event in it: what a client needs to go on from there. */
 
 import { cursorText, readCursor } from '../protocol/cursor.ts'
+import { createError, invalidArgument } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import type { BusEvent } from './event.ts'
 
@@ -71,7 +72,7 @@ export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: strin
   const cursor = readCursor(cursorText(lastEventId, epoch ?? defaultEpoch))
   // Without `data`, the state is most likely there under another name.
   if (data === undefined || cursor?.epoch === undefined) {
-    throw new TypeError('a snapshot must be { data, lastEventId, epoch? }')
+    throw invalidArgument('a snapshot must be { data, lastEventId, epoch? }')
   }
   return { data, lastEventId: cursor.id, epoch: cursor.epoch }
 }
@@ -111,7 +112,7 @@ export function whenSettled<T>(
 
 function timedOut(): Error {
   const message = `snapshot, load or save timed out after ${TIMEOUT_MS / 1000} seconds`
-  return Object.assign(new Error(message), { code: 'snapshot_timed_out' })
+  return createError('snapshot_timed_out', message)
 }
 
 /** The ring no longer has every event after a snapshot. */
@@ -119,5 +120,5 @@ export function snapshotTooOld(lastEventId: number): Error {
   const message =
     `the bus no longer has all events after ${lastEventId}, the last one in the state: pass storeAs or load to createProjection, ` +
     'increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
-  return Object.assign(new Error(message), { code: 'snapshot_too_old' })
+  return createError('snapshot_too_old', message)
 }

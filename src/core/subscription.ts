@@ -23,6 +23,7 @@ import type { AsyncContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { isThenable } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import type { BusCore } from './bus-core.ts'
 import type { CloseOptions, FrameBatches, Subscription } from './bus-like.ts'
@@ -262,7 +263,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       if (!isThenable(verdict)) return Boolean(verdict)
       // A promise is truthy, so an async permission check would let every event through.
       Promise.resolve(verdict).catch(() => {})
-      throw new TypeError('filter must be synchronous, but it returned a promise')
+      throw invalidArgument('filter must be synchronous, but it returned a promise')
     } catch (error) {
       this.#core.report({ type: 'callback_error', error })
       return false

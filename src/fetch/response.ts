@@ -2,6 +2,7 @@
 
 import { isGatewayStatus } from '../client/refusal.ts'
 import { streamOf } from '../stream/chunk-source.ts'
+import { hasCode } from '../util/errors.ts'
 import type { Command } from './command.ts'
 import type { Run } from './run.ts'
 import { RunBody } from './run-body.ts'
@@ -73,7 +74,7 @@ export function fromHandler(response: Response): Response {
 
 /** Turns an outage of the shared log into a 503. Other errors, such as a wrong option in `open`, are for the host to report. */
 export function unavailableOrThrow(error: unknown): Response {
-  if ((error as { code?: unknown } | null)?.code !== 'backend_unavailable') throw error
+  if (!hasCode(error, 'backend_unavailable')) throw error
   return errorResponse('unavailable', 'the shared log is unavailable')
 }
 

@@ -1,5 +1,6 @@
 import type { ChunkSource } from '../stream/chunk-source.ts'
 import { limitDuration } from '../stream/max-duration.ts'
+import { createError } from '../util/errors.ts'
 import { after, now } from '../util/timer.ts'
 import type { Run, RunReader } from './run.ts'
 import type { Runs } from './runs.ts'
@@ -125,6 +126,6 @@ export class RunBody implements RunReader, ChunkSource {
     if (this.#mark) return isComplete ? this.#mark : this.#mark.subarray(0, 1)
     if (isComplete) return null
     const code = end && end !== 'complete' ? end : 'bytes_gone'
-    throw Object.assign(new Error(`the response ended early: ${code}`), { code })
+    throw createError(code, `the response ended early: ${code}`)
   }
 }

@@ -4,6 +4,7 @@ import { isDurable } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusEvent, Frame } from '../core/event.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
+import { createError } from '../util/errors.ts'
 
 export class RunLog {
   /** Both are cleared as soon as possible, since a closed bus may still hold its events. */
@@ -33,7 +34,7 @@ export class RunLog {
     const release = this.hold()
     try {
       const event = await this.#bus?.publish({ type, data })
-      if (!event) throw new Error(`the run's log rejected "${type}"`)
+      if (!event) throw createError('event_rejected', `the run's log rejected "${type}"`)
       return event
     } finally {
       release()

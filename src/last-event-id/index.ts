@@ -8,7 +8,9 @@
  * Anybody can send that header. The parsers take any value, never throw, and distinguish *absent* from *invalid*: both give
  * `undefined`, but only the second calls `onInvalid`. `Number` would not do: `Number('')` is 0, which replays everything.
  */
+
 import { CURSOR_PATTERN, type Cursor, type CursorInput, cursorText } from '../protocol/cursor.ts'
+import { invalidArgument, outOfRange } from '../util/errors.ts'
 
 export type { Cursor, CursorInput }
 
@@ -53,12 +55,11 @@ export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor
  */
 export function formatCursor(cursor: CursorInput): string {
   const { id, epoch } = cursor
-  if (typeof id !== 'number') throw new TypeError('id must be a number')
-  if (epoch !== undefined && typeof epoch !== 'string') throw new TypeError('epoch must be a string')
+  if (typeof id !== 'number') throw invalidArgument('id must be a number')
+  if (epoch !== undefined && typeof epoch !== 'string') throw invalidArgument('epoch must be a string')
   const text = cursorText(id, epoch)
   // A cursor that could not be read back is refused.
-  if (!parse(CURSOR_PATTERN, text))
-    throw new RangeError('id must be an integer >= 0, epoch [A-Za-z0-9_-]{1,64}')
+  if (!parse(CURSOR_PATTERN, text)) throw outOfRange('id must be an integer >= 0, epoch [A-Za-z0-9_-]{1,64}')
   return text
 }
 

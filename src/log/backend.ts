@@ -1,5 +1,6 @@
 /** A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
 
+import { hasCode } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after, sleep } from '../util/timer.ts'
 import { BackendUnavailableError } from './errors.ts'
@@ -29,7 +30,7 @@ export class Backend {
 
   classify(error: unknown): LogErrorKind {
     if (error === undefined) return 'unknown'
-    if ((error as { code?: unknown } | null)?.code === 'invalid_log') return 'fatal'
+    if (hasCode(error, 'invalid_log')) return 'fatal'
     return this.log.classify?.(error) ?? 'unknown'
   }
 

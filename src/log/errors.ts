@@ -1,3 +1,6 @@
+import type { ErrorCode } from '../util/error-code.ts'
+import { createError } from '../util/errors.ts'
+
 /**
  * The backend did not confirm an operation in time. It may still succeed: if the backend stores an in-flight publish, every
  * subscriber receives it. `cause` is the driver's last error, if any.
@@ -16,7 +19,7 @@ export class BackendUnavailableError extends Error {
 }
 
 /** The backend refuses something, and will refuse it again. */
-export class Refusal<Code extends string> extends Error {
+export class Refusal<Code extends ErrorCode> extends Error {
   readonly code: Code
 
   constructor(code: Code, message: string, cause?: unknown) {
@@ -26,11 +29,11 @@ export class Refusal<Code extends string> extends Error {
 }
 
 export function eventTooLarge(bytes: number, limit: number): RangeError {
-  const error = new RangeError(`the event has ${bytes} bytes of JSON, but maxEventBytes is ${limit}`)
-  return Object.assign(error, { code: 'event_too_large' })
+  const message = `the event has ${bytes} bytes of JSON, but maxEventBytes is ${limit}`
+  return createError('event_too_large', message, { type: RangeError })
 }
 
 /** A driver broke the contract of `SharedLog`. */
 export function invalidLog(message: string): TypeError {
-  return Object.assign(new TypeError(message), { code: 'invalid_log' })
+  return createError('invalid_log', message, { type: TypeError })
 }

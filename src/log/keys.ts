@@ -1,4 +1,5 @@
 import { checkName } from '../util/check.ts'
+import { createError } from '../util/errors.ts'
 
 /**
  * Returns a name with its prefix. `checkLimits` throws if the backend cannot store that. Keys often come from users, so every
@@ -15,6 +16,7 @@ export function checkPrefixedKey(
     checkLimits(key)
     return key
   } catch (error) {
-    throw Object.assign(error as Error, { code: 'invalid_key' })
+    const type = error instanceof RangeError ? RangeError : TypeError
+    throw createError('invalid_key', (error as Error).message, { type })
   }
 }

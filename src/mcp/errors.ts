@@ -1,3 +1,5 @@
+import { createError } from '../util/errors.ts'
+
 /**
  * The message was not stored: it is not JSON-serializable, it is nested too deeply, or the bus has ended. Identify this
  * error by its `code`.
@@ -15,5 +17,5 @@ export class EventRejectedError extends Error {
 
 /** The error of a replay that cannot be completed. */
 export function replayFailure(code: 'replay_gap' | 'backend_unavailable', message: string): Error {
-  return Object.assign(new Error(message), { code })
+  return createError(code, message)
 }

@@ -3,6 +3,7 @@
 import { EventBus } from '../core/bus.ts'
 import type { BusLike } from '../index.ts'
 import { check, option, wrongType } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { AgingBus } from './aging-bus.ts'
 import { BusEventStore, type EventStore } from './store.ts'
@@ -58,7 +59,7 @@ const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
 export function createEventStore(options: MemoryStoreOptions | BusStoreOptions = {}): EventStore {
   warnOfMisspelledOptions(options, STORE_OPTIONS)
   const namespace = option(options, 'namespace', 'string')
-  if (namespace === '') throw new RangeError('namespace must not be empty')
+  if (namespace === '') throw outOfRange('namespace must not be empty')
   if (options.bus === undefined) {
     const bus = memoryBus(options)
     // The epoch is as random as a namespace has to be.

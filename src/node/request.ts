@@ -2,6 +2,7 @@
 
 import { Buffer } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
+import { createError } from '../util/errors.ts'
 import { isDiscarded, type NodeRequest } from './exchange.ts'
 
 /** Anything that would end the authority of a URL, or hide part of it. */
@@ -98,7 +99,8 @@ function unreadBody(req: IncomingMessage): ReadableStream {
   return new ReadableStream(
     {
       async pull(controller) {
-        if (isDiscarded(req)) throw new Error('the request body was not read before the response began')
+        if (isDiscarded(req))
+          throw createError('body_discarded', 'the request body was not read before the response began')
         const { done, value } = await chunks.next()
         if (done) controller.close()
         else controller.enqueue(new Uint8Array(value))

@@ -4,6 +4,7 @@ import { type IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { forwardable } from '../stream/forwarding.ts'
 import { check } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { writeHead } from './exchange.ts'
 import { requestOf } from './request.ts'
 
@@ -71,7 +72,7 @@ async function decide<Socket>(
     const response = forwardable(answer)
     const { status, headers } = response
     // The status of `Response.error()`, which no server can send.
-    if (status === 0) throw new TypeError('no response')
+    if (status === 0) throw invalidArgument('no response')
     return { status, headers, text: await response.text() }
   } catch {
     return { status: 500, headers: new Headers(), text: '' }

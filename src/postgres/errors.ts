@@ -2,6 +2,7 @@
 
 import { Refusal } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'
+import { createError, hasCode } from '../util/errors.ts'
 
 type RefusalCode = 'permission_denied' | 'database_not_found' | 'schema_too_new' | 'backend_unsupported'
 
@@ -13,13 +14,11 @@ export interface Warning extends Error {
 }
 
 export function warning(code: Warning['code'], message: string, cause?: unknown): Warning {
-  return Object.assign(new Error(message, cause === undefined ? undefined : { cause }), { code })
+  return createError(code, message, { cause })
 }
 
 export function closedError(): Error {
-  return Object.assign(new Error('the connections to PostgreSQL were closed'), {
-    code: 'backend_unavailable',
-  })
+  return createError('backend_unavailable', 'the connections to PostgreSQL were closed')
 }
 
 /** The patterns match `<SQLSTATE> <message>`. Errors of `pg` and of PgBouncer have no SQLSTATE of their own. */
@@ -46,8 +45,7 @@ export function explain(error: unknown): unknown {
 }
 
 export function classify(error: unknown): LogErrorKind {
-  if (error instanceof PostgresRefusal || (error as { code?: unknown } | null)?.code === 'invalid_key')
-    return 'fatal'
+  if (error instanceof PostgresRefusal || hasCode(error, 'invalid_key')) return 'fatal'
   // A connection may fail (08) or be terminated (57P) after the commit. Proxies report that as a system (58) or internal (XX) error.
   return /^(08|40003|57P|58|XX|$)/.test(sqlStateOf(error)) ? 'unknown' : 'rejected'
 }

@@ -5,6 +5,7 @@ import { checkTtl } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
 import { check, option } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkPool, type PostgresPool } from './pool.ts'
 
@@ -67,8 +68,8 @@ export function checkPostgresOptions(options: PostgresBusOptions) {
 /** Throws `TypeError` or `RangeError` with `code: 'invalid_key'`. */
 export function checkKey(option: string, name: string, prefix = ''): string {
   return checkPrefixedKey(option, name, prefix, (key) => {
-    if (key.includes('\0')) throw new RangeError(`${option} must not contain NUL`)
+    if (key.includes('\0')) throw outOfRange(`${option} must not contain NUL`)
     if (utf8(key).length > MAX_NAME_BYTES)
-      throw new RangeError(`${option} must have at most ${MAX_NAME_BYTES} bytes`)
+      throw outOfRange(`${option} must have at most ${MAX_NAME_BYTES} bytes`)
   })
 }

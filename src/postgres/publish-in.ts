@@ -1,6 +1,7 @@
 import { draftOf } from '../core/draft.ts'
 import { storedJsonOf } from '../log/entries.ts'
 import { wrongType } from '../util/check.ts'
+import { createError } from '../util/errors.ts'
 import { explain } from './errors.ts'
 import type { CheckedPostgresOptions } from './options.ts'
 
@@ -19,7 +20,7 @@ export async function publishIn(
   const draft = draftOf(input, true)
   if (draft.id === undefined) {
     const { reason } = draft
-    throw Object.assign(new TypeError(`the event was rejected: ${reason}`), { code: 'invalid_event', reason })
+    throw createError('invalid_event', `the event was rejected: ${reason}`, { type: TypeError, reason })
   }
   const json = storedJsonOf(draft, maxEventBytes)
   try {
@@ -37,5 +38,5 @@ function checkClient(client: PostgresClient): void {
   if (typeof client?.query === 'function' && !('getQueryInterface' in client)) return
   const expected =
     'a client of pg, TypeORM or pg-promise (with other libraries, select resumable_bus.publish instead)'
-  throw Object.assign(wrongType('client', expected, client), { code: 'invalid_client' })
+  throw createError('invalid_client', wrongType('client', expected, client).message, { type: TypeError })
 }

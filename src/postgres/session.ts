@@ -1,6 +1,7 @@
 /** One connection that tells the buses of a process about changes. It listens, or polls where `LISTEN` does not work. */
 
 import { freshEpoch } from '../core/options.ts'
+import { createError } from '../util/errors.ts'
 import { now, settlesWithin } from '../util/timer.ts'
 import { Connection, type Query } from './connection.ts'
 import { isServerError, type Warning, warning } from './errors.ts'
@@ -166,7 +167,13 @@ export class Session {
   async #check(query: Query): Promise<void> {
     const schema = await readSchemaState(query)
     if (schema.channel && schema.channel === this.#schema.channel) this.#schema = schema
-    else this.end(new Error('the schema was restored or reset, or listenPool leads to another database'))
+    else
+      this.end(
+        createError(
+          'connection_lost',
+          'the schema was restored or reset, or listenPool leads to another database',
+        ),
+      )
   }
 
   /** Checks the listening connection in the background. */

@@ -1,6 +1,7 @@
 /** The clients that a user may pass, of `redis` and `ioredis`, and what their settings say. */
 
 import { wrongType } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 
 interface Duplicable {
   readonly options?: object | undefined
@@ -72,7 +73,7 @@ export function kindOf(client: RedisClient): ClientKind | undefined {
 export function checkClient(client: RedisClient): void {
   const kind = kindOf(client)
   if (kind === 'redis sentinel' && !hasMethod(client, 'duplicate')) {
-    throw new TypeError('client from createSentinel requires redis 6 or later')
+    throw invalidArgument('client from createSentinel requires redis 6 or later')
   }
   // `redis` 4 has no `destroy`.
   if (kind && hasMethod(client, 'duplicate') && (kind.startsWith('ioredis') || hasMethod(client, 'destroy')))

@@ -1,5 +1,6 @@
 /** One connection to Redis that notices silence. Every request settles, and a lost connection does not come back. */
 
+import { createError } from '../util/errors.ts'
 import { after, now } from '../util/timer.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
@@ -80,7 +81,7 @@ export class Connection {
     if (this.#closedBy) return
     // Never the cause itself: an error reply would say that a request in flight was not applied.
     const reason = cause === undefined ? '' : `: ${messageOf(cause)}`
-    this.#closedBy = new Error(`the connection to Redis was closed${reason}`, { cause })
+    this.#closedBy = createError('connection_lost', `the connection to Redis was closed${reason}`, { cause })
     this.#cancelCheck?.()
     for (const reject of this.#inFlight) reject(this.#closedBy)
     this.#inFlight.clear()
@@ -114,7 +115,12 @@ export class Connection {
       if (this.#inFlight.size === 0) return
       this.#checkLater()
       if (++this.#silentChecks >= this.#checksUntilLost) {
-        this.#lose(new Error(`Redis has not responded for ${this.#silentChecks * CHECK_EVERY_MS} ms`))
+        this.#lose(
+          createError(
+            'connection_timeout',
+            `Redis has not responded for ${this.#silentChecks * CHECK_EVERY_MS} ms`,
+          ),
+        )
       } else if (this.#silentChecks >= CHECKS_UNTIL_SLOW) this.#events.onSlow?.()
     })
   }

@@ -1,6 +1,7 @@
 /** Finds the database that a client is in. `select()` changes that, but neither the client's options nor its duplicates. */
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { createError } from '../util/errors.ts'
 import { settlesWithin } from '../util/timer.ts'
 import { databaseOf, kindOf, type NodeRedisClient, PLAIN_REPLIES, type RedisClient } from './client.ts'
 
@@ -54,7 +55,7 @@ export async function selectionOf(client: RedisClient): Promise<Selection> {
   const message =
     `the client did not reply to CLIENT INFO, so its buses use database ${configured ?? 0} even if it has called select(). ` +
     'Set the database in its options, or upgrade to redis 5.12 or later'
-  return { database: configured, warning: Object.assign(new Error(message), { code: 'database_unknown' }) }
+  return { database: configured, warning: createError('database_unknown', message) }
 }
 
 /** `redis` keeps the selection private. The server knows it best; the trace also works for a closed or blocked client. */

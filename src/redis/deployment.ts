@@ -6,6 +6,7 @@
  */
 
 import type { LogFollower } from '../log/shared-log.ts'
+import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import { kindOf, type PlainClient, type RedisClient } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'
@@ -93,7 +94,7 @@ export class Deployment {
     const message =
       'sharded Pub/Sub is unavailable, so this process reads events with XREAD and receives no ephemeral events: ' +
       messageOf(cause)
-    return Object.assign(new Error(message, { cause }), { code: 'pubsub_unavailable' })
+    return createError('pubsub_unavailable', message, { cause })
   }
 
   join(member: Member): WatchedStream {
@@ -134,7 +135,7 @@ export class Deployment {
   /** Sends a command to the server of a watched key. */
   async send(key: string, args: readonly string[]): Promise<unknown> {
     const server = this.serverOf(key)
-    if (!server) throw this.#refreshError ?? new Error('no Redis node has this key')
+    if (!server) throw this.#refreshError ?? createError('backend_unavailable', 'no Redis node has this key')
     try {
       return await server.send(args).catch((error) => this.#followRedirect(server, error, args))
     } catch (error) {
@@ -149,7 +150,7 @@ export class Deployment {
 
   async #dial(address: Address | undefined): Promise<Target> {
     const [member] = this.#members
-    if (!member) throw new Error('every bus on this connection has closed')
+    if (!member) throw createError('closed', 'every bus on this connection has closed')
     const target = await this.#dialer.target(member, address)
     if (this.#members.size > 0 && !this.#hasClusterClient) {
       const onFailover = (model: PlainClient) =>
@@ -255,7 +256,7 @@ export class Deployment {
     let pauseMs = REFRESH_PAUSE_MS
     try {
       const slots = await SlotMap.query(await this.#dial(node))
-      if (slots.nodes.length === 0) throw new Error('the Redis Cluster has no slots')
+      if (slots.nodes.length === 0) throw createError('backend_unavailable', 'the Redis Cluster has no slots')
       this.#slots = slots
       this.#refreshError = undefined
       this.#refreshFailures = 0

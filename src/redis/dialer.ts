@@ -6,6 +6,7 @@
  */
 
 import type { AsyncContext } from '../util/async-context.ts'
+import { createError } from '../util/errors.ts'
 import { settlesWithin } from '../util/timer.ts'
 import {
   databaseOf,
@@ -81,7 +82,8 @@ function discover(client: RedisClient): PlainClient | Promise<PlainClient> {
       ) as IoRedisCluster
       const anyPrimary = () => {
         const primaries = cluster.nodes('master')
-        if (primaries.length === 0) throw new Error('the Redis Cluster announces no primary with an address')
+        if (primaries.length === 0)
+          throw createError('backend_unavailable', 'the Redis Cluster announces no primary with an address')
         return primaries[Math.floor(Math.random() * primaries.length)]
       }
       return briefly(cluster, anyPrimary, () => cluster.disconnect())
@@ -128,7 +130,7 @@ async function briefly(client: RedisClient, pick: () => unknown, close: () => un
   try {
     const picked = client.connect().then(pick)
     if (await settlesWithin(DISCOVERY_TIMEOUT_MS, picked)) return (await picked) as PlainClient
-    throw new Error(`Redis has not responded for ${DISCOVERY_TIMEOUT_MS} ms`)
+    throw createError('connection_timeout', `Redis has not responded for ${DISCOVERY_TIMEOUT_MS} ms`)
   } catch (error) {
     throw cause ?? error
   } finally {

@@ -2,6 +2,7 @@
 
 import { Refusal } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'
+import { createError } from '../util/errors.ts'
 
 type RefusalCode = 'permission_denied' | 'key_conflict' | 'backend_unsupported' | 'event_too_large'
 
@@ -57,8 +58,7 @@ export function needsLogin(error: unknown): boolean {
 
 /** Not a refusal: the address may lead to a primary again. */
 export function notPrimary(cause?: unknown): Error {
-  const error = new Error('READONLY this Redis is a replica', cause === undefined ? undefined : { cause })
-  return Object.assign(error, { code: 'not_primary' })
+  return createError('not_primary', 'READONLY this Redis is a replica', { cause })
 }
 
 /** The word that an error reply begins with, such as `NOSCRIPT`. Empty for other errors, such as a lost connection. */

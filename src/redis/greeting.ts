@@ -1,5 +1,6 @@
 /** What a new connection finds out about its server. */
 
+import { createError } from '../util/errors.ts'
 import type { Connection } from './connection.ts'
 import { needsLogin, RedisRefusal } from './errors.ts'
 
@@ -26,6 +27,6 @@ export async function greet(connection: Connection): Promise<Greeting> {
       'backend_unsupported',
       `Redis 7 or later is required, but the server is ${version}`,
     )
-  if (/^loading:1/m.test(info)) throw new Error('LOADING Redis is loading its data')
+  if (/^loading:1/m.test(info)) throw createError('backend_unavailable', 'LOADING Redis is loading its data')
   return { clientId, runId: /run_id:\w+/.exec(info)?.[0] ?? '', isReplica: info.includes('role:slave') }
 }

@@ -3,6 +3,7 @@
  * repetition are decided in one place.
  */
 
+import { createError } from '../util/errors.ts'
 import { type IoRedisClient, kindOf, type NodeRedisClient, optionsOf, PLAIN_REPLIES } from './client.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
@@ -102,7 +103,8 @@ function ioRedisSocket({ model, address, database }: Target, events: LibraryEven
     // Version 5 never settles a subscription that is redirected. Those that a later reply overtakes are such ones.
     const earlier = [...subscribing]
     const rejectOvertaken = () => {
-      for (const reject of earlier) reject(new Error('MOVED the channel is on another node'))
+      for (const reject of earlier)
+        reject(createError('connection_lost', 'MOVED the channel is on another node'))
     }
     if (earlier.length > 0) client.call('ping', []).then(rejectOvertaken, rejectOvertaken)
   })
@@ -113,7 +115,7 @@ function ioRedisSocket({ model, address, database }: Target, events: LibraryEven
     subscribe: (channel) =>
       new Promise((resolve, reject) => {
         if (withoutPubSub.has(Object.getPrototypeOf(client)))
-          throw new Error('ERR SSUBSCRIBE requires ioredis 5.3 or later')
+          throw createError('backend_unsupported', 'ERR SSUBSCRIBE requires ioredis 5.3 or later')
         const settle = (callback: (result: unknown) => void) => (result: unknown) => {
           subscribing.delete(fail)
           callback(result)
@@ -185,5 +187,5 @@ function nodeRedisSocket({ model, address, database }: Target, events: LibraryEv
 }
 
 function closedError(): Error {
-  return new Error('the connection to Redis was closed')
+  return createError('connection_lost', 'the connection to Redis was closed')
 }

@@ -4,6 +4,7 @@ import { checkTtl } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
 import { check, option } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 import { isReservedKey } from './states.ts'
@@ -51,7 +52,7 @@ export function checkRedisOptions(options: RedisBusOptions) {
 }
 
 function checkKeyLimits(key: string): void {
-  if (key.length > MAX_KEY_LENGTH) throw new RangeError(`key must have at most ${MAX_KEY_LENGTH} characters`)
+  if (key.length > MAX_KEY_LENGTH) throw outOfRange(`key must have at most ${MAX_KEY_LENGTH} characters`)
   if (isReservedKey(key))
-    throw new RangeError('key must not end in :states{…}, which is reserved for stored states')
+    throw outOfRange('key must not end in :states{…}, which is reserved for stored states')
 }

@@ -4,6 +4,7 @@
  * The two are lost and reopened together, so that they always lead to the same server. Only an unused one is replaced alone.
  */
 
+import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import { Connection } from './connection.ts'
 import { type Address, databaseAt, type Target } from './dialer.ts'
@@ -106,7 +107,8 @@ export class RedisServer {
 
   async send(args: readonly string[]): Promise<unknown> {
     const link = this.#link
-    if (!link || !this.#isUp) throw new Error('Redis is not connected', { cause: this.#lastError })
+    if (!link || !this.#isUp)
+      throw createError('connection_lost', 'Redis is not connected', { cause: this.#lastError })
     try {
       return await link.commands.use((connection) => connection.send(args))
     } catch (error) {
@@ -140,7 +142,8 @@ export class RedisServer {
     } finally {
       connection?.close()
     }
-    if (link === this.#link) this.#lose(new Error('Sentinel has announced a new primary'))
+    if (link === this.#link)
+      this.#lose(createError('connection_lost', 'Sentinel has announced a new primary'))
   }
 
   close(): void {
@@ -222,7 +225,8 @@ export class RedisServer {
   /** Rejects unless the connection leads to the same server as the rest of the link. */
   async #greetAgain(connection: Connection): Promise<Greeting> {
     const greeting = await greet(connection)
-    if (greeting.runId !== this.#greeting?.runId) throw new Error('the address leads to another Redis now')
+    if (greeting.runId !== this.#greeting?.runId)
+      throw createError('connection_lost', 'the address leads to another Redis now')
     return greeting
   }
 

@@ -1,5 +1,6 @@
 /** Which node of a Redis Cluster has which key. See https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/ */
 
+import { createError } from '../util/errors.ts'
 import { settlesWithin } from '../util/timer.ts'
 import { optionsOf } from './client.ts'
 import { Connection } from './connection.ts'
@@ -24,7 +25,7 @@ export class SlotMap {
     try {
       const reply = connection.ready.then(() => connection.send(['CLUSTER', 'SLOTS']))
       if (!(await settlesWithin(QUERY_TIMEOUT_MS, reply))) {
-        throw new Error(`Redis has not responded for ${QUERY_TIMEOUT_MS} ms`)
+        throw createError('connection_timeout', `Redis has not responded for ${QUERY_TIMEOUT_MS} ms`)
       }
       const options = optionsOf(target.model)
       return new SlotMap((await reply) as SlotRange[], (target.address ?? options.socket ?? options).host)

@@ -12,6 +12,7 @@ import type { BusEvent, BusLike, StateResyncRequired } from '../index.ts'
 import { captureContext } from '../util/async-context.ts'
 import { check, checkBus, option } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
+import { createError } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -333,10 +334,7 @@ export class Subscriber implements GroupMember {
     this.epoch = data.epoch
     const gap = { from: reason === 'epoch_reset' ? 1 : lastDeliveredId + 1, to: earliestAvailableId - 1 }
     if (this.#onGap) void this.#callUser(() => this.#onGap?.(gap))
-    else
-      this.#reportError(
-        Object.assign(new Error('missed events are no longer retained'), { code: 'gap', ...gap }),
-      )
+    else this.#reportError(createError('gap', 'missed events are no longer retained', { ...gap }))
   }
 
   #reportError(error: unknown, event?: BusEvent): void {

@@ -4,6 +4,7 @@ import type { EventIn } from '../core/bus-like.ts'
 import type { BusLike, ControlFrame, Frame } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { check, checkBus, option, wrongType } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 
 export interface SessionOptions<Bus extends BusLike = BusLike> {
@@ -88,7 +89,7 @@ const ATTACH_OPTIONS: OptionNames<AttachOptions> = {
 export function checkSessionOptions(options: SessionOptions) {
   warnOfMisspelledOptions(options, SESSION_OPTIONS)
   const id = check('id', check('options', options, 'object').id, 'string')
-  if (id === '') throw new RangeError('id must not be empty')
+  if (id === '') throw outOfRange('id must not be empty')
   const bus = checkBus(options.bus)
   const limits: SessionLimits = option(options, 'limits', 'object') ?? {}
   warnOfMisspelledOptions(limits, SESSION_LIMITS)

@@ -1,6 +1,7 @@
 import type { BusLike } from '../index.ts'
 import { check, option } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
+import { createError } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { SessionOptions } from './options.ts'
 import { ReplyBudget } from './replies.ts'
@@ -57,10 +58,10 @@ export class SessionRegistry {
    */
   create<Bus extends BusLike>(options: SessionOptions<Bus>): ResumableSession {
     if (this.#sessions.has(check('options', options, 'object').id)) {
-      throw codedError('session_exists', 'a session with this ID already exists')
+      throw createError('session_exists', 'a session with this ID already exists')
     }
     if (this.size >= this.#maxSessions) {
-      throw codedError('session_limit_exceeded', `maxSessions reached: ${this.#maxSessions}`)
+      throw createError('session_limit_exceeded', `maxSessions reached: ${this.#maxSessions}`)
     }
     const session = new ResumableSession(options)
     if (session.state === 'closed') return session
@@ -88,8 +89,4 @@ export class SessionRegistry {
   [dispose](): void {
     this.closeAll()
   }
-}
-
-function codedError(code: string, message: string): Error {
-  return Object.assign(new Error(message), { code })
 }

@@ -14,6 +14,7 @@
 
 import { utf8 } from '../core/encoding-cache.ts'
 import type { Cursor } from '../protocol/cursor.ts'
+import { createError, hasCode, invalidArgument } from '../util/errors.ts'
 import { toJson } from '../util/json-depth.ts'
 
 export interface SessionReply {
@@ -213,9 +214,8 @@ export function bytesOf(message: unknown): number {
   try {
     return utf8(toJson(message)).length
   } catch (cause) {
-    const isTooDeep = (cause as { code?: unknown } | undefined)?.code === 'too_deep'
-    if (isTooDeep)
-      throw Object.assign(new TypeError('message is nested too deeply', { cause }), { code: 'too_deep' })
-    throw new TypeError('message must be JSON', { cause })
+    const isTooDeep = hasCode(cause, 'too_deep')
+    if (isTooDeep) throw createError('too_deep', 'message is nested too deeply', { type: TypeError, cause })
+    throw invalidArgument('message must be JSON', cause)
   }
 }

@@ -37,6 +37,8 @@ import type { Cursor } from '../protocol/cursor.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { captureContext } from '../util/async-context.ts'
 import { dispose } from '../util/dispose.ts'
+import type { ErrorCode } from '../util/error-code.ts'
+import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import { type DeliveryHost, SessionDelivery } from './delivery.ts'
 import { Fences } from './fences.ts'
@@ -314,6 +316,7 @@ function closeReasonOf(error: unknown): string {
   return typeof code === 'string' ? code : 'error'
 }
 
+/** `code` may be a reason that the application passed to `close`. */
 function abortReason(code: string): Error {
-  return Object.assign(new Error(`the session was ended: ${code}`), { name: 'AbortError', code })
+  return createError(code as ErrorCode, `the session was ended: ${code}`, { name: 'AbortError' })
 }

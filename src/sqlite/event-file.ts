@@ -5,6 +5,7 @@
 
 import type { BusEvent } from '../core/event.ts'
 import type { StoredState } from '../core/snapshot.ts'
+import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import { Connection } from './connection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
@@ -208,7 +209,8 @@ export class EventFile {
     const isSame = before !== undefined && isSameBoot(before.boot ?? undefined, boot)
     const mayLackEvents = before && ((before.unsynced && !isSame) || !this.#hasLastEvent())
     // SQLite may have put pages of several ages together.
-    if (mayLackEvents && !tables.isSound) throw new SyntaxError('the database pages are inconsistent')
+    if (mayLackEvents && !tables.isSound)
+      throw createError('file_damaged', 'the database pages are inconsistent', { type: SyntaxError })
     // While the machine was off, the file did not age.
     // Some containers count their own time, and begin anew on a machine that goes on. The file does not get younger by that.
     const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : 0

@@ -3,6 +3,7 @@
 import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { check, checkName, option, wrongType } from '../util/check.ts'
+import { invalidArgument, outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkDatabase, type SqliteDatabase } from './database.ts'
 import type { Durability } from './event-file.ts'
@@ -51,13 +52,13 @@ export function checkSqliteOptions(options: SqliteBusOptions) {
   if (database !== undefined) {
     checkDatabase(database)
     if (file !== undefined) throw wrongType('file', 'omitted when database is set', file)
-  } else if (!file) throw new TypeError('file must be a file path, or database must be an open database')
+  } else if (!file) throw invalidArgument('file must be a file path, or database must be an open database')
   else if (file.startsWith('file:')) {
-    throw new RangeError('file must be a path, not a URL: convert it with fileURLToPath from node:url')
+    throw outOfRange('file must be a path, not a URL: convert it with fileURLToPath from node:url')
   }
   const durability = option(options, 'durability', 'string', 'process')
   if (durability !== 'process' && durability !== 'machine') {
-    throw new RangeError("durability must be 'process' or 'machine'")
+    throw outOfRange("durability must be 'process' or 'machine'")
   }
   const bus = checkStoredBusOptions(options)
   const ttlMs = option(options, 'ttlMs', 'number', 0, 0)

@@ -12,6 +12,7 @@
  */
 
 import { freshEpoch } from '../core/options.ts'
+import { createError } from '../util/errors.ts'
 import type { Connection } from './connection.ts'
 
 /** Of the tables. A file with a higher one is refused. */
@@ -88,7 +89,7 @@ function decodeText(bytes: Uint8Array): string {
   try {
     return strictDecoder.decode(bytes)
   } catch {
-    throw new SyntaxError('invalid UTF-8')
+    throw createError('file_damaged', 'invalid UTF-8', { type: SyntaxError })
   }
 }
 

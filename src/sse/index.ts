@@ -13,6 +13,7 @@ import { cacheOf } from '../core/encoding-cache.ts'
 import type { Frame } from '../core/event.ts'
 import type { Cursor, CursorInput } from '../protocol/cursor.ts'
 import { check } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { cursorBlock, frameBlock } from './block.ts'
 
@@ -69,8 +70,8 @@ const EPOCH = /^[\w-]{1,64}$/
 export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
   warnOfMisspelledOptions(options, FRAME_OPTIONS)
   const { epoch, data = 'envelope', event = data === 'envelope' } = check('options', options, 'object')
-  if (data !== 'envelope' && data !== 'payload') throw new TypeError("data must be 'envelope' or 'payload'")
-  if (typeof event !== 'boolean') throw new TypeError('event must be a boolean')
+  if (data !== 'envelope' && data !== 'payload') throw invalidArgument("data must be 'envelope' or 'payload'")
+  if (typeof event !== 'boolean') throw invalidArgument('event must be a boolean')
   const type = checkText('type', frame.type, ONE_LINE)
   if (frame.id !== undefined) checkCursor(frame.id, epoch)
   const checked = type === frame.type ? frame : ({ ...frame, type } as Frame)
@@ -110,7 +111,7 @@ export function formatSseFields(fields: SseFields): string {
   if (event !== undefined && event !== '') block += `event: ${checkText('event', event, ONE_LINE)}\n`
   if (data !== undefined) block += prefixed('data: ', checkText('data', data))
   if (retry !== undefined) block += `retry: ${checkInteger('retry', retry)}\n`
-  if (block === '') throw new TypeError('fields must have at least one field')
+  if (block === '') throw invalidArgument('fields must have at least one field')
   return `${block}\n`
 }
 
@@ -141,12 +142,12 @@ function prefixed(prefix: string, text: string): string {
 function checkText(name: string, value: unknown, pattern = /^/): string {
   const text = typeof value === 'object' && value ? `${value}` : value
   if (typeof text === 'string' && pattern.test(text)) return text
-  throw new TypeError(`${name} must be a string that matches ${pattern}`)
+  throw invalidArgument(`${name} must be a string that matches ${pattern}`)
 }
 
 function checkInteger(name: string, value: number): number {
   if (Number.isSafeInteger(value) && value >= 0) return value
-  throw new TypeError(`${name} must be an integer >= 0`)
+  throw invalidArgument(`${name} must be an integer >= 0`)
 }
 
 function checkCursor(id: number, epoch: string | undefined): void {

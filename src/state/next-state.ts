@@ -1,6 +1,7 @@
 /** Applies an event, on both ends alike. */
 
 import type { BusEvent } from '../core/event.ts'
+import { createError } from '../util/errors.ts'
 
 /** The part of a definition that both ends share. */
 export interface Reducer<State> {
@@ -13,7 +14,7 @@ export function nextState<State>(definition: Reducer<State>, state: State, event
   // Most often, a branch has no `return`, or no branch is for this type.
   if (next === undefined || next instanceof Promise) {
     const message = `reduce must return the state, even if nothing changes. For "${event.type}" it returned ${next}`
-    throw Object.assign(new TypeError(message), { code: 'no_state' })
+    throw createError('no_state', message, { type: TypeError })
   }
   return next as State
 }

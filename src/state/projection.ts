@@ -29,6 +29,7 @@ import {
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import { bindContext } from '../util/async-context.ts'
 import { check, checkBus, checkName, option } from '../util/check.ts'
+import { createError, hasCode, invalidArgument } from '../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -72,15 +73,15 @@ export function createProjection<State, Event = BusEvent>(
   warnOfMisspelledOptions(options, PROJECTION_OPTIONS)
   check('reduce', check('options', options, 'object').reduce, 'function')
   option(options, 'load', 'function')
-  if (option(options, 'save', 'function') && !options.load) throw new TypeError('save requires load')
+  if (option(options, 'save', 'function') && !options.load) throw invalidArgument('save requires load')
   if (option(options, 'storeAs', 'string') !== undefined) {
-    if (options.save) throw new TypeError('storeAs cannot be combined with save')
+    if (options.save) throw invalidArgument('storeAs cannot be combined with save')
     checkName('storeAs', options.storeAs as string)
     if (!('keepState' in bus || 'loadState' in bus)) {
-      throw new TypeError('storeAs requires a SQLite, PostgreSQL or Redis bus')
+      throw invalidArgument('storeAs requires a SQLite, PostgreSQL or Redis bus')
     }
   }
-  if (options.initial === undefined) throw new TypeError('initial must be a JSON value, such as null')
+  if (options.initial === undefined) throw invalidArgument('initial must be a JSON value, such as null')
   // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
   const isStored = options.load !== undefined || options.storeAs !== undefined
   if (isDurable(bus) && !isStored) reportOnce(bus, notStored())
@@ -412,10 +413,10 @@ function asSent(event: BusEvent): BusEvent | undefined {
   try {
     return JSON.parse(envelopeJson(event))
   } catch (error) {
-    return (error as { code?: unknown } | undefined)?.code === 'too_deep' ? undefined : event
+    return hasCode(error, 'too_deep') ? undefined : event
   }
 }
 
 function closedError(message: string): Error {
-  return Object.assign(new Error(message), { code: 'closed' })
+  return createError('closed', message)
 }

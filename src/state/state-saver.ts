@@ -6,6 +6,7 @@
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import { type PlacedSnapshot, whenSettled } from '../core/snapshot.ts'
+import { hasCode } from '../util/errors.ts'
 import { after, now } from '../util/timer.ts'
 
 const SAVE_EVERY_MS = 1000
@@ -81,7 +82,6 @@ export class StateSaver<State> {
 
   #report(error: unknown): void {
     // The bus reports by itself that Redis is away.
-    if ((error as { code?: unknown } | undefined)?.code !== 'backend_unavailable')
-      reportOnce(this.#bus, error)
+    if (!hasCode(error, 'backend_unavailable')) reportOnce(this.#bus, error)
   }
 }

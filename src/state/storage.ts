@@ -4,6 +4,7 @@ import type { EventBus } from '../core/bus.ts'
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { PlacedSnapshot, RemoteStateKeeper, StateKeeper } from '../core/snapshot.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
 import type { ProjectionOptions } from './projection-options.ts'
 
@@ -47,7 +48,7 @@ export function takeName(bus: BusLike, name: string | undefined): () => void {
   if (name === undefined) return () => {}
   const names = namesOf.get(bus) ?? new Set()
   if (names.has(name)) {
-    throw new TypeError(
+    throw invalidArgument(
       `storeAs must be unique: this bus already has a projection ${JSON.stringify(name)}. Reuse it, or close it first`,
     )
   }

@@ -20,6 +20,7 @@ import {
 import type { BusEvent } from '../core/event.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, option } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { endedEarly } from './errors.ts'
@@ -124,7 +125,7 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     // Not everybody waits for it.
     this.ready.catch(() => {})
     if (isRenderingOnServer(url, options)) {
-      this.#settleReady.reject(new TypeError('url must be absolute outside browsers'))
+      this.#settleReady.reject(invalidArgument('url must be absolute outside browsers'))
     } else if (isLazy) {
       // Invalid options throw here, not in the first `subscribe`.
       this.#url = pinSource(url, options as ConnectBusOptions)

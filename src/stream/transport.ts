@@ -1,3 +1,5 @@
+import { createError } from '../util/errors.ts'
+
 /** A session's connection to a client: an SSE response, a WebSocket or a custom transport. */
 export interface TransportStream {
   /**
@@ -23,5 +25,5 @@ export interface TransportStream {
 
 /** The error of a `send` on a connection that is over. */
 export function transportClosedError(): Error {
-  return Object.assign(new Error('the transport is closed'), { code: 'transport_closed' })
+  return createError('transport_closed', 'the transport is closed')
 }

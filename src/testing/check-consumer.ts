@@ -2,6 +2,7 @@ import { type Arbitrary, constantFrom, nat, record } from 'fast-check'
 import { EventBus } from '../core/bus.ts'
 import type { PublishInput } from '../core/event.ts'
 import { check, isThenable, option, wrongType } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { type SseStreamOptions, sseResponse } from '../web/index.ts'
 import { busOptionsFor } from './bus-options.ts'
@@ -85,7 +86,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
   const bus = new EventBus({ ...busOptionsFor(trial), ringSize: events.length })
   trial.defer(() => bus.close({ drain: false }))
   const given = subject.streamOptions?.(bus)
-  if (isThenable(given)) throw new TypeError('streamOptions must be synchronous, but it returned a promise')
+  if (isThenable(given)) throw invalidArgument('streamOptions must be synchronous, but it returned a promise')
   const options: SseStreamOptions = { retryMs: 1, from: given?.snapshot ? undefined : 'earliest', ...given }
   const unpublished = [...events]
   const publish = (count: number) => {
@@ -93,7 +94,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
     if (inputs.length > 0) trial.step(`publish ${show(inputs)}`)
     for (const input of inputs) {
       if (!bus.publish(input))
-        trial.fail(new TypeError(`events has an input that publish refuses: ${show(input)}`))
+        trial.fail(invalidArgument(`events has an input that publish refuses: ${show(input)}`))
     }
   }
   const publishRest = () => {

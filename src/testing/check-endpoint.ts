@@ -3,6 +3,7 @@ import { isLastFrame } from '../client/last-frame.ts'
 import { EventBus } from '../core/bus.ts'
 import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { EndpointClient } from './endpoint-client.ts'
@@ -198,7 +199,7 @@ class EndpointRun {
       const input = events ? (events[length % events.length] as PublishInput) : sampleEvent(length + 1)
       const event = this.#bus.publish(input)
       if (this.#bus.ended) throw new Violation('mismatch', 'the endpoint ended or closed the bus')
-      if (!event) throw new TypeError(`events has an input that publish refuses: ${show(input)}`)
+      if (!event) throw invalidArgument(`events has an input that publish refuses: ${show(input)}`)
     }
   }
 

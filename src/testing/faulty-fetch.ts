@@ -2,6 +2,7 @@
 
 import { utf8 } from '../core/encoding-cache.ts'
 import { check, option, wrongType } from '../util/check.ts'
+import { createError, outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 
@@ -61,7 +62,7 @@ function checkFault(fault: Fault | undefined, index: number): Fault | undefined 
   if (fault === undefined) return fault
   const name = `faults[${index}]`
   if (!FAULT_KINDS.includes(check(name, fault, 'object').kind))
-    throw new RangeError(`${name}.kind must be one of ${FAULT_KINDS.join(', ')}`)
+    throw outOfRange(`${name}.kind must be one of ${FAULT_KINDS.join(', ')}`)
   if (fault.kind === 'status') check(`${name}.status`, fault.status, 'number', 200, 599)
   else check(`${name}.afterBytes`, fault.afterBytes, 'number', 0)
   return fault
@@ -139,7 +140,7 @@ class FaultyConnection {
         },
         pull: (body) =>
           this.#pull(reader, body).catch((cause) => {
-            body.error(new TypeError('terminated', { cause }))
+            body.error(createError('connection_lost', 'terminated', { type: TypeError, cause }))
             this.#disconnect()
           }),
         cancel: () => this.#disconnect(),
@@ -154,7 +155,7 @@ class FaultyConnection {
   ): Promise<void> {
     // Not together with the last bytes: a stream that fails discards what it has queued.
     if (this.#bytesLeft === 0) {
-      if (this.#kind === 'reset') throw new Error('connection reset')
+      if (this.#kind === 'reset') throw createError('connection_lost', 'connection reset')
       if (this.#kind === 'close') body.close()
       return
     }

@@ -2,6 +2,7 @@
 
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
 import { check, isThenable, option, wrongType } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { ConsumerPosition } from './position.ts'
 import { isEqualOverJson, show } from './values.ts'
@@ -185,7 +186,7 @@ export class ReplayAudit {
     if (!filter) return true
     const verdict: unknown = filter(event)
     // A promise is truthy, so the check would accept a route that leaks every event through the same filter.
-    if (isThenable(verdict)) throw new TypeError('filter must be synchronous, but it returned a promise')
+    if (isThenable(verdict)) throw invalidArgument('filter must be synchronous, but it returned a promise')
     return Boolean(verdict)
   }
 
@@ -267,5 +268,6 @@ function checkFrames(
 ): void {
   if (!Array.isArray(list)) throw wrongType(name, 'an array', list)
   const index = list.findIndex((frame) => !isValid(frame))
-  if (index >= 0) throw new TypeError(`${name}[${index}] must be a frame of a bus, got ${show(list[index])}`)
+  if (index >= 0)
+    throw invalidArgument(`${name}[${index}] must be a frame of a bus, got ${show(list[index])}`)
 }

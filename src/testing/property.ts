@@ -10,6 +10,7 @@ import {
 } from 'fast-check'
 import { afterTurn } from '../util/after-turn.ts'
 import { option } from '../util/check.ts'
+import { createError, invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
@@ -53,7 +54,7 @@ export class Trial {
 
   /** Records the step that is about to be taken. */
   step(text: string): void {
-    if (this.isOver) throw new Error('the scenario is over')
+    if (this.isOver) throw createError('closed', 'the scenario is over')
     this.steps.push(text)
     this.noteProgress()
   }
@@ -127,7 +128,7 @@ export async function assertProperty<Scenario>(
   parameters: CheckParameters,
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
-    throw new TypeError('parameters must be an object')
+    throw invalidArgument('parameters must be an object')
   warnOfMisspelledOptions(parameters, COMMON_PARAMETERS)
   const timeoutMs = Math.min(
     option(parameters, 'timeout', 'number', readConfigureGlobal().timeout ?? 1500),
@@ -169,7 +170,9 @@ export async function assertProperty<Scenario>(
   await assert(property, settings as unknown as Parameters<[Scenario]>).catch((error) => {
     if (failure) return
     const hint = 'If it skipped too many scenarios, check for `fc.pre` or empty `events`'
-    throw new Error(`${name}: fast-check stopped. ${hint}.\n${error?.message}`, { cause: error })
+    throw createError('invalid_argument', `${name}: fast-check stopped. ${hint}.\n${error?.message}`, {
+      cause: error,
+    })
   })
   if (!failure) return
   const { steps, error, scenario } = failure
@@ -179,13 +182,8 @@ export async function assertProperty<Scenario>(
     ...steps.slice(0, MAX_REPORTED_STEPS).map((step, index) => `  ${index + 1}. ${step}`),
     `${code}: ${(error as Error | undefined)?.message ?? show(error)}`,
   ]
-  const cause = error instanceof Violation ? {} : { cause: error }
-  throw Object.assign(new Error(report.join('\n'), cause), {
-    code,
-    seed,
-    steps,
-    scenario,
-  })
+  const cause = error instanceof Violation ? undefined : error
+  throw createError(code, report.join('\n'), { cause, seed, steps, scenario })
 }
 
 function isHang(error: unknown): boolean {

@@ -12,6 +12,7 @@ import {
   record,
 } from 'fast-check'
 import { option, wrongType } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
 
@@ -33,7 +34,7 @@ export function faultPlans(options: FaultPlanOptions = {}): Arbitrary<Fault[]> {
   warnOfMisspelledOptions(options, FAULT_PLAN_OPTIONS)
   const kinds = option(options, 'kinds', 'object', FAULT_KINDS)
   if (!Array.isArray(kinds) || kinds.length === 0 || !kinds.every((kind) => FAULT_KINDS.includes(kind))) {
-    throw new RangeError(`kinds must list one or more of ${FAULT_KINDS.join(', ')}`)
+    throw outOfRange(`kinds must list one or more of ${FAULT_KINDS.join(', ')}`)
   }
   const afterBytes = nat(option(options, 'maxBytes', 'number', 600, 0, 2 ** 31 - 1))
   const faults = kinds.map(

@@ -3,6 +3,8 @@
  * names the option; it shows no string and no object, which may be secret.
  */
 
+import { invalidArgument, outOfRange } from './errors.ts'
+
 type Type = 'boolean' | 'function' | 'number' | 'object' | 'string'
 
 /** The types that a value may have, in the words of the error. */
@@ -15,7 +17,7 @@ export type Kind = Type | `string or ${'number' | 'object' | 'URL'}` | 'function
 export function check<T>(name: string, value: T, kind: Kind, min = 1, max = Infinity): T {
   if (!isOfKind(value, kind)) throw wrongType(name, `of type ${kind}`, value)
   if (typeof value === 'number' && !isIntegerInRange(value, min, max)) {
-    throw new RangeError(`${name} must be an integer from ${min} to ${max}, got ${value}`)
+    throw outOfRange(`${name} must be an integer from ${min} to ${max}, got ${value}`)
   }
   return value
 }
@@ -43,14 +45,14 @@ function isIntegerInRange(value: number, min: number, max: number): boolean {
 }
 
 export function wrongType(name: string, expected: string, value: unknown): TypeError {
-  return new TypeError(`${name} must be ${expected}, got ${value === null ? value : typeof value}`)
+  return invalidArgument(`${name} must be ${expected}, got ${value === null ? value : typeof value}`)
 }
 
 /** Checks what is stored as a name. Throws `TypeError` or `RangeError`. */
 export function checkName(option: string, name: string): string {
-  if (check(option, name, 'string') === '') throw new RangeError(`${option} must not be empty`)
+  if (check(option, name, 'string') === '') throw outOfRange(`${option} must not be empty`)
   // Half a surrogate pair, which UTF-8 cannot carry: two names would become one where they are stored.
-  if (/\p{Surrogate}/u.test(name)) throw new RangeError(`${option} must be valid Unicode`)
+  if (/\p{Surrogate}/u.test(name)) throw outOfRange(`${option} must be valid Unicode`)
   return name
 }
 
@@ -75,7 +77,7 @@ export function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T
 export function rejectOptions(options: object, names: readonly string[], why: string): void {
   for (const name of names) {
     if ((check('options', options, 'object') as Record<string, unknown>)[name] !== undefined) {
-      throw new TypeError(`${name} ${why}`)
+      throw invalidArgument(`${name} ${why}`)
     }
   }
 }

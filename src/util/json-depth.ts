@@ -3,6 +3,8 @@
  * a depth that varies with the runtime and the caller. Without a fixed limit, a value could be accepted once and fail ever after.
  */
 
+import { createError } from './errors.ts'
+
 /** Levels of arrays and objects in an event's data or in a message. `[]` has one. */
 export const MAX_JSON_DEPTH = 512
 
@@ -44,5 +46,5 @@ export function toJson(value: unknown, limit: number = MAX_JSON_DEPTH): string {
     // Engines have no common type for a stack overflow.
     if (!/call stack|too much recursion/.test((error as Error | undefined)?.message ?? '')) throw error
   }
-  throw Object.assign(new RangeError(`JSON is nested more than ${limit} levels deep`), { code: 'too_deep' })
+  throw createError('too_deep', `JSON is nested more than ${limit} levels deep`, { type: RangeError })
 }

@@ -1,5 +1,6 @@
 /** Finds what `JSON.stringify` would silently change in a state, such as a `Set`, which becomes `{}`. */
 
+import { createError } from './errors.ts'
 import { MAX_STATE_DEPTH } from './json-depth.ts'
 
 interface Loss {
@@ -19,7 +20,7 @@ export function findJsonLoss(state: unknown): TypeError | undefined {
   // Keys may be user input.
   const path = JSON.stringify(['state', ...loss.path].join('.').slice(0, 200))
   const message = `JSON cannot represent ${loss.what} at ${path}. Use plain objects, arrays, strings, finite numbers, booleans and null`
-  return Object.assign(new TypeError(message), { code: 'state_not_json' })
+  return createError('state_not_json', message, { type: TypeError })
 }
 
 function lossIn(value: unknown, depth: number): Loss | undefined {

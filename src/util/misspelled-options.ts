@@ -11,10 +11,10 @@ const MAX_SEEN = 1000
 const seen = /* @__PURE__ */ new WeakMap<object, Set<string>>()
 
 /** Calls `console.warn` once for each unknown option that is a near miss of a known one. `known` must be a constant. */
-export function warnOfMisspelledOptions(options: unknown, known: Readonly<Record<string, true>>): void {
+export function warnOfMisspelledOptions(options: unknown, known: object): void {
   if (typeof options !== 'object') return
   for (const name in options) {
-    if (known[name] === true) continue
+    if (name in known) continue
     const names = seen.get(known) ?? new Set()
     if (names.has(name) || names.size >= MAX_SEEN) continue
     seen.set(known, names.add(name))

@@ -9,6 +9,7 @@ import type { BusLike, ReplayComplete, SubscribeOptions } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { EPHEMERAL_PARAM } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason } from '../stream/byte-pump.ts'
+import { hasCode } from '../util/errors.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
@@ -33,7 +34,7 @@ export interface SseAnswer {
   readonly body?: Uint8Array | undefined
 }
 
-export const LIMIT = { code: 'subscriber_limit_exceeded', error: 'too many subscribers' }
+export const LIMIT = { code: 'subscriber_limit_exceeded', error: 'too many subscribers' } as const
 
 /**
  * Subscribes before anything is sent, if the request gets a stream. Throws `TypeError` or `RangeError` naming a bad
@@ -90,7 +91,7 @@ export function answerSse(
     )
     return streamAnswer(request, headers, pump, pollMs)
   } catch (error) {
-    if ((error as { code?: unknown } | null)?.code !== LIMIT.code) throw error
+    if (!hasCode(error, LIMIT.code)) throw error
     // After about 15 s: later than those who lost a connection, and not all at once.
     if (options.onLimit !== 'status') {
       return withoutStream(200, 'limit', retryBlock([13_000, 17_000]), LIMIT)

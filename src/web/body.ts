@@ -8,6 +8,7 @@ import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { LoopShare } from '../stream/loop-share.ts'
 import { markEndedByShutdown } from '../stream/shutdown.ts'
+import { createError } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
@@ -117,7 +118,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   abort(): void {
     try {
       // Deno prints an error for which no reader is left.
-      if (this.#hasReader) this.#controller.error(new Error('the stream was aborted'))
+      if (this.#hasReader) this.#controller.error(createError('aborted', 'the stream was aborted'))
       else this.#controller.close()
     } catch {
       // A cancelled stream is closed already, and says so by throwing.

@@ -3,6 +3,7 @@
 import type { AnyEvents, BusLike } from '../index.ts'
 import { captureContext } from '../util/async-context.ts'
 import { check, option, rejectOptions } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
 
@@ -102,7 +103,8 @@ let plainSettings: StreamSettings | undefined
 /** Throws `TypeError` or `RangeError` naming the option. The connection has the opening and the heartbeats. */
 export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSettings): StreamSettings {
   warnOfMisspelledOptions(source, SOURCE_OPTIONS)
-  if ((source as SseStreamOptions).format !== undefined) throw new TypeError('a channel cannot have a format')
+  if ((source as SseStreamOptions).format !== undefined)
+    throw invalidArgument('a channel cannot have a format')
   const { snapshot, view, filter, from, signal, label, onOpen, onClose } = source
   const own = { snapshot, view, filter, from, signal, label, onOpen, onClose }
   const create = () => checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })

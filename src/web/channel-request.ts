@@ -1,6 +1,7 @@
 /** From a request for channels to its response. */
 
 import { CHANNELS_PARAM, type ChannelEntry, MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
+import type { ErrorCode } from '../util/error-code.ts'
 import { headAnswer, type SseAnswer, streamAnswer } from './answer.ts'
 import { type ChannelResolver, checkEndpoint, type ServeChannelsOptions } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
@@ -12,9 +13,9 @@ const BODY_BYTES_PER_CHANNEL = 1024
 
 class BadRequest extends Error {
   readonly status: number
-  readonly code: string
+  readonly code: ErrorCode
 
-  constructor(message: string, code = 'invalid_channels', status = 400) {
+  constructor(message: string, code: ErrorCode = 'invalid_channels', status = 400) {
     super(message)
     this.code = code
     this.status = status

@@ -8,6 +8,7 @@ import { type ChannelEntry, type ChannelMarker, markerBlock } from '../protocol/
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../protocol/stream-params.ts'
 import type { EndReason } from '../stream/byte-pump.ts'
 import { callSafely } from '../util/call-safely.ts'
+import { hasCode } from '../util/errors.ts'
 import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
 import { callUser } from './call-user.ts'
 import { type ChannelEndpoint, type ChannelSource, checkSource } from './channel-options.ts'
@@ -157,7 +158,7 @@ export class Channel implements Outlet, ResolutionHandler {
         this.#start(new EventStream(bus, options, client, settings, bytes, () => this, { wake, load }))
       }
     } catch (error) {
-      if ((error as { code?: unknown } | null)?.code !== LIMIT.code) throw error
+      if (!hasCode(error, LIMIT.code)) throw error
       endAtOnce('limit', LIMIT)
     }
   }

@@ -3,6 +3,7 @@
 import { type ChannelEntry, markerBlock } from '../protocol/channels.ts'
 import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
+import { createError } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { now } from '../util/timer.ts'
@@ -78,8 +79,9 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
       else {
         // The queue is left to the next poll. A channel that took this one's place would delay the poll again.
         if (this.budget.hasQueue) this.budget.close()
-        const error = new Error('the channel held up a poll in which other channels have events')
-        channel.fail(Object.assign(error, { code: 'resolver_timeout' }))
+        channel.fail(
+          createError('resolver_timeout', 'the channel held up a poll in which other channels have events'),
+        )
       }
     }
     return nextAt - time

@@ -6,6 +6,7 @@ import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
 import { checkMaxDuration } from '../stream/max-duration.ts'
 import { type AsyncContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, type Kind, wrongType } from '../util/check.ts'
+import { invalidArgument, outOfRange } from '../util/errors.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
 
@@ -261,17 +262,17 @@ function contextOf({ snapshot, format, onOpen, onClose }: SseStreamOptions): Asy
 function checkOption(name: string, value: unknown, rule: Kind | RegExp): void {
   const isText = rule instanceof RegExp
   check(name, value, isText ? 'string' : rule, 0)
-  if (isText && !rule.test(value as string)) throw new RangeError(`${name} must match ${rule}`)
+  if (isText && !rule.test(value as string)) throw outOfRange(`${name} must match ${rule}`)
 }
 
 function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void {
   if (snapshot === undefined) return
-  if (from !== undefined) throw new TypeError('from cannot be combined with snapshot')
+  if (from !== undefined) throw invalidArgument('from cannot be combined with snapshot')
   if (!isProjection(snapshot)) return
   if (typeof snapshot.ready?.then !== 'function')
     throw wrongType('snapshot', 'a projection or a function', snapshot)
   if (filter !== undefined) {
-    throw new TypeError(
+    throw invalidArgument(
       'snapshot must be a function when filter is set: a projection would expose what the filter hides',
     )
   }
@@ -279,9 +280,9 @@ function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void
 
 function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): void {
   if (view === undefined) return
-  if (snapshot === undefined) throw new TypeError('view requires snapshot')
+  if (snapshot === undefined) throw invalidArgument('view requires snapshot')
   if (format !== undefined || cursor === 'id') {
-    throw new TypeError(
+    throw invalidArgument(
       "view cannot be combined with format or cursor: 'id', whose event IDs cannot include the view",
     )
   }
@@ -311,11 +312,11 @@ function responseHeaders(given: ResponseHeaders = {}): Headers {
   const headers = new Headers()
   const entries = typeof given.forEach === 'function' ? (given as Headers) : Object.entries(given)
   for (const [name, values] of entries) {
-    if (HEADERS_OF_THE_CONNECTION.test(name)) throw new TypeError(`headers must not set ${name}`)
+    if (HEADERS_OF_THE_CONNECTION.test(name)) throw invalidArgument(`headers must not set ${name}`)
     for (const value of [values].flat()) {
       // `Headers` would take it, Node does not.
       if (/[^\t -~\x80-\xff]/.test(`${value}`)) {
-        throw new TypeError(`headers must not contain control characters: ${name}`)
+        throw invalidArgument(`headers must not contain control characters: ${name}`)
       }
       if (value !== undefined) headers.append(name, `${value}`)
     }

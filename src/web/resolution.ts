@@ -5,6 +5,7 @@ import type { EndReason } from '../stream/byte-pump.ts'
 import type { AsyncContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { checkBus, isThenable } from '../util/check.ts'
+import { createError, invalidArgument } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import type { ChannelEndpoint, ChannelResolver, ChannelSource } from './channel-options.ts'
 import { onSettled } from './on-settled.ts'
@@ -57,7 +58,7 @@ export class Resolution {
   #onResult(source: ResolverResult): void {
     this.#result = source
     if (source === undefined || source === null || source === false) this.#handler.refuse()
-    else if (source.bus === undefined) throw new TypeError('the resolver must return { bus } or undefined')
+    else if (source.bus === undefined) throw invalidArgument('the resolver must return { bus } or undefined')
     else this.#await(source.bus, (bus) => this.#open(checkBus(bus), source))
   }
 
@@ -100,8 +101,7 @@ export class Resolution {
 }
 
 function timeoutError(): Error {
-  const error = new Error(`the resolver took more than ${RESOLVE_TIMEOUT_MS} ms`)
-  return Object.assign(error, { code: 'resolver_timeout' })
+  return createError('resolver_timeout', `the resolver took more than ${RESOLVE_TIMEOUT_MS} ms`)
 }
 
 /** Closes a source that will not be opened, as soon as the resolver has returned it. */

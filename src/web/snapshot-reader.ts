@@ -17,6 +17,7 @@ import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import type { AsyncContext } from '../util/async-context.ts'
+import { createError, hasCode, invalidArgument } from '../util/errors.ts'
 import { lostEventData } from './encoder.ts'
 import {
   type Freshness,
@@ -78,7 +79,7 @@ export class SnapshotReader {
     this.#onReady = onReady
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
     if (isProjection(source) && source.epoch !== bus.epoch && !isDurable(bus)) {
-      throw new TypeError('snapshot must be a projection of this bus')
+      throw invalidArgument('snapshot must be a projection of this bus')
     }
     if (options.lastEventId === undefined) this.subscription = reserveSlot(this.#bus, this.#options)
     else {
@@ -140,8 +141,8 @@ export class SnapshotReader {
   /** The stream ends with a `stream_error`. */
   fail(error: unknown): void {
     reportOnce(this.#bus, error)
-    this.#error = error || new Error('no reason was given')
-    const isTooOld = (this.#error as { code?: unknown }).code === 'snapshot_too_old'
+    this.#error = error || createError('snapshot_failed', 'no reason was given')
+    const isTooOld = hasCode(this.#error, 'snapshot_too_old')
     this.#lastFrame = controlFrame('stream_error', {
       error: 'the state cannot be sent',
       code: isTooOld ? 'snapshot_too_old' : 'snapshot_failed',

@@ -17,6 +17,7 @@
 
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import type { SessionRegistry } from '../../session/index.ts'
+import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
@@ -83,7 +84,7 @@ export class HttpConnection implements ClientConnection {
   /** Resolves with the agent's answer. Rejects if there is none, or if the connection closes before. */
   async initialize(message: Message): Promise<Message> {
     const answer = await this.agent.initialize(this, message)
-    if (this.#state === 'closed') throw new Error('the connection is closed')
+    if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
     this.#state = 'open'
     if (this.agent.isGone) this.agentGone()
     else this.#startGrace()

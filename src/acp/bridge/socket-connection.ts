@@ -12,6 +12,7 @@
 
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import { cursorText } from '../../protocol/cursor.ts'
+import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
@@ -106,7 +107,7 @@ export class SocketConnection implements ClientConnection {
   async initialize(message: Message, socket: ServerSocket): Promise<void> {
     this.#watch(socket)
     const answer = await this.#agent.initialize(this, message)
-    if (this.#state === 'closed') throw new Error('the connection is closed')
+    if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
     this.#state = 'open'
     // An error has no place for the terms.
     this.#canResume &&= 'result' in answer

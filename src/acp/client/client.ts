@@ -12,6 +12,7 @@
  */
 
 import { callSafely, RetryPolicy } from '../../client/internal.ts'
+import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { now } from '../../util/timer.ts'
 import { limitDepth, tooDeepError } from '../depth-limit.ts'
@@ -118,7 +119,7 @@ export class AcpClient {
   #end(error?: unknown): Promise<void> {
     if (!this.#ended) {
       this.#forgetSignal?.()
-      this.#endReason = error ?? new Error('the stream is closed')
+      this.#endReason = error ?? createError('closed', 'the stream is closed')
       this.#life.abort(this.#endReason)
       this.#user.end(error)
       this.#ended = this.#connection?.close() ?? Promise.resolve()
@@ -151,7 +152,8 @@ export class AcpClient {
   // Connections
 
   async #initialize(message: Message): Promise<void> {
-    if (message.method !== 'initialize' || !isRequest(message)) throw new Error('initialize must come first')
+    if (message.method !== 'initialize' || !isRequest(message))
+      throw createError('not_initialized', 'initialize must come first')
     this.#greeting = message
     try {
       const connected = await this.#wire.connect(this.#nextGreeting(), this.#life.signal)
@@ -204,7 +206,8 @@ export class AcpClient {
       if (!(await this.#reconnects.wait(failure, signal))) throw forgottenAgain(cause)
       const connected = await this.#wire.reconnect(this.#nextGreeting(), signal)
       this.#use(connected)
-      if ('error' in connected.answer) throw new Error('the agent refused to be initialized again')
+      if ('error' in connected.answer)
+        throw createError('not_initialized', 'the agent refused to be initialized again')
       const { openRequests } = termsIn(connected.answer.result) ?? {}
       const isSameAgent = Array.isArray(openRequests)
       this.#questions.withdrawOrphans(isSameAgent ? openRequests : [], (session) =>

@@ -13,6 +13,7 @@ import {
   type SseStream,
   StreamRequests,
 } from '../../client/internal.ts'
+import { createError } from '../../util/errors.ts'
 import { errorResponse, isMessage, type Message, OWN_METHODS, ownNotification } from '../messages.ts'
 import { BRIDGE_CLOSED, EVENT_STREAM } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
@@ -127,7 +128,8 @@ const ANSWERED_ID = /^\{"jsonrpc":"2\.0","id":("(?:[^"\\]|\\.)*"|-?\d+),"(?:resu
 
 function parseMessage(data: string): Message {
   const message: unknown = JSON.parse(data)
-  if (!isMessage(message)) throw new TypeError('invalid JSON-RPC message')
+  if (!isMessage(message))
+    throw createError('invalid_message', 'invalid JSON-RPC message', { type: TypeError })
   return message
 }
 

@@ -10,6 +10,7 @@
  */
 
 import { isCrossOrigin, type SseStream } from '../../client/internal.ts'
+import { createError } from '../../util/errors.ts'
 import { isMessage, keyOf, type Message, OWN_METHODS } from '../messages.ts'
 import { BRIDGE_CLOSED, CONNECTION_HEADER, IN_A_HEADER, SESSION_HEADER } from '../wire.ts'
 import type { BridgeConnection, Connected, ConnectionListener, Wire } from './connection.ts'
@@ -49,7 +50,7 @@ async function postInitialize(
   if (!id && isCrossOrigin(settings.url)) throw hiddenConnection()
   const answer: unknown = id && JSON.parse(text)
   if (!id || !isMessage(answer) || keyOf(answer.id) !== keyOf(greeting.id)) {
-    throw new Error('initialize received no response')
+    throw createError('not_initialized', 'initialize received no response')
   }
   return { connection: new HttpBridgeConnection(id, settings), answer }
 }

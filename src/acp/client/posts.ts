@@ -10,6 +10,7 @@ import {
   SseHttpError,
   throwIfAborted,
 } from '../../client/internal.ts'
+import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { JSON_TYPE } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
@@ -46,7 +47,7 @@ export const repeatIfNeverSent = (error: unknown): boolean => {
 
 /** Looks at the code, since another bundle of this package has another class. */
 export function isHttpError(error: unknown): error is SseHttpError {
-  return (error as { code?: unknown } | null)?.code === 'sse_http_error'
+  return hasCode(error, 'sse_http_error')
 }
 
 export interface OutgoingRequest {

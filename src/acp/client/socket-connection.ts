@@ -19,6 +19,7 @@ import {
   throwIfAborted,
   type WakeReason,
 } from '../../client/internal.ts'
+import { createError } from '../../util/errors.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import { type Message, sessionOf } from '../messages.ts'
 import { type BridgeFrame, HEARTBEAT_METHOD, LAST_METHOD, RESUME_METHOD } from '../socket-wire.ts'
@@ -62,7 +63,7 @@ export class SocketWire implements Wire {
       const { message } = (opened.answer.error ?? {}) as { message?: unknown }
       if (message !== NOT_INITIALIZED) return this.#connected(opened, signal)
       void opened.socket.close(CLOSE_MS)
-      await this.#pauseAfter({ error: new Error(NOT_INITIALIZED) }, signal)
+      await this.#pauseAfter({ error: createError('not_initialized', NOT_INITIALIZED) }, signal)
     }
   }
 
@@ -176,7 +177,7 @@ class SocketBridgeConnection implements BridgeConnection {
   /** Resolves when a socket has taken the message. The connection sends it again until the bridge has it. */
   async post(message: Message): Promise<void> {
     await this.#resumption
-    if (this.#state !== 'open') throw new Error('the connection was lost')
+    if (this.#state !== 'open') throw createError('connection_lost', 'the connection was lost')
     const frame = JSON.stringify(message)
     if (this.id !== undefined) this.#unconfirmed.add({ message, frame })
     this.#socket.send(frame)
@@ -242,7 +243,8 @@ class SocketBridgeConnection implements BridgeConnection {
         return
       }
       void socket.close(CLOSE_MS)
-      if (this.#state === 'open') this.#lose(new Error('the server no longer recognizes this connection'))
+      if (this.#state === 'open')
+        this.#lose(createError('connection_lost', 'the server no longer recognizes this connection'))
     } catch (error) {
       if (this.#state === 'open') this.#end(error)
     }

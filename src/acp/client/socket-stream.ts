@@ -2,6 +2,7 @@
 
 import type { SseOptions } from '../../client/internal.ts'
 import { check, option } from '../../util/check.ts'
+import { invalidArgument } from '../../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
@@ -70,7 +71,7 @@ export function createAcpWebSocketStream(
   const settings = checkClientOptions(socketUrl(url), options)
   const WebSocket = option(options, 'WebSocket', 'function') ?? globalThis.WebSocket
   if (!WebSocket)
-    throw new TypeError(
+    throw invalidArgument(
       'WebSocket: not available on this platform. Pass the WebSocket class from the ws package',
     )
   return new AcpClient(settings, new SocketWire(settings, WebSocket as WebSocketConstructor)).stream
@@ -83,7 +84,7 @@ function socketUrl(url: string | URL): string {
   try {
     absolute = new URL(text, globalThis.location?.href)
   } catch {
-    throw new TypeError('url must be absolute outside browsers')
+    throw invalidArgument('url must be absolute outside browsers')
   }
   // React Native's URL has no setters for these parts.
   return absolute.href.replace(/^http/, 'ws').replace(/#.*/, '')

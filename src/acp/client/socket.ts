@@ -7,6 +7,7 @@
  */
 
 import { HeartbeatMonitor, OVERDUE_INTERVALS, retryAfterMsOf, SseHttpError } from '../../client/internal.ts'
+import { createError, invalidArgument } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
 import { isMessage, isResponse, keyOf, type Message } from '../messages.ts'
@@ -98,7 +99,7 @@ export class ClientSocket {
     })
     socket.addEventListener('close', ({ code, reason }) => {
       const message = wasOpen ? `the WebSocket was closed: ${code} ${reason}` : REFUSED
-      const error = new Error(message.trim(), { cause })
+      const error = createError('connection_lost', message.trim(), { cause })
       this.#end({ isClean: CLEAN_CODES.includes(code), error })
     })
     onCookiesOf(socket, onCookies)
@@ -169,7 +170,7 @@ export class ClientSocket {
 
   /** Ends the socket at once, without an answer of the other end. */
   cut(reason: string): void {
-    this.#end({ isClean: false, error: new Error(reason) })
+    this.#end({ isClean: false, error: createError('connection_lost', reason) })
     const { terminate } = this.#socket as { terminate?: () => void }
     // `close` of `ws` would wait half a minute for a server that is gone.
     if (terminate) terminate.call(this.#socket)
@@ -202,9 +203,10 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
   try {
     return new WebSocket(url, { headers })
   } catch (cause) {
-    throw new TypeError('headers: browsers cannot set WebSocket headers. Use a cookie or a query parameter', {
+    throw invalidArgument(
+      'headers: browsers cannot set WebSocket headers. Use a cookie or a query parameter',
       cause,
-    })
+    )
   }
 }
 
@@ -212,7 +214,9 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
 function parseBridgeFrame(data: unknown): BridgeFrame | Error {
   try {
     const message: unknown = JSON.parse(`${data}`)
-    return isMessage(message) ? message : new TypeError('invalid JSON-RPC message')
+    return isMessage(message)
+      ? message
+      : createError('invalid_message', 'invalid JSON-RPC message', { type: TypeError })
   } catch (error) {
     return error as Error
   }

@@ -76,7 +76,7 @@ export class Call {
   }
 
   stop(): Promise<void> {
-    this.#fail(Object.assign(abortError('The run was stopped'), { code: 'run_stopped' }))
+    this.#fail(abortError('The run was stopped', 'run_stopped'))
     this.#end()
     this.#stopping ??= this.#stopRun(false)
     return this.#stopping

@@ -6,6 +6,7 @@
  */
 
 import { RetryPolicy } from '../../client/retry-policy.ts'
+import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after, now } from '../../util/timer.ts'
 import type { Settings } from './options.ts'
@@ -69,7 +70,7 @@ async function watch(
       return {
         exchange: reply.exchange,
         status: 0,
-        error: new TypeError('the request did not reach the server'),
+        error: createError('connection_timeout', 'the request did not reach the server', { type: TypeError }),
       }
     }
   }

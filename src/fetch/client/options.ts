@@ -1,5 +1,6 @@
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type RetryPolicyOptions } from '../../client/retry-policy.ts'
 import { option, wrongType } from '../../util/check.ts'
+import { outOfRange } from '../../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 
 export interface ResumingFetchOptions {
@@ -47,11 +48,11 @@ export interface Settings {
 export function checkOptions(options: ResumingFetchOptions, defaultFetch: typeof fetch): Settings {
   warnOfMisspelledOptions(options, OPTIONS)
   const onAbort = option(options, 'onAbort', 'string', 'stop')
-  if (onAbort !== 'stop' && onAbort !== 'detach') throw new RangeError("onAbort must be 'stop' or 'detach'")
+  if (onAbort !== 'stop' && onAbort !== 'detach') throw outOfRange("onAbort must be 'stop' or 'detach'")
   // Unlike the other times, this one may be a fraction.
   const { giveUpMs = 120_000 } = options
   if (typeof giveUpMs !== 'number') throw wrongType('giveUpMs', 'a number', giveUpMs)
-  if (!(giveUpMs >= 0)) throw new RangeError('giveUpMs must be 0 or more')
+  if (!(giveUpMs >= 0)) throw outOfRange('giveUpMs must be 0 or more')
   return {
     fetch: option(options, 'fetch', 'function', defaultFetch),
     onAbort,

@@ -3,6 +3,8 @@
 import type { Exchange } from '../../client/exchange.ts'
 import { retryAfterMsOf } from '../../client/refusal.ts'
 import type { FailedAttempt } from '../../client/retry-policy.ts'
+import type { ErrorCode } from '../../util/error-code.ts'
+import { createError } from '../../util/errors.ts'
 import { RUN_HEADER } from '../wire.ts'
 
 export const CONTENT_TYPE_TAG = /; resumable=(\w+)/
@@ -48,5 +50,5 @@ export function isFinalRefusal({ refusal }: Reply): boolean {
 export function responseError(code: string, status: number): Error {
   const message = `resumable request failed: ${code} (status ${status})`
   // Like `fetch`, report a failure on the way to the server as a TypeError.
-  return Object.assign(code === 'http_error' ? new TypeError(message) : new Error(message), { code, status })
+  return createError(code as ErrorCode, message, { type: code === 'http_error' ? TypeError : Error, status })
 }

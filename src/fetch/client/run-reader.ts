@@ -2,6 +2,7 @@ import { throwIfAborted } from '../../client/abort.ts'
 import { onBrowserWake, type WakeReason } from '../../client/browser-wake.ts'
 import type { Exchange } from '../../client/exchange.ts'
 import { type FailedAttempt, RetryPolicy } from '../../client/retry-policy.ts'
+import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { BodyDecoder } from './body-decoder.ts'
 import type { Settings } from './options.ts'
@@ -46,7 +47,10 @@ export class RunReader {
       this.#exchange.limitTo(IDLE_TIMEOUT_MS, 'the connection went silent')
       try {
         const chunk = await this.#exchange.read()
-        if (!chunk) throw new TypeError('the connection closed before the end of the response')
+        if (!chunk)
+          throw createError('connection_lost', 'the connection closed before the end of the response', {
+            type: TypeError,
+          })
         const bytes = this.decoder.decode(chunk)
         if (bytes.length === 0) continue
         this.#hasDelivered = true

@@ -1,0 +1,117 @@
+/**
+ * The `code` of every error that this package creates. `docs/error-codes.md` gives the cause and remedy of each.
+ *
+ * Two kinds of error pass on a code that the application chose, which may be any string: a client's error for a
+ * `stream_error` frame, and the abort reason of a session that was closed with a reason.
+ *
+ * @example
+ * ```ts
+ * import type { ErrorCode } from 'resumable-bus'
+ *
+ * const hasCode = (error: unknown, code: ErrorCode) => (error as { code?: unknown } | null)?.code === code
+ * ```
+ */
+export type ErrorCode =
+  // Everywhere
+  | 'invalid_argument'
+  | 'aborted'
+  | 'closed'
+  | 'connection_lost'
+  | 'connection_timeout'
+  | 'invalid_message'
+  | 'too_deep'
+  // Bus and streams
+  | 'subscriber_limit_exceeded'
+  | 'bus_limit_exceeded'
+  | 'too_large'
+  | 'sse_http_error'
+  | 'client_evicted'
+  | 'stream_error'
+  | 'gone'
+  | 'body_discarded'
+  // Channels
+  | 'channel_refused'
+  | 'channel_failed'
+  | 'resolver_timeout'
+  | 'no_channels'
+  | 'too_many_channels'
+  | 'invalid_channels'
+  | 'request_too_large'
+  // State
+  | 'no_snapshot'
+  | 'no_state'
+  | 'ended_early'
+  | 'snapshot_failed'
+  | 'snapshot_too_old'
+  | 'snapshot_timed_out'
+  | 'state_not_stored'
+  | 'state_not_json'
+  | 'event_skipped'
+  // Resumable responses
+  | 'invalid_request'
+  | 'run_unknown'
+  | 'bytes_gone'
+  | 'run_failed'
+  | 'run_stopped'
+  | 'writer_lost'
+  | 'key_reused'
+  | 'unavailable'
+  | 'http_error'
+  // Backends
+  | 'backend_unavailable'
+  | 'event_too_large'
+  | 'invalid_event'
+  | 'invalid_client'
+  | 'permission_denied'
+  | 'invalid_key'
+  | 'key_conflict'
+  | 'backend_unsupported'
+  | 'database_not_found'
+  | 'schema_too_new'
+  | 'listen_unavailable'
+  | 'schema_outdated'
+  | 'restore_detection_unavailable'
+  | 'not_primary'
+  | 'pubsub_unavailable'
+  | 'database_unknown'
+  | 'invalid_log'
+  | 'file_in_use'
+  | 'file_full'
+  | 'file_read_only'
+  | 'file_damaged'
+  | 'file_too_new'
+  | 'file_unavailable'
+  | 'sqlite_missing'
+  // Router
+  | 'invalid_pattern'
+  | 'gap'
+  | 'await_timeout'
+  | 'stopped'
+  // Sessions, ACP and MCP
+  | 'session_exists'
+  | 'session_limit_exceeded'
+  | 'reply_limit_exceeded'
+  | 'session_taken_over'
+  | 'session_expired'
+  | 'cancelled'
+  | 'transport_closed'
+  | 'unauthorized'
+  | 'forbidden'
+  | 'not_found'
+  | 'cross_origin'
+  | 'not_initialized'
+  | 'bridge_closed'
+  | 'expired'
+  | 'agent_gone'
+  | 'event_rejected'
+  | 'replay_gap'
+  // Testing
+  | 'duplicate'
+  | 'out_of_order'
+  | 'silent_gap'
+  | 'altered'
+  | 'incomplete'
+  | 'mismatch'
+  | 'bad_response'
+  | 'hung'
+  | 'subject_threw'
