@@ -1,4 +1,4 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { defineConfig } from 'tsup'
 
 const entry = {
@@ -22,6 +22,18 @@ const entry = {
 }
 
 /**
+ * Modules that get a chunk of their own, by being built as entries whose files are then removed. esbuild cannot drop an unused
+ * class that has a computed key, such as `[Symbol.dispose]`, but it drops an unused file.
+ */
+const ownChunks = {
+  'own-chunk-bus': 'src/core/bus.ts',
+  'own-chunk-event': 'src/core/event.ts',
+  'own-chunk-errors': 'src/core/errors.ts',
+  'own-chunk-queue': 'src/core/queue.ts',
+  'own-chunk-registry': 'src/registry/registry.ts',
+}
+
+/**
  * The entries once more, side by side. tsup starts a type checker for each folder that has an entry, and one more where that
  * folder has no `tsconfig.json`: the declarations took 18 s instead of 6.
  */
@@ -36,7 +48,7 @@ for (const [name, path] of Object.entries(entry)) {
 }
 
 export default defineConfig({
-  entry,
+  entry: { ...entry, ...ownChunks },
   format: ['esm', 'cjs'],
   target: 'es2022',
   platform: 'neutral',
@@ -55,6 +67,11 @@ export default defineConfig({
     banner: '/// <reference lib="esnext.disposable" />',
   },
   clean: true,
+  async onSuccess() {
+    for (const name of Object.keys(ownChunks)) {
+      for (const extension of ['js', 'cjs']) rmSync(`dist/${name}.${extension}`)
+    }
+  },
   // Rollup writes the CommonJS: without it, `??` and `?.` become calls of helpers with a closure each.
   treeshake: true,
 })

@@ -1,26 +1,19 @@
 import { gzipSync } from 'node:zlib'
-import { build } from 'esbuild'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
+import { BUNDLERS, type Bundler } from './support/bundlers.ts'
 import { usePackedProject } from './support/project.ts'
 
 const project = usePackedProject()
 
 /** Bytes of one entry with these exports, bundled alone from the built package, minified and compressed. */
-async function bundledSize(entry: string, names = '*'): Promise<number> {
-  const { outputFiles } = await build({
-    stdin: { contents: `export ${names} from 'resumable-bus${entry}'`, resolveDir: project().directory },
-    bundle: true,
-    minify: true,
-    format: 'esm',
-    platform: 'neutral',
-    target: 'es2022',
-    legalComments: 'none',
-    write: false,
-  })
-  const [output] = outputFiles
-  if (output === undefined || output.contents.length === 0)
-    throw new Error(`nothing was bundled for "${entry}"`)
-  return gzipSync(output.contents, { level: 9 }).length
+async function bundledSize(
+  entry: string,
+  names: string,
+  bundle: Bundler = BUNDLERS.esbuild,
+): Promise<number> {
+  const code = await bundle(`export ${names} from 'resumable-bus${entry}'`, project().directory)
+  expect(code).toMatch(/\bexport\b/)
+  return gzipSync(code, { level: 9 }).length
 }
 
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
@@ -39,3 +32,14 @@ test.each(BUDGETS)(
     expect(await bundledSize(entry, names)).toBeLessThanOrEqual(bytes)
   },
 )
+
+describe.each(Object.entries(BUNDLERS))('%s drops the rest of the root', (_, bundle) => {
+  test.each([
+    { name: 'isControlFrame', bytes: 500 },
+    { name: 'SubscriberLimitExceededError', bytes: 500 },
+    { name: 'BoundedAsyncQueue', bytes: 3000 },
+    { name: 'EventBus', bytes: 9500 },
+  ])('for $name, which stays within $bytes bytes', async ({ name, bytes }) => {
+    expect(await bundledSize('', `{ ${name} }`, bundle)).toBeLessThan(bytes)
+  })
+})
