@@ -28,6 +28,6 @@ export {
 export type { Filter, FilterIndex } from './core/filter-index.ts'
 export type { EventBusOptions } from './core/options.ts'
 export { BoundedAsyncQueue, type BoundedAsyncQueueOptions } from './core/queue.ts'
-export { BusRegistry, type BusRegistryOptions } from './core/registry.ts'
-export type { BusRegistryStats } from './core/registry-stats.ts'
+export { BusRegistry, type BusRegistryOptions } from './registry/registry.ts'
+export type { BusRegistryStats } from './registry/stats.ts'
 export type { ErrorCode } from './util/error-code.ts'

@@ -1,4 +1,4 @@
-/** The nesting limit for messages, applied wherever one enters the bridge or the client. */
+/* The nesting limit for messages, applied wherever one enters the bridge or the client. */
 
 import { createError } from '../util/errors.ts'
 import { MAX_JSON_DEPTH, toJson } from '../util/json-depth.ts'

@@ -1,4 +1,4 @@
-/** The terms on which both ends agree in `initialize`: an entry in its `_meta`, and in that of its result, named like this package. */
+/* The terms on which both ends agree in `initialize`: an entry in its `_meta`, and in that of its result, named like this package. */
 
 import { fieldsOf, isMessage } from './messages.ts'
 

@@ -1,4 +1,4 @@
-/** JSON-RPC 2.0 messages of ACP: telling them apart, finding the session in them, and building those that we write ourselves. */
+/* JSON-RPC 2.0 messages of ACP: telling them apart, finding the session in them, and building those that we write ourselves. */
 
 /** A JSON-RPC message. Only its shape is looked at; everything in it is passed on unchanged. */
 export interface Message {

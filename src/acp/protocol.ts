@@ -1,4 +1,4 @@
-/**
+/*
  * How the bridge and the client treat each method, update kind and session parameter of ACP versions 1 and 2, stable and unstable.
  * A test compares these tables with the SDK's schemas, so a new member needs a decision here.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * ACP over WebSocket: one JSON-RPC message in each text frame, as `@agentclientprotocol/sdk` has it. Between two ends of this
  * package, the messages also survive the end of a socket:
  *

@@ -1,4 +1,4 @@
-/** Names and codes of ACP's Streamable HTTP, which the bridge and the client must agree on. */
+/* Names and codes of ACP's Streamable HTTP, which the bridge and the client must agree on. */
 
 export const CONNECTION_HEADER = 'Acp-Connection-Id'
 export const SESSION_HEADER = 'Acp-Session-Id'

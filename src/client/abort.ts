@@ -1,4 +1,4 @@
-/** React Native's `AbortSignal` has neither `reason` nor `throwIfAborted`, so clients use these functions instead. */
+/* React Native's `AbortSignal` has neither `reason` nor `throwIfAborted`, so clients use these functions instead. */
 
 import type { ErrorCode } from '../util/error-code.ts'
 import { createError } from '../util/errors.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * What a reader sees of a stream, whether it has connections of its own or is one channel of many.
  *
  * A connection may be handed over to the next one, as between two polls or when another channel joins. The reader notices

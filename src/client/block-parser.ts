@@ -23,7 +23,7 @@
  * OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE
  * SOFTWARE.
  */
-/**
+/*
  * Turns the bytes of one connection into blocks. Where the bytes are cut into chunks makes no difference.
  *
  * A block that is larger than allowed is parsed up to the limit, for its id and its name, and skipped from there to its end. So

@@ -1,4 +1,4 @@
-/**
+/*
  * The stream of one channel. It has the cursor and the buffer of any stream, and gets its blocks from a shared connection.
  *
  * It is *wanted* on that connection unless it is waiting to retry, or its reader is too far behind. In both cases it comes

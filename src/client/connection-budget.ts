@@ -1,4 +1,4 @@
-/**
+/*
  * Shares out the six connections that a browser opens to an HTTP/1.1 origin, among the streams of all tabs.
  *
  * Three streams stay connected, those of the tab in front first. The others poll. A poll normally takes milliseconds, but it

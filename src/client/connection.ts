@@ -1,4 +1,4 @@
-/**
+/*
  * One connection of a stream: a request, the head of its answer, and the bytes after it, each within its time limit.
  *
  * When it is over, the connection knows how it went. The stream decides by that whether and when to connect again.

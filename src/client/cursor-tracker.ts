@@ -1,4 +1,4 @@
-/**
+/*
  * Follows the ids of a stream that a bus writes. It moves the stream's cursor, recognises events that came before, and
  * notices when the bus was replaced by another one.
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * Keeps one connection open for all wanted channels, and hands each its blocks. The connection is an ordinary `ResumingStream`
  * whose requests list the channels with their cursors. When the list changes, it is handed over to a new request.
  *

@@ -1,10 +1,11 @@
+import type { CodedError } from '../util/errors.ts'
 import { createError } from '../util/errors.ts'
 
 /**
  * The stream failed permanently: the server returned an error or a non-SSE response, or retries were exhausted. If the
  * last attempt got no response, `cause` is its error.
  */
-export class SseHttpError extends Error {
+export class SseHttpError extends Error implements CodedError {
   readonly code = 'sse_http_error'
   /** The status of the last response; 0 if there was none. */
   readonly status: number

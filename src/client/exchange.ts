@@ -1,4 +1,4 @@
-/**
+/*
  * One request and its answer, up to the end of the body.
  *
  * When an exchange is cut, every call that waits rejects at once. Not every `fetch` and not every body does that by itself.

@@ -1,4 +1,4 @@
-/**
+/*
  * Holds the values that a stream has parsed and its readers have not taken. Readers are answered in the order in which they asked.
  *
  * Each value is kept with the cursor after it, so that the stream can say where its reader stands.

@@ -1,4 +1,4 @@
-/** Makes frames of the blocks that a bus writes, and drops events that came before. */
+/* Makes frames of the blocks that a bus writes, and drops events that came before. */
 
 import type { Frame } from '../core/event.ts'
 import { createError } from '../util/errors.ts'

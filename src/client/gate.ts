@@ -1,4 +1,4 @@
-/**
+/*
  * The gate between a stream and the state that its events are applied to.
  *
  * - *Open*: frames pass, except the events that the loaded state already contains.

@@ -1,4 +1,4 @@
-/**
+/*
  * Learns how often a server sends heartbeats, and so how long a silence means that the connection is dead.
  *
  * A server of this package states the interval in its first comment, `: heartbeat <ms>`. The interval of others is measured. For

@@ -1,4 +1,4 @@
-/**
+/*
  * The parts of the client that `./acp` and `./state` build on, so that all of them retry by the same rules.
  * No entry exports this file. `./fetch` imports single modules instead, which keeps the SSE parser out of its bundle.
  */

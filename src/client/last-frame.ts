@@ -1,4 +1,4 @@
-/** The frames with which a server says why it ends a stream. */
+/* The frames with which a server says why it ends a stream. */
 
 import type { ErrorCode } from '../util/error-code.ts'
 import { createError } from '../util/errors.ts'

@@ -1,4 +1,4 @@
-/** The options of an event stream, and what its callbacks are given. */
+/* The options of an event stream, and what its callbacks are given. */
 
 import type { AnyEvents, EphemeralOf, EventOf } from '../core/event.ts'
 import { bindContext } from '../util/async-context.ts'

@@ -1,4 +1,4 @@
-/** What a page or a worker knows about itself. */
+/* What a page or a worker knows about itself. */
 
 export function isBrowser(): boolean {
   // The workers of a browser have no document, but they know whether they are online. Other runtimes have neither.

@@ -1,4 +1,4 @@
-/**
+/*
  * Decides whether the next request of a stream is a poll, and how long the server may hold it.
  *
  * A request that times out may be stuck in a proxy that buffers responses, so polls follow. Each poll

@@ -1,4 +1,4 @@
-/** The answers of a server that are not what was asked for: whether it helps to ask again, and when. */
+/* The answers of a server that are not what was asked for: whether it helps to ask again, and when. */
 
 import { SseHttpError } from './errors.ts'
 import type { Exchange } from './exchange.ts'

@@ -1,4 +1,4 @@
-/** The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
+/* The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
 
 import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../protocol/stream-params.ts'
 import { check, option, wrongType } from '../util/check.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The retry policy of all clients: which statuses are final, how long to wait (see `RetrySchedule`), and when to give up.
  *
  * A client keeps one instance for each stream or request, and calls `wait` after each failed attempt. Whether a request is safe

@@ -1,4 +1,4 @@
-/**
+/*
  * Decides how long a stream waits before it connects again.
  *
  * When a connection that had worked is lost, the next request follows within half a second, but only once in ten seconds. If

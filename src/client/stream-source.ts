@@ -1,4 +1,4 @@
-/** Opens a stream on a URL or on a channel. A program that uses no channels does not bundle their code. */
+/* Opens a stream on a URL or on a channel. A program that uses no channels does not bundle their code. */
 
 import type { BaseStream, ReaderFactory } from './base-stream.ts'
 import { joinBudget } from './connection-budget.ts'

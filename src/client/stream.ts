@@ -1,4 +1,4 @@
-/**
+/*
  * One event stream over as many connections as it takes.
  *
  * - *Connecting*: a request waits for its response, or the stream waits before the next request.

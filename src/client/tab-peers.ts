@@ -1,4 +1,4 @@
-/**
+/*
  * Tells the other tabs how many connections to an origin this one wants, and tracks what they want. Only these numbers cross
  * tabs. A `BroadcastChannel` carries them, since pages on plain HTTP have no Web Locks.
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * What every bus is built on: its subscribers, the events in memory, and the order in which events and diagnostics are delivered.
  *
  * Filters and diagnostics are user code: while an event is being fanned out, they may publish, unsubscribe or close the bus.
@@ -14,9 +14,8 @@ import { ephemeralOf } from './ephemeral.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
 import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
-import type { HistoryBudget } from './history-budget.ts'
 import { lossOf } from './lost-event.ts'
-import type { EventRing } from './ring.ts'
+import type { EventRing, RingBudget } from './ring.ts'
 
 /** A subscription, as far as its bus needs it. */
 export interface Subscriber {
@@ -54,7 +53,7 @@ export class BusCore implements BusHooks {
   readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   readonly #options: CoreOptions
   #ring: EventRing
-  #budget: HistoryBudget | undefined
+  #budget: RingBudget | undefined
   #leaveBudget: (() => void) | undefined
   /** Tasks that run when the present one is over. */
   #tasks: (() => void)[] = []
@@ -82,7 +81,7 @@ export class BusCore implements BusHooks {
     return this.subscribers.size > 0 || this.#eventListeners.size > 0
   }
 
-  joinBudget(budget: HistoryBudget): void {
+  joinBudget(budget: RingBudget): void {
     if (this.#budget) return
     this.#budget = budget
     this.#leaveBudget = budget.add(this.#ring)

@@ -1,10 +1,10 @@
-/** What adapters need from a bus beyond its public API. */
+/* What adapters need from a bus beyond its public API. */
 
 import type { BusLike, SubscribeOptions, Subscription } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { EncodingCache } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
-import type { HistoryBudget } from './history-budget.ts'
+import type { RingBudget } from './ring.ts'
 
 export interface BusHooks {
   /**
@@ -31,7 +31,7 @@ export interface BusHooks {
   /** A frame's encoding cache. Only the bundle that created the frame can read its private field. */
   cacheOf(frame: Frame): EncodingCache
   /** Counts the events in memory toward a budget, unless they count toward one already. Missing on a wrapper. */
-  joinBudget?(budget: HistoryBudget): void
+  joinBudget?(budget: RingBudget): void
   /** Whether the bus stopped following its log while it was idle, and has yet to catch up. */
   isStale?: (() => boolean) | undefined
   /** Whether all events after this id are in memory, have JSON, and take at most `maxBytes` of it. Missing on a wrapper. */

@@ -1,4 +1,4 @@
-/** The types between a bus and its adapters. Whatever has this shape serves every adapter, on any backend. */
+/* The types between a bus and its adapters. Whatever has this shape serves every adapter, on any backend. */
 
 import type { Diagnostic } from './diagnostics.ts'
 import type { EncodingCache } from './encoding-cache.ts'

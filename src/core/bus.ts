@@ -1,4 +1,4 @@
-/**
+/*
  * The bus in memory: publish once, and every subscriber gets every event once, in order, or is told in its stream what it
  * missed.
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * Turns what a publisher gave into an event that lacks only its id. Getters and `toJSON` are user code, which may publish or
  * close the bus. So they run here, before the event has its place in the order.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * The JSON of an event is made once and kept with the event, however many subscribers, formats and transports want it.
  *
  * Once the event is encoded for an event stream, those bytes replace the JSON text, so that a retained event holds one

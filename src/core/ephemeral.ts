@@ -1,4 +1,4 @@
-/** Events that matter only now, such as typing indicators. They have no ID, and are never retained or queued. */
+/* Events that matter only now, such as typing indicators. They have no ID, and are never retained or queued. */
 
 import { draftOf, type Rejection, rejection } from './draft.ts'
 import { cacheJson, sizeOf, stamp } from './encoding-cache.ts'

@@ -1,8 +1,10 @@
+import type { CodedError } from '../util/errors.ts'
+
 /**
  * Thrown by `subscribe` when `maxSubscribers` is reached. Check `code` instead of using `instanceof`, because the ESM
  * and CommonJS builds have separate classes.
  */
-export class SubscriberLimitExceededError extends Error {
+export class SubscriberLimitExceededError extends Error implements CodedError {
   readonly code = 'subscriber_limit_exceeded'
   /** The bus's `maxSubscribers`. */
   readonly limit: number

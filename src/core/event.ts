@@ -1,4 +1,4 @@
-/**
+/*
  * The frames of a bus. Events have an id, which moves the cursor of whoever reads them. Control frames tell a subscriber
  * something about its own stream; they have no id and move no cursor.
  */

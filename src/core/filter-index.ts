@@ -1,4 +1,4 @@
-/**
+/*
  * An index lets a bus look up the subscribers of an event instead of asking the filter of each. Filters of one kind bring
  * it along; the bus does not know whether it goes by patterns, by keys or by something else.
  */

@@ -1,4 +1,4 @@
-/** A placeholder for a stored event that cannot be read. It keeps the ring free of holes, and never reaches a subscriber. */
+/* A placeholder for a stored event that cannot be read. It keeps the ring free of holes, and never reaches a subscriber. */
 
 import { type BusEvent, controlFrame, type StateResyncRequired } from './event.ts'
 

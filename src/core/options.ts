@@ -1,4 +1,4 @@
-/** The options of a bus and of its subscribers, checked, with every default filled in. */
+/* The options of a bus and of its subscribers, checked, with every default filled in. */
 
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, drains, option, wrongType } from '../util/check.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * A bounded queue between code that must never wait and a reader that may. What does not fit is refused, and the caller
  * decides what that means. While a read waits, the next value goes straight to it and never counts as queued. Overlapping
  * reads are answered in the order in which they were made.

@@ -1,4 +1,4 @@
-/**
+/*
  * A replay in memory: what a resumed subscriber reads before its live events. One `state_resync_required` where events are
  * gone, the retained events after the cursor, then `replay_complete`.
  *

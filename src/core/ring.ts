@@ -1,4 +1,4 @@
-/**
+/*
  * The ring: the last events of a bus, without a hole, bounded by count and by bytes.
  *
  * It is a circular array, cut into chunks, that every subscriber shares. A reader takes the list of chunks by reference.
@@ -166,4 +166,10 @@ export class EventRing {
     this.#chunks = chunks
     this.#chunkMadeAt[index] = chunk ? this.#viewCount : -1
   }
+}
+
+/** A memory limit that several rings share. It may drop their oldest events at any time. */
+export interface RingBudget {
+  /** The returned function takes the ring out of the budget again. */
+  add(ring: EventRing): () => void
 }

@@ -1,4 +1,4 @@
-/**
+/*
  * One subscriber of a bus: its queue, the caps on it, and what happens when a cap is reached.
  *
  * A resumed subscription hands out its replay first. States after that:

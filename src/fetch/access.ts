@@ -1,4 +1,4 @@
-/** Who may read or stop a run, and under which id its log is stored. */
+/* Who may read or stop a run, and under which id its log is stored. */
 
 import type { Command } from './command.ts'
 import { digest, randomHex } from './digest.ts'

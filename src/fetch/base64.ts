@@ -1,4 +1,4 @@
-/** Bytes as text, for logs that store JSON. */
+/* Bytes as text, for logs that store JSON. */
 
 export function toBase64(bytes: Uint8Array): string {
   return btoa(toBinaryString(bytes))

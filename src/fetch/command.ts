@@ -1,4 +1,4 @@
-/** Parses the request headers that start, resume or stop a run. */
+/* Parses the request headers that start, resume or stop a run. */
 
 import { RUN_HEADER, type Verb } from './wire.ts'
 

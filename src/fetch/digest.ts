@@ -23,7 +23,7 @@
  * OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
  * THE SOFTWARE.
  */
-/** Digests, so that a log holds no keys, owners or credentials. Web Crypto would cost a trip to another thread for each one. */
+/* Digests, so that a log holds no keys, owners or credentials. Web Crypto would cost a trip to another thread for each one. */
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { bytesToHex, randomBytes, utf8ToBytes } from '@noble/hashes/utils.js'

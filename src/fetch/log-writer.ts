@@ -1,4 +1,4 @@
-/**
+/*
  * Copies a response from its run into the shared log, for other processes.
  *
  * A working log applies backpressure to the handler. One that stalls does not: readers in this process continue, and the log catches

@@ -1,4 +1,4 @@
-/** Finds runs by the name that `nameOf` gave them. A name lives as long as its run is in progress, so nothing is ever evicted. */
+/* Finds runs by the name that `nameOf` gave them. A name lives as long as its run is in progress, so nothing is ever evicted. */
 
 import type { BusLike } from '../core/bus-like.ts'
 import type { OpenLog } from './options.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Notices when another process has died, and ends the runs whose handlers it ran.
  *
  * While a process has runs that are not over, it gives a sign of life every 1.5 seconds, on one bus for all runs. A process is lost

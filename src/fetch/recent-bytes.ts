@@ -1,4 +1,4 @@
-/**
+/*
  * The last bytes of a response. Chunks are copied into blocks: a handler may reuse its buffer, a response of many tokens is a
  * few objects in memory, and a reader that is behind gets many of them at once.
  */

@@ -1,4 +1,4 @@
-/** The responses of `resumable`: a run's body from an offset on, or an error with its code. */
+/* The responses of `resumable`: a run's body from an offset on, or an error with its code. */
 
 import { isGatewayStatus } from '../client/refusal.ts'
 import { streamOf } from '../stream/chunk-source.ts'

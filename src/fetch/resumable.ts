@@ -1,4 +1,4 @@
-/** The server side: routes each request to the run that it starts, reads or stops. */
+/* The server side: routes each request to the run that it starts, reads or stops. */
 
 import { forwardable } from '../stream/forwarding.ts'
 import { check } from '../util/check.ts'

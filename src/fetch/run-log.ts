@@ -1,4 +1,4 @@
-/** The bus of one run, and how long it stays open. An open bus costs its backend a subscription and periodic checks. */
+/* The bus of one run, and how long it stays open. An open bus costs its backend a subscription and periodic checks. */
 
 import { isDurable } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'

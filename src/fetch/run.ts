@@ -1,4 +1,4 @@
-/**
+/*
  * One run of a handler, as one process sees it: what its log says, and the last bytes of the answer.
  *
  * The log is a bus, in memory or shared by several processes. Its events, in the order in which a run has them:

@@ -1,4 +1,4 @@
-/**
+/*
  * The runs that this process knows, and the bounds on their memory.
  *
  * A run stays while somebody uses it: a request, a reader, or the handler's answer that is being written. Then it is idle,

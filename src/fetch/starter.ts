@@ -1,4 +1,4 @@
-/** Starts runs: buffers the request, claims its key, and calls the handler once. */
+/* Starts runs: buffers the request, claims its key, and calls the handler once. */
 
 import { forwardable } from '../stream/forwarding.ts'
 import { bindContext } from '../util/async-context.ts'

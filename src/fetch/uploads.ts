@@ -1,4 +1,4 @@
-/**
+/*
  * Buffers request bodies, so that a request that is interrupted starts no run.
  *
  * The handler has not accepted these requests yet, so they never evict a retained response. If memory is short, the largest

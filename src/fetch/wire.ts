@@ -1,4 +1,4 @@
-/**
+/*
  * The agreement between the two ends of `./fetch`.
  *
  * A request names its run in `Idempotency-Key`, and says in `Resumable-Run: <verb> <mark> [<run id>]` what it wants: `start`

@@ -1,4 +1,4 @@
-/** Writes the response of a handler into its run, as fast as the slowest reader allows. */
+/* Writes the response of a handler into its run, as fast as the slowest reader allows. */
 
 import { withoutHopByHop } from '../stream/forwarding.ts'
 import { afterTurn } from '../util/after-turn.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The cursor that a client sends back when it reconnects: strict parsers for the `Last-Event-ID` header, and a formatter.
  *
  * A client stores what the `id:` line held and sends it back as it is (HTML standard, § 9.2.4 "The `Last-Event-ID`

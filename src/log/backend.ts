@@ -1,4 +1,4 @@
-/** A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
+/* A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
 
 import { hasCode } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The bus on a log that several processes share. Subscriptions, frames, limits, warnings and evictions are those of `EventBus`.
  * A cursor is checked against the log itself, so it means the same in every process.
  */
@@ -20,8 +20,9 @@ import {
 } from '../core/event.ts'
 import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../core/options.ts'
 import { resyncFor, startCursor } from '../core/replay.ts'
-import type { PlacedSnapshot, RemoteStateKeeper } from '../core/snapshot.ts'
 import type { RetainedEvents } from '../core/subscription.ts'
+import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
+import type { RemoteStateKeeper } from '../snapshot/state-keeper.ts'
 import { afterTurn } from '../util/after-turn.ts'
 import { check } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'

@@ -1,4 +1,4 @@
-/** Converts between events and what a driver stores. Another program may have written that, so nothing is taken on trust. */
+/* Converts between events and what a driver stores. Another program may have written that, so nothing is taken on trust. */
 
 import { type Draft, draftOf, type Rejection, rejection } from '../core/draft.ts'
 import { envelopeJson, sizeOf, stamp } from '../core/encoding-cache.ts'

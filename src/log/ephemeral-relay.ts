@@ -1,4 +1,4 @@
-/** Carries the ephemeral events of one bus to and from the other buses on its log. Nothing is retried. */
+/* Carries the ephemeral events of one bus to and from the other buses on its log. Nothing is retried. */
 
 import type { BusCore } from '../core/bus-core.ts'
 import { rejection } from '../core/draft.ts'

@@ -1,11 +1,12 @@
 import type { ErrorCode } from '../util/error-code.ts'
+import type { CodedError } from '../util/errors.ts'
 import { createError } from '../util/errors.ts'
 
 /**
  * The backend did not confirm an operation in time. It may still succeed: if the backend stores an in-flight publish, every
  * subscriber receives it. `cause` is the driver's last error, if any.
  */
-export class BackendUnavailableError extends Error {
+export class BackendUnavailableError extends Error implements CodedError {
   readonly code = 'backend_unavailable'
 
   constructor(what: string, timeoutMs: number, cause?: unknown) {
@@ -19,7 +20,7 @@ export class BackendUnavailableError extends Error {
 }
 
 /** The backend refuses something, and will refuse it again. */
-export class Refusal<Code extends ErrorCode> extends Error {
+export class Refusal<Code extends ErrorCode> extends Error implements CodedError {
   readonly code: Code
 
   constructor(code: Code, message: string, cause?: unknown) {

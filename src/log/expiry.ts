@@ -1,4 +1,4 @@
-/** The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
+/* The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
 
 import { option } from '../util/check.ts'
 import { after, settlesWithin } from '../util/timer.ts'

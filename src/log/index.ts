@@ -1,4 +1,4 @@
-/** Builds a bus that several processes share on any backend that can store an ordered log. */
+/* Builds a bus that several processes share on any backend that can store an ordered log. */
 
 export { createLogBus, type LogBus } from './bus.ts'
 export { BackendUnavailableError } from './errors.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The events that one bus publishes, on their way to the log: in order, and each at most once.
  *
  * Waiting events are appended together as a batch. The next batch is sent when the bus has delivered the previous one, so none

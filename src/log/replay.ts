@@ -1,4 +1,4 @@
-/**
+/*
  * What a subscriber of a shared log reads before its live events. Events come from memory where possible, and otherwise from
  * the log, page by page as the subscriber reads. Those that the log has trimmed by then are announced as lost.
  *

@@ -1,4 +1,4 @@
-/** Lets drivers share connections between clients that have the same settings. */
+/* Lets drivers share connections between clients that have the same settings. */
 
 const serials = /* @__PURE__ */ new WeakMap<object, number>()
 let lastSerial = 0

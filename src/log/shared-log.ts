@@ -1,4 +1,4 @@
-/** The contract between `createLogBus` and a backend's driver. */
+/* The contract between `createLogBus` and a backend's driver. */
 
 /** A stored event. */
 export interface LogEntry {

@@ -1,4 +1,4 @@
-/**
+/*
  * A subscriber of a bus on a shared log. It differs from one in memory in two ways: its cursor can be checked only by a
  * sync, and the epoch can change.
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * The periodic safety check. It finds changes that no hint announced: a lost hint, a deleted log, a writer that sends none.
  * Buses with the same period share one timer. At most 100 of them are checked in a second, so the cost is bounded and only the
  * delay grows with their number.

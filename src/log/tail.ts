@@ -1,4 +1,4 @@
-/**
+/*
  * Follows the end of a shared log for one bus.
  *
  * A hint that continues the window is delivered as it is. Anything else leads to a `sync` and a `read`: the log is the truth.

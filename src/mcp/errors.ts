@@ -1,10 +1,11 @@
+import type { CodedError } from '../util/errors.ts'
 import { createError } from '../util/errors.ts'
 
 /**
  * The message was not stored: it is not JSON-serializable, it is nested too deeply, or the bus has ended. Identify this
  * error by its `code`.
  */
-export class EventRejectedError extends Error {
+export class EventRejectedError extends Error implements CodedError {
   readonly code = 'event_rejected'
 
   constructor() {

@@ -1,4 +1,4 @@
-/**
+/*
  * Event ids: `<namespace>:<stream>:<epoch>:<number>`. Clients take them as they are. They travel in an SSE field and in a
  * header, so they are printable ASCII, whatever the names are.
  */

@@ -1,4 +1,4 @@
-/** The options of an event store, checked, with every default filled in. */
+/* The options of an event store, checked, with every default filled in. */
 
 import { EventBus } from '../core/bus.ts'
 import type { BusLike } from '../index.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The event store: keeps the messages of an MCP transport on a bus. Each is an event that names its namespace and its stream.
  *
  * Whether a client can go on from an id is decided as for any cursor: the event after it is still on the bus, or it is not.

@@ -1,4 +1,4 @@
-/** Requests and responses of `node:http` and `node:http2`: the care that both need, and the differences between them. */
+/* Requests and responses of `node:http` and `node:http2`: the care that both need, and the differences between them. */
 
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'

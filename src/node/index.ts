@@ -1,4 +1,4 @@
-/**
+/*
  * A bus as a response of `node:http` or `node:http2`, and of every framework that gives a handler that response.
  *
  * Events that a client has not taken are in its subscriber's bounded queue and in the ring. A client that leaves frees its

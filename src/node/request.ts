@@ -1,4 +1,4 @@
-/** Converts a request of `node:http` or `node:http2` to a fetch `Request`. */
+/* Converts a request of `node:http` or `node:http2` to a fetch `Request`. */
 
 import { Buffer } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'

@@ -1,4 +1,4 @@
-/** A fetch handler as a Node handler, which takes the same care of slow and lost clients as a stream of a bus. */
+/* A fetch handler as a Node handler, which takes the same care of slow and lost clients as a stream of a bus. */
 
 import { Buffer } from 'node:buffer'
 import type { Server, ServerResponse } from 'node:http'

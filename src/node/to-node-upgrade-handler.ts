@@ -1,4 +1,4 @@
-/** WebSockets of Node's server for a handler that decides on a fetch `Request`. */
+/* WebSockets of Node's server for a handler that decides on a fetch `Request`. */
 
 import { type IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'

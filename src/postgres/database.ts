@@ -1,4 +1,4 @@
-/**
+/*
  * What the buses of a process share for one database: the connections and the cleanup. It lasts while one of them is open.
  *
  * Maintenance has no timer. It accompanies the requests of the buses, including their safety checks, so it follows

@@ -1,4 +1,4 @@
-/**
+/*
  * The bus of `resumable-bus`, shared by several processes in PostgreSQL 15 or later. An event can be part of the transaction that
  * it reports. Needs a `Pool` of `pg`.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * Decides when a process has a listening session, and tells its buses whether the backend is available. It is in one of three
  * states:
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * The payloads on the one channel of a database. A payload must be shorter than 8,000 bytes.
  *
  * - `[key]`: the log has changed.

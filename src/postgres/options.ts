@@ -1,4 +1,4 @@
-/** The options of a bus on PostgreSQL, checked, with every default filled in. */
+/* The options of a bus on PostgreSQL, checked, with every default filled in. */
 
 import { utf8 } from '../core/encoding-cache.ts'
 import { checkTtl } from '../log/expiry.ts'

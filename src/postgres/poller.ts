@@ -1,4 +1,4 @@
-/** Stands in for `LISTEN`. It asks about the keys of buses that are read, and sends nothing while there are none. */
+/* Stands in for `LISTEN`. It asks about the keys of buses that are read, and sends nothing while there are none. */
 
 import { after, now } from '../util/timer.ts'
 import type { Query } from './connection.ts'

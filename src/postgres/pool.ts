@@ -1,4 +1,4 @@
-/**
+/*
  * The part of `pg` that the driver uses. It opens its own connections with the settings of the user's pool. Borrowing them would
  * deadlock once every client of the pool is in a transaction that waits for a bus.
  */

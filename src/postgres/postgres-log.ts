@@ -1,4 +1,4 @@
-/** The `SharedLog` of one bus. Each method is one call of a function in schema.sql. */
+/* The `SharedLog` of one bus. Each method is one call of a function in schema.sql. */
 
 import { Renewals } from '../log/expiry.ts'
 import { maxEntriesOf } from '../log/options.ts'

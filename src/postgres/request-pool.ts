@@ -1,4 +1,4 @@
-/** The connections on which the buses of a process send their queries. */
+/* The connections on which the buses of a process send their queries. */
 
 import { settlesWithin } from '../util/timer.ts'
 import { Connection, type Query } from './connection.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Finds out whether the sender of a notification may write. A read-only role can learn the channel and send any payload on it, but
  * cannot choose the process ID that the server attaches.
  */

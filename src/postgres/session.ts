@@ -1,4 +1,4 @@
-/** One connection that tells the buses of a process about changes. It listens, or polls where `LISTEN` does not work. */
+/* One connection that tells the buses of a process about changes. It listens, or polls where `LISTEN` does not work. */
 
 import { freshEpoch } from '../core/options.ts'
 import { createError } from '../util/errors.ts'

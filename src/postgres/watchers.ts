@@ -1,4 +1,4 @@
-/** The open buses of a process, by key. */
+/* The open buses of a process, by key. */
 
 import type { LogFollower } from '../log/shared-log.ts'
 

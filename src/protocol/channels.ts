@@ -1,4 +1,4 @@
-/**
+/*
  * Several streams in one response.
  *
  * The request lists its channels as JSON, in the query parameter `channels` or as the body of a POST. The response refers to

@@ -1,4 +1,4 @@
-/** What a client may ask of a stream besides its cursor. Earlier servers ignore all of it. */
+/* What a client may ask of a stream besides its cursor. Earlier servers ignore all of it. */
 
 /** Sent like the cursor: as a header, or in the query where a header would need a CORS preflight. */
 export interface StreamParam {

@@ -1,4 +1,4 @@
-/** The clients that a user may pass, of `redis` and `ioredis`, and what their settings say. */
+/* The clients that a user may pass, of `redis` and `ioredis`, and what their settings say. */
 
 import { wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'

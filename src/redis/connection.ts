@@ -1,4 +1,4 @@
-/** One connection to Redis that notices silence. Every request settles, and a lost connection does not come back. */
+/* One connection to Redis that notices silence. Every request settles, and a lost connection does not come back. */
 
 import { createError } from '../util/errors.ts'
 import { after, now } from '../util/timer.ts'

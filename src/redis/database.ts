@@ -1,4 +1,4 @@
-/** Finds the database that a client is in. `select()` changes that, but neither the client's options nor its duplicates. */
+/* Finds the database that a client is in. `select()` changes that, but neither the client's options nor its duplicates. */
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { createError } from '../util/errors.ts'

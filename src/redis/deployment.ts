@@ -1,4 +1,4 @@
-/**
+/*
  * The servers behind clients with equal settings, shared by all their buses in this process, and which of them has which stream.
  *
  * An ordinary client stays with the server that it leads to, until that redirects a command. From then on, and for a cluster

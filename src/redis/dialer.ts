@@ -1,4 +1,4 @@
-/**
+/*
  * Derives the settings for connections to single servers from any kind of client.
  *
  * Cluster and sentinel clients only do the discovery. They resend commands and move subscriptions without saying so, while a bus

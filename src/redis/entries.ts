@@ -1,4 +1,4 @@
-/** The formats of stream entries and announcements. `stream.lua` and `append.lua` describe how they are written. */
+/* The formats of stream entries and announcements. `stream.lua` and `append.lua` describe how they are written. */
 
 import type { LogEntry } from '../log/shared-log.ts'
 

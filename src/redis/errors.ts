@@ -1,4 +1,4 @@
-/** Sorts the errors of Redis into those that pass and those that only an operator can fix. */
+/* Sorts the errors of Redis into those that pass and those that only an operator can fix. */
 
 import { Refusal } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'

@@ -1,4 +1,4 @@
-/** What a new connection finds out about its server. */
+/* What a new connection finds out about its server. */
 
 import { createError } from '../util/errors.ts'
 import type { Connection } from './connection.ts'

@@ -1,4 +1,4 @@
-/** Decides which clients may share connections: those that reach the same server and database as the same user. */
+/* Decides which clients may share connections: those that reach the same server and database as the same user. */
 
 import { identityOfSettings } from '../log/settings-identity.ts'
 import { kindOf, optionsOf } from './client.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * One socket to Redis by either client library, behind one interface. It never reconnects and queues nothing, so that order and
  * repetition are decided in one place.
  */

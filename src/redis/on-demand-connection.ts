@@ -1,4 +1,4 @@
-/**
+/*
  * A connection that the server may close while it is unused, as `timeout` in its configuration does. Nothing is missed then, so it
  * is no outage, and the connection is replaced only for the next request.
  */

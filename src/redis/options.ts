@@ -1,4 +1,4 @@
-/** The options of a bus on Redis, checked, with every default filled in. */
+/* The options of a bus on Redis, checked, with every default filled in. */
 
 import { checkTtl } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'

@@ -1,4 +1,4 @@
-/** Paces the pings of a subscriber connection, which would otherwise never notice that the network has dropped it. */
+/* Paces the pings of a subscriber connection, which would otherwise never notice that the network has dropped it. */
 
 import { after } from '../util/timer.ts'
 import type { WatchedStream } from './watched-stream.ts'

@@ -1,4 +1,4 @@
-/** The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
+/* The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
 
 import { Renewals } from '../log/expiry.ts'
 import type {

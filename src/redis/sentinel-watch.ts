@@ -1,4 +1,4 @@
-/**
+/*
  * Listens for the failovers that Sentinel announces. In a planned one, the old primary keeps its connections and confirms writes
  * for about ten more seconds, all of which are then lost.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * What this process holds on one Redis server: a connection for commands and one for announcements, shared by all streams there.
  *
  * The two are lost and reopened together, so that they always lead to the same server. Only an unused one is replaced alone.

@@ -1,4 +1,4 @@
-/** Which node of a Redis Cluster has which key. See https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/ */
+/* Which node of a Redis Cluster has which key. See https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/ */
 
 import { createError } from '../util/errors.ts'
 import { settlesWithin } from '../util/timer.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The states of projections, in a hash beside the stream.
  *
  * Its key is `<key>:states`. That one cannot be used if it is the stream of another bus, or if it is in another slot of a

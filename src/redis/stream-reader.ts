@@ -1,4 +1,4 @@
-/**
+/*
  * The fallback for streams whose events are not announced: a blocking `XREAD` over all of them, on a third connection.
  *
  * It reads the streams that this process may not subscribe to. After an entry from a writer that does not announce, such as an

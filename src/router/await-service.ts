@@ -1,4 +1,4 @@
-/**
+/*
  * Request and reply. A wait is prepared before the request is published, so that no reply comes too early.
  *
  * Waits for the same system and type share one subscription of the bus, which ends with the last of them.

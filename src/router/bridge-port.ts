@@ -1,4 +1,4 @@
-/** A bus at the other end of a `MessagePort`: worker threads, workers, iframes. */
+/* A bus at the other end of a `MessagePort`: worker threads, workers, iframes. */
 
 import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusEvent, BusLike, Subscription } from '../index.ts'

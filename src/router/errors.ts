@@ -1,9 +1,10 @@
-/** The errors of waits, handlers and routers. Each has a `code`, since a class of one bundle is unknown to another. */
+/* The errors of waits, handlers and routers. Each has a `code`, since a class of one bundle is unknown to another. */
 
+import type { CodedError } from '../util/errors.ts'
 import { createError } from '../util/errors.ts'
 
 /** No reply arrived before the timeout. */
-export class AwaitTimeoutError extends Error {
+export class AwaitTimeoutError extends Error implements CodedError {
   readonly code = 'await_timeout'
 
   constructor(type: string, timeoutMs: number) {

@@ -1,4 +1,4 @@
-/**
+/*
  * A handler for the events that match: one subscriber of the bus, which calls the handler for one event after the other, or
  * for up to `concurrency` at a time.
  *

@@ -1,4 +1,4 @@
-/** The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
+/* The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
 
 import type { BusEvent } from '../index.ts'
 

@@ -1,4 +1,4 @@
-/** Patterns for events as a filter of `bus.subscribe`, with an index by which the bus finds the subscribers of such filters. */
+/* Patterns for events as a filter of `bus.subscribe`, with an index by which the bus finds the subscribers of such filters. */
 
 import type { BusEvent, Filter, FilterIndex } from '../index.ts'
 import { check } from '../util/check.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Finds those of thousands of patterns that match an event, at the cost of the ones that do.
  *
  * The patterns form a tree. Each step down is one segment of a pattern, so patterns that begin alike share nodes. To find an

@@ -1,4 +1,4 @@
-/**
+/*
  * The pattern language. Patterns and inputs are split at `.` into segments. In a pattern, `*` matches exactly one segment
  * that is not empty, `**` matches zero or more, `(a|b)` one of several literals, and any other segment itself.
  */

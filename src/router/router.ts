@@ -1,4 +1,4 @@
-/** Several handlers that are added, removed and stopped together. */
+/* Several handlers that are added, removed and stopped together. */
 
 import type { BusLike } from '../index.ts'
 import { bindContext } from '../util/async-context.ts'

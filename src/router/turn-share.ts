@@ -1,4 +1,4 @@
-/**
+/*
  * Decides when a busy handler yields to the event loop. Handlers run in microtasks, so two that reply to each other would
  * otherwise never let a timer or a socket run.
  *

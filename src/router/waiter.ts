@@ -1,4 +1,4 @@
-/**
+/*
  * One wait for a reply. It begins with its construction and ends once: with a reply, with an error, or closed. As it ends, it
  * frees its timer, its signal and its place among the waiters.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * Estimates what a client had got when its connection ended.
  *
  * A connection takes messages until it notices that its client is gone. What is on its way when a page is reloaded would be

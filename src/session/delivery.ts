@@ -1,4 +1,4 @@
-/**
+/*
  * Gives one transport what a session has for it: the frames of a subscription, and the replies, each in its place.
  *
  * It is a loop that awaits each send. Each time round it sends the next reply where that is due, else the next frame, else it

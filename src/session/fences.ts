@@ -1,4 +1,4 @@
-/**
+/*
  * Fences: events that a session publishes, one after each reply that a transport took. A client whose cursor is at or past a
  * fence has read what was sent before it, so it has the reply. Clients get a fence as a moved cursor and nothing else.
  *

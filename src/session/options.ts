@@ -1,4 +1,4 @@
-/** The options of a session and of `attach`, checked, with every default filled in. */
+/* The options of a session and of `attach`, checked, with every default filled in. */
 
 import type { EventIn } from '../core/bus-like.ts'
 import type { BusLike, ControlFrame, Frame } from '../index.ts'

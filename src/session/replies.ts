@@ -1,4 +1,4 @@
-/**
+/*
  * The replies of one session that no client has confirmed, in their order.
  *
  * A reply is in one of two states:

@@ -1,4 +1,4 @@
-/**
+/*
  * A session joins a bus, replies that are no bus events, and the transport that is attached now.
  *
  * States:

@@ -1,4 +1,4 @@
-/**
+/*
  * Decides for which reason a client's connection is closed when another client takes its place.
  *
  * The newest request has the session. Usually the other client gets `session_taken_over`, and stays away. That would be

@@ -1,4 +1,4 @@
-/**
+/*
  * The bus whose events are in a file. It is an `EventBus`, with its ring, its subscribers and its adapters. Only the way of an
  * event into the ring is longer: first into the file, and at the end of the turn, when it is stored, to everybody.
  */
@@ -13,7 +13,7 @@ import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { checkCloseOptions } from '../core/options.ts'
 import type { EventRing } from '../core/ring.ts'
-import type { StateKeeper, StateText } from '../core/snapshot.ts'
+import type { StateKeeper, StateText } from '../snapshot/state-keeper.ts'
 import { EventFile } from './event-file.ts'
 import type { CheckedSqliteOptions } from './options.ts'
 import type { LogReader, OpenLog } from './write-queue.ts'

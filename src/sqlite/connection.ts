@@ -1,4 +1,4 @@
-/**
+/*
  * Statements, transactions and settings on a connection that may be the user's. Every pragma names `main`, since without a schema
  * several of them also apply to attached databases.
  *

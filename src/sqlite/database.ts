@@ -1,4 +1,4 @@
-/** The SQLite libraries that a user or a runtime may have, after the part of their interface that they share. */
+/* The SQLite libraries that a user or a runtime may have, after the part of their interface that they share. */
 
 import { statSync } from 'node:fs'
 import { createRequire } from 'node:module'

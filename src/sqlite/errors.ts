@@ -1,3 +1,5 @@
+import type { CodedError } from '../util/errors.ts'
+
 /** Why the database could not be opened or written to. */
 export type SqliteBusErrorCode =
   /** Another process has it, or another connection of this one. */
@@ -15,7 +17,7 @@ export type SqliteBusErrorCode =
   | 'sqlite_missing'
 
 /** The database cannot be used. `cause` is the SQLite error, if any. */
-export class SqliteBusError extends Error {
+export class SqliteBusError extends Error implements CodedError {
   readonly code: SqliteBusErrorCode
 
   constructor(code: SqliteBusErrorCode, message: string, cause?: unknown) {

@@ -1,10 +1,10 @@
-/**
+/*
  * A file of events, which all buses of this process share: one connection, and one log for each key. The first bus opens it,
  * and the last one closes it.
  */
 
 import type { BusEvent } from '../core/event.ts'
-import type { StoredState } from '../core/snapshot.ts'
+import type { StoredState } from '../snapshot/state-keeper.ts'
 import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
 import { Connection } from './connection.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The bus of `resumable-bus`, with its events in an SQLite file: a restart of the process loses none, and its clients go on as
  * if there had been none. For one process; several share a bus of `resumable-bus/redis`.
  */

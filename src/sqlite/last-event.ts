@@ -1,4 +1,4 @@
-/**
+/*
  * A small file beside that of the events, which names the last one.
  *
  * SQLite opens a file that lacks its end without an error: where `-wal` was lost or damaged, or an older copy was put back. The

@@ -1,4 +1,4 @@
-/**
+/*
  * Tells whether the machine has been running since a file was last written. What a process has written survives its death,
  * but the last of it may not survive that of the machine.
  */

@@ -1,4 +1,4 @@
-/** Turns the rows of a log back into events. */
+/* Turns the rows of a log back into events. */
 
 import { stamp } from '../core/encoding-cache.ts'
 import type { BusEvent } from '../core/event.ts'

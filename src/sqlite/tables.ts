@@ -1,4 +1,4 @@
-/**
+/*
  * The schema and its queries. Five tables, beside whatever else is in the database:
  *
  *     resumable_bus_file     one row: the version of the tables, and when they were last written

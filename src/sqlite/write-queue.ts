@@ -1,4 +1,4 @@
-/**
+/*
  * Stores events, and gives them to the buses of their log only then.
  *
  * The first publish of a turn of the event loop is stored at once, so that its caller learns of a file that takes nothing. So is

@@ -1,4 +1,4 @@
-/** The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
+/* The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
 
 import { type EncodingCache, envelopeJson, payloadJson, replaceJson } from '../core/encoding-cache.ts'
 import type { Frame } from '../core/event.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Formats frames as text of an event stream (HTML standard, § 9.2 "Server-sent events").
  *
  * Every function returns whole blocks, each with its closing blank line, so results can be put together in any order. No

@@ -1,4 +1,4 @@
-/** Applies an event, on both ends alike. */
+/* Applies an event, on both ends alike. */
 
 import type { BusEvent } from '../core/event.ts'
 import { createError } from '../util/errors.ts'

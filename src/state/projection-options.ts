@@ -1,5 +1,5 @@
 import type { BusEvent } from '../core/event.ts'
-import type { PlacedSnapshot, Snapshot } from '../core/snapshot.ts'
+import type { PlacedSnapshot, Snapshot } from '../snapshot/snapshot.ts'
 import type { OptionNames } from '../util/misspelled-options.ts'
 
 export interface ProjectionOptions<State, Event = BusEvent> {

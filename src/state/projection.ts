@@ -1,4 +1,4 @@
-/**
+/*
  * A state that follows a bus on the server. Each event is reduced as it is published, before any subscriber has it.
  *
  * - *Starting*: `load` is running, or the events after the state are read out of the ring. On an `EventBus` without `load`,
@@ -17,16 +17,15 @@ import type { BusLike } from '../core/bus-like.ts'
 import { envelopeJson } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
 import { lossOf } from '../core/lost-event.ts'
+import { SubscriptionReader } from '../core/subscription-reader.ts'
 import {
   checkSnapshot,
   type PlacedSnapshot,
   type ProjectedState,
-  type StateKeeper,
-  type StateText,
   snapshotTooOld,
-  whenSettled,
-} from '../core/snapshot.ts'
-import { SubscriptionReader } from '../core/subscription-reader.ts'
+} from '../snapshot/snapshot.ts'
+import type { StateKeeper, StateText } from '../snapshot/state-keeper.ts'
+import { whenSettled } from '../snapshot/when-settled.ts'
 import { bindContext } from '../util/async-context.ts'
 import { check, checkBus, checkName, option } from '../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../util/errors.ts'

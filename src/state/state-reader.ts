@@ -1,4 +1,4 @@
-/**
+/*
  * Reads the blocks of a bus for a store. It sees to it that no event is applied to a state that it does not belong to.
  *
  * - *Waiting for a snapshot*: on a connection that began without a cursor, and after a resync frame that announces one. If an

@@ -1,11 +1,12 @@
-/**
+/*
  * Saves the state of a projection: a second after it has changed, with all that came meanwhile, and when the projection ends. One
  * call of `save` follows the other, and one that fails is repeated.
  */
 
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
-import { type PlacedSnapshot, whenSettled } from '../core/snapshot.ts'
+import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
+import { whenSettled } from '../snapshot/when-settled.ts'
 import { hasCode } from '../util/errors.ts'
 import { after, now } from '../util/timer.ts'
 

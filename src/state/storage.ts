@@ -1,9 +1,10 @@
-/** Stores the states of projections on buses whose events outlive the process. */
+/* Stores the states of projections on buses whose events outlive the process. */
 
 import type { EventBus } from '../core/bus.ts'
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
-import type { PlacedSnapshot, RemoteStateKeeper, StateKeeper } from '../core/snapshot.ts'
+import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
+import type { RemoteStateKeeper, StateKeeper } from '../snapshot/state-keeper.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
 import type { ProjectionOptions } from './projection-options.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * A state that follows the stream of a bus.
  *
  * - *Connecting*: the state is `initial`, or a snapshot that still lacks the events after it.

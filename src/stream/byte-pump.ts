@@ -1,4 +1,4 @@
-/**
+/*
  * Moves chunks of whole frames from a source to a sink. It knows neither a bus nor a server.
  *
  * - *Open*: it writes while the sink is ready and the source has something. An idle stream gets heartbeats.

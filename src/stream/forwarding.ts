@@ -1,4 +1,4 @@
-/** Headers that become wrong when a response is forwarded over another connection. */
+/* Headers that become wrong when a response is forwarded over another connection. */
 
 /** RFC 9110, section 7.6.1. HTTP/2 forbids them. */
 const HOP_BY_HOP = [

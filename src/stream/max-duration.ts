@@ -1,4 +1,4 @@
-/** The option `maxDurationMs`, which limits how long one response stays open. */
+/* The option `maxDurationMs`, which limits how long one response stays open. */
 
 import { option } from '../util/check.ts'
 import { after } from '../util/timer.ts'

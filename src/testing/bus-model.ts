@@ -1,4 +1,4 @@
-/** The specification of a bus with one subscriber, as the frames that the subscriber must get. It shares no code with the bus. */
+/* The specification of a bus with one subscriber, as the frames that the subscriber must get. It shares no code with the bus. */
 
 import type { SubscribeOptions } from '../core/bus-like.ts'
 import type { BusEvent } from '../core/event.ts'

@@ -1,4 +1,4 @@
-/** A client that resumes as `EventSource` does, and audits every block that it reads. */
+/* A client that resumes as `EventSource` does, and audits every block that it reads. */
 
 import type { EventBus } from '../core/bus.ts'
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'

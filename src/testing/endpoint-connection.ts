@@ -1,4 +1,4 @@
-/** Reads one SSE response block by block. Unlike `connectBus`, it hides nothing: no deduplication, and no resync of its own. */
+/* Reads one SSE response block by block. Unlike `connectBus`, it hides nothing: no deduplication, and no resync of its own. */
 
 import { BlockParser } from '../client/block-parser.ts'
 import { whyNoEventStream } from '../client/refusal.ts'

@@ -1,4 +1,4 @@
-/** An in-process `fetch` whose connections fail on a plan. */
+/* An in-process `fetch` whose connections fail on a plan. */
 
 import { utf8 } from '../core/encoding-cache.ts'
 import { check, option, wrongType } from '../util/check.ts'

@@ -1,4 +1,4 @@
-/** `resumable-bus/testing`: property tests of the replay invariants, for any test runner. Requires `fast-check`. */
+/* `resumable-bus/testing`: property tests of the replay invariants, for any test runner. Requires `fast-check`. */
 
 export { type BusFactory, checkBus } from './check-bus.ts'
 export { type ConsumerSubject, checkConsumer } from './check-consumer.ts'

@@ -1,4 +1,4 @@
-/** Checks what one consumer received against what was published. */
+/* Checks what one consumer received against what was published. */
 
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
 import { check, isThenable, option, wrongType } from '../util/check.ts'

@@ -1,4 +1,4 @@
-/** The ordering rules: follows one consumer through its frames, and throws at the first ID that cannot come next. */
+/* The ordering rules: follows one consumer through its frames, and throws at the first ID that cannot come next. */
 
 import type { StateResyncRequired } from '../core/event.ts'
 import { Violation } from './violation.ts'

@@ -1,4 +1,4 @@
-/** Runs a property with fast-check, fails scenarios that hang, and reports the shrunk scenario as steps. */
+/* Runs a property with fast-check, fails scenarios that hang, and reports the shrunk scenario as steps. */
 
 import {
   type Arbitrary,

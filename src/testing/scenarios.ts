@@ -1,4 +1,4 @@
-/** The arbitraries. Every step is valid in any position, so fast-check can shrink by dropping steps and lowering numbers. */
+/* The arbitraries. Every step is valid in any position, so fast-check can shrink by dropping steps and lowering numbers. */
 
 import {
   type Arbitrary,

@@ -1,4 +1,4 @@
-/** Compares and prints the values in a failure report. */
+/* Compares and prints the values in a failure report. */
 
 import { stringify } from 'fast-check'
 

@@ -1,3 +1,5 @@
+import type { CodedError } from '../util/errors.ts'
+
 /** The `code` of a failed check. `assertReplayInvariants` throws only the first five. */
 export type ViolationCode =
   | 'duplicate'
@@ -10,7 +12,7 @@ export type ViolationCode =
   | 'hung'
   | 'subject_threw'
 
-export class Violation extends Error {
+export class Violation extends Error implements CodedError {
   readonly code: ViolationCode
 
   constructor(code: ViolationCode, message: string) {

@@ -1,4 +1,4 @@
-/**
+/*
  * Runs users' callbacks in the async context of the call that registered them. Otherwise a callback that reads the current user
  * from `AsyncLocalStorage` would see whoever published the event.
  *

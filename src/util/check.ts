@@ -1,4 +1,4 @@
-/**
+/*
  * The checks of arguments and options. A wrong type is a `TypeError`, a value out of its range a `RangeError`. The message
  * names the option; it shows no string and no object, which may be secret.
  */

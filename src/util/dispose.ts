@@ -1,4 +1,4 @@
-/**
+/*
  * The symbols of `using` and `await using`. Where the runtime has none, the method gets a private symbol. Without that
  * fallback it would be called `undefined`.
  */

@@ -1,6 +1,8 @@
 import type { ErrorCode } from './error-code.ts'
 
-export type CodedError<Code extends ErrorCode = ErrorCode> = Error & { readonly code: Code }
+export interface CodedError<Code extends ErrorCode = ErrorCode> extends Error {
+  readonly code: Code
+}
 
 interface ErrorDetails {
   /** Default: `Error`. */

@@ -1,4 +1,4 @@
-/**
+/*
  * The nesting limit for everything that is serialised. `JSON.parse` accepts any depth, but `JSON.stringify` overflows the stack at
  * a depth that varies with the runtime and the caller. Without a fixed limit, a value could be accepted once and fail ever after.
  */

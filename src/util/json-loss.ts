@@ -1,4 +1,4 @@
-/** Finds what `JSON.stringify` would silently change in a state, such as a `Set`, which becomes `{}`. */
+/* Finds what `JSON.stringify` would silently change in a state, such as a `Set`, which becomes `{}`. */
 
 import { createError } from './errors.ts'
 import { MAX_STATE_DEPTH } from './json-depth.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Warns about misspelled options. A misspelled `filter` or `ownerOf` silently exposes data, but throwing would break callers that
  * pass one object to several functions.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * From a request to its answer: the cursor that the client brought, and what the bus can give it. Knows neither a `Response`
  * nor a server.
  */

@@ -1,4 +1,4 @@
-/**
+/*
  * A stream as the body of a `Response`: its reader pulls it, and nothing is made ahead of that. How pump, source and sink work
  * together is in `stream/byte-pump.ts`.
  */

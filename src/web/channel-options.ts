@@ -1,4 +1,4 @@
-/** The options of a channel endpoint, and of one of its channels. */
+/* The options of a channel endpoint, and of one of its channels. */
 
 import type { AnyEvents, BusLike } from '../index.ts'
 import { captureContext } from '../util/async-context.ts'

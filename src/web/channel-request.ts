@@ -1,7 +1,8 @@
-/** From a request for channels to its response. */
+/* From a request for channels to its response. */
 
 import { CHANNELS_PARAM, type ChannelEntry, MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
 import type { ErrorCode } from '../util/error-code.ts'
+import type { CodedError } from '../util/errors.ts'
 import { headAnswer, type SseAnswer, streamAnswer } from './answer.ts'
 import { type ChannelResolver, checkEndpoint, type ServeChannelsOptions } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
@@ -11,7 +12,7 @@ import type { SseRequest } from './request.ts'
 /** A body may have this much for each allowed channel, and at least 1 MiB. */
 const BODY_BYTES_PER_CHANNEL = 1024
 
-class BadRequest extends Error {
+class BadRequest extends Error implements CodedError {
   readonly status: number
   readonly code: ErrorCode
 

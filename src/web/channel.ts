@@ -1,4 +1,4 @@
-/**
+/*
  * One channel of a response. It stands in for the pump of an `EventStream`, so the stream behaves as if it had the response to
  * itself: what the multiplexer does not take stays in its subscription.
  */

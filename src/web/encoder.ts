@@ -1,4 +1,4 @@
-/**
+/*
  * Frames as bytes of an event stream. The bytes of an event are kept with it: it is encoded once for each built-in format and
  * epoch, however many streams carry it.
  */

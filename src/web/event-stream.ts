@@ -1,4 +1,4 @@
-/**
+/*
  * The stream of one subscriber, from its opening to its end, whatever server it goes through.
  *
  * The opening is `retry:` and, for a client without a cursor, a cursor block. After it, frames leave in chunks of whole

@@ -1,4 +1,4 @@
-/**
+/*
  * A bus as a fetch `Response`, on every runtime that has one.
  *
  * The body is made as it is read (high-water mark 0). Events that nobody has read are in the subscriber's bounded queue and

@@ -1,4 +1,4 @@
-/** The interface of this entry for `./node` and `./acp`, beside its exports. */
+/* The interface of this entry for `./node` and `./acp`, beside its exports. */
 
 export { cursorBlock } from '../sse/block.ts'
 export { answerSse, answerTransport, reportGone, type SseAnswer } from './answer.ts'

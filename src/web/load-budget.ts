@@ -1,4 +1,4 @@
-/**
+/*
  * Bounds what the channels of one response load ahead of their client: snapshots, and the pages of replays from a shared log.
  *
  * The size of a load is unknown until it arrives, so a channel first reserves an estimate. It keeps the reservation until the

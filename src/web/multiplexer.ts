@@ -1,4 +1,4 @@
-/** Merges channels into one response. They take turns, a chunk each, so that a flooded channel delays no other. */
+/* Merges channels into one response. They take turns, a chunk each, so that a flooded channel delays no other. */
 
 import { type ChannelEntry, markerBlock } from '../protocol/channels.ts'
 import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'

@@ -1,4 +1,4 @@
-/** The options of an SSE stream: checked before anything is sent, every default filled in. */
+/* The options of an SSE stream: checked before anything is sent, every default filled in. */
 
 import type { AnyEvents, EventOf, Frame, SubscribeOptions } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Ends a stream once its client is up to date, for a client behind a buffering proxy or without a connection to spare. The
  * next request resumes from the cursor like any other, so a poll needs no state on the server.
  */

@@ -1,4 +1,4 @@
-/** What a client asks for, whichever server received the request. */
+/* What a client asks for, whichever server received the request. */
 
 import { type Cursor, parseCursor } from '../last-event-id/index.ts'
 import { POLL_PARAM, type StreamParam } from '../protocol/stream-params.ts'

@@ -1,4 +1,4 @@
-/** From the name of a channel to its source and its bus, either of which may be a promise. */
+/* From the name of a channel to its source and its bus, either of which may be a promise. */
 
 import type { BusLike } from '../index.ts'
 import type { EndReason } from '../stream/byte-pump.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Reads a bus for a client that needs the state before the events. A client without a cursor gets a snapshot first, and so
  * does one that has missed events, after the `state_resync_required` that says so.
  *
@@ -12,10 +12,10 @@
 
 import { isDurable, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
-import { snapshotTooOld } from '../core/snapshot.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
+import { snapshotTooOld } from '../snapshot/snapshot.ts'
 import type { AsyncContext } from '../util/async-context.ts'
 import { createError, hasCode, invalidArgument } from '../util/errors.ts'
 import { lostEventData } from './encoder.ts'

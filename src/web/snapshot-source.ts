@@ -1,16 +1,16 @@
-/** The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
+/* The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
 
 import { hooksOf, reportOnce } from '../core/bus-hooks.ts'
 import type { EncodingCache } from '../core/encoding-cache.ts'
 import { controlFrame, type SnapshotFrame } from '../core/event.ts'
+import type { BusLike } from '../index.ts'
 import {
   checkSnapshot,
   type PlacedSnapshot,
   type ProjectedState,
   type Snapshot,
-  whenSettled,
-} from '../core/snapshot.ts'
-import type { BusLike } from '../index.ts'
+} from '../snapshot/snapshot.ts'
+import { whenSettled } from '../snapshot/when-settled.ts'
 import type { AsyncContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'

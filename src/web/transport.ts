@@ -1,4 +1,4 @@
-/** One SSE stream as the transport of a session: messages in, each with the id that the session gives it. */
+/* One SSE stream as the transport of a session: messages in, each with the id that the session gives it. */
 
 import { cursorText } from '../protocol/cursor.ts'
 import { handoverEnd } from '../protocol/stream-params.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The option `view`. The ids of such a stream carry a hash of the epoch and the view in place of the epoch. Every client sends
  * that back in its cursor, so the server remembers nothing, and a changed view is handled like a restarted bus.
  */

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { cyclesOf, readSources, unitOf } from './support/source.ts'
 
 /** Shared by all entries. */
-const FOUNDATION = ['util', 'protocol', 'stream', 'core']
+const FOUNDATION = ['util', 'protocol', 'stream', 'core', 'root']
 
 /**
  * What each part of `src` may import beside itself, types included. An entry stands on what is below it only: a new row
@@ -10,25 +10,28 @@ const FOUNDATION = ['util', 'protocol', 'stream', 'core']
  */
 const MAY_IMPORT: Record<string, string[]> = {
   util: [],
+  root: ['util', 'core', 'registry'],
   protocol: [],
   stream: ['util'],
   core: ['util', 'protocol'],
+  registry: ['util', 'core'],
+  snapshot: ['util', 'protocol', 'core'],
   sse: ['util', 'protocol', 'core'],
   'last-event-id': ['util', 'protocol'],
-  web: [...FOUNDATION, 'sse', 'last-event-id'],
+  web: [...FOUNDATION, 'snapshot', 'sse', 'last-event-id'],
   node: [...FOUNDATION, 'sse', 'last-event-id', 'web'],
   client: FOUNDATION,
   session: FOUNDATION,
   mcp: FOUNDATION,
   acp: [...FOUNDATION, 'last-event-id', 'session', 'web', 'client'],
-  log: FOUNDATION,
+  log: [...FOUNDATION, 'snapshot'],
   redis: [...FOUNDATION, 'log'],
   postgres: [...FOUNDATION, 'log'],
-  sqlite: FOUNDATION,
+  sqlite: [...FOUNDATION, 'snapshot'],
   router: FOUNDATION,
   fetch: [...FOUNDATION, 'client'],
   testing: [...FOUNDATION, 'client', 'web'],
-  state: [...FOUNDATION, 'client'],
+  state: [...FOUNDATION, 'snapshot', 'client'],
 }
 
 /** Packages that the build puts into the package itself, with their notice. */
@@ -58,7 +61,9 @@ describe('the source', () => {
 
   test('takes only types from the core in the client', () => {
     const imports = files.filter((file) => file.unit === 'client').flatMap((file) => file.imports)
-    expect(imports.filter((one) => one.local && !one.typeOnly && unitOf(one.target) === 'core')).toEqual([])
+    expect(
+      imports.filter((one) => one.local && !one.typeOnly && ['core', 'root'].includes(unitOf(one.target))),
+    ).toEqual([])
   })
 
   test('has no cycle', () => {

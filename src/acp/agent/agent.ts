@@ -1,4 +1,4 @@
-/**
+/*
  * An agent and the clients that share it: who is there, and how long the agent lives. It is initialized once; every client gets
  * the same answer. What they say to each other is in sessions.ts.
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * The agents of a bridge, and which of them a new connection gets.
  *
  * - Connections of one owner at one URL share an agent. `authorize` names the owner.

@@ -1,4 +1,4 @@
-/**
+/*
  * One session of an agent, as the clients that share it see it: who takes part, what has happened, and which requests wait.
  *
  * A session is *live* from the agent's answer that has opened it until it is closed. Before that, the first request to load it

@@ -1,4 +1,4 @@
-/** How long an agent waits for its clients, so that those that read miss nothing, and none holds up the others for long. */
+/* How long an agent waits for its clients, so that those that read miss nothing, and none holds up the others for long. */
 
 import { after } from '../../util/timer.ts'
 import type { ClientConnection } from './client-connection.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * The agent itself: its start, the messages to it and from it, and its end.
  *
  * States:

@@ -1,4 +1,4 @@
-/**
+/*
  * Questions: the requests of an agent to its clients, for permissions, files, terminals and whatever else.
  *
  * A question goes to all clients in its session, or to all that there are if it is about none. It is open until the first of

@@ -1,4 +1,4 @@
-/** Sends the response to a client's request, on the stream where that client expects it. */
+/* Sends the response to a client's request, on the stream where that client expects it. */
 
 import { cancelledAnswer, errorResponse, type Message } from '../messages.ts'
 import type { LiveSession } from './live-session.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * Passes messages between an agent and the clients that share it. Sessions and their turns belong to the user, not to one of the
  * user's connections: a page that was reloaded, a second tab and a second device join the session that runs.
  *

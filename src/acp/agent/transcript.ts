@@ -1,4 +1,4 @@
-/**
+/*
  * The updates of one session, in order, for the clients that join it later: at most `maxTranscriptBytes` of JSON.
  * The oldest ones go first. All transcripts of a bridge together have `maxTotalTranscriptBytes`: above that, those of the sessions
  * that were silent for longest are emptied.

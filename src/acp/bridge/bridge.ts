@@ -1,4 +1,4 @@
-/**
+/*
  * The doors of the bridge: who may send a request, which connection it belongs to, and how it is answered. A WebSocket says that
  * with its first message (first-message.ts).
  *

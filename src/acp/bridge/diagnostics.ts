@@ -1,4 +1,4 @@
-/** The diagnostics of a bridge, for its operator's logs and metrics. */
+/* The diagnostics of a bridge, for its operator's logs and metrics. */
 
 /** Why a connection ended. */
 export type ConnectionEnd =

@@ -1,4 +1,4 @@
-/**
+/*
  * Who may start an agent without being known.
  *
  * A page of any site can send requests to a server on its user's machine, and under a name of its own that leads there. The

@@ -1,4 +1,4 @@
-/** The beginning of a WebSocket: its first message says which connection it belongs to. */
+/* The beginning of a WebSocket: its first message says which connection it belongs to. */
 
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * One client's connection over HTTP: what its agent says goes out on streams, and what it posts goes to the agent.
  *
  * A connection has a stream of its own and one for each session. A notification or a question goes out on the stream of the

@@ -1,4 +1,4 @@
-/** Bodies of requests and responses of the bridge. */
+/* Bodies of requests and responses of the bridge. */
 
 import { isTooDeep } from '../../util/json-depth.ts'
 import { tooDeepResponse } from '../depth-limit.ts'

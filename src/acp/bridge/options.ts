@@ -1,4 +1,4 @@
-/** The options of a bridge: checked when it is created, with every default filled in. */
+/* The options of a bridge: checked when it is created, with every default filled in. */
 
 import { checkMaxDuration } from '../../stream/max-duration.ts'
 import { bindContext } from '../../util/async-context.ts'

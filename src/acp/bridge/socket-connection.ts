@@ -1,4 +1,4 @@
-/**
+/*
  * One client's connection over WebSocket. One stream (stream.ts) carries everything, whatever session it is about.
  *
  * States:

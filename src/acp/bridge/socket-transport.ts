@@ -1,4 +1,4 @@
-/**
+/*
  * A WebSocket as the transport of a connection's stream (stream.ts): one message in each text frame.
  *
  * For a client that can resume, each message has the cursor after it. An answer has the one before it, so it may come again

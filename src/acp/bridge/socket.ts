@@ -1,4 +1,4 @@
-/** A WebSocket that a client has opened, as the bridge reads it: its text frames as messages, which wait until they are taken. */
+/* A WebSocket that a client has opened, as the bridge reads it: its text frames as messages, which wait until they are taken. */
 
 import type { WebSocketLike } from '../../session/index.ts'
 import { batchRefusal, errorResponse, isMessage, type Message, RPC_INVALID_REQUEST } from '../messages.ts'

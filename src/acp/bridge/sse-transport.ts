@@ -1,4 +1,4 @@
-/**
+/*
  * The response to one GET, as the transport of a resumable session. ACP's clients read every `data:` as a JSON-RPC message, so
  * there is nothing else in it: no envelope, no event names, and the end of a replay is a comment.
  */

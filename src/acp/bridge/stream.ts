@@ -1,4 +1,4 @@
-/**
+/*
  * A stream of messages to one client, the connection's own or that of a session. It survives the client's connections: each GET
  * goes on where the last one stopped.
  *

@@ -1,4 +1,4 @@
-/**
+/*
  * The client's end of ACP: one pair of message streams, over as many connections to the bridge as it takes. What carries them is the
  * wire's affair (connection.ts).
  *

@@ -1,4 +1,4 @@
-/** The wire between a client (client.ts) and a bridge: HTTP (http-connection.ts) or WebSocket (socket-connection.ts). */
+/* The wire between a client (client.ts) and a bridge: HTTP (http-connection.ts) or WebSocket (socket-connection.ts). */
 
 import type { Message } from '../messages.ts'
 

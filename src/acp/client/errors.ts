@@ -1,9 +1,10 @@
-/** Why a client of ACP cannot go on, and what to do about it. */
+/* Why a client of ACP cannot go on, and what to do about it. */
 
+import type { CodedError } from '../../util/errors.ts'
 import { isHttpError } from './posts.ts'
 
 /** A fatal error on both sides of a client stream. The message suggests a fix. `cause` is the last request's error. */
-export class AcpClientError extends Error {
+export class AcpClientError extends Error implements CodedError {
   /**
    * - `unauthorized`, `forbidden`: the server responded with 401 or 403.
    * - `not_found`: there is no ACP server at this URL.

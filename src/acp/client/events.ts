@@ -1,4 +1,4 @@
-/** One event stream of ACP, a session's or the connection's own, as its JSON-RPC messages. */
+/* One event stream of ACP, a session's or the connection's own, as its JSON-RPC messages. */
 
 import {
   type BlockReader,

@@ -1,4 +1,4 @@
-/**
+/*
  * A client's connection to a bridge over HTTP: the messages to it, the connection's own event stream, and one more for each session. All
  * streams survive cuts by themselves.
  *

@@ -1,4 +1,4 @@
-/** The client of ACP over HTTP. */
+/* The client of ACP over HTTP. */
 
 import { checkUrl } from '../../client/internal.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'

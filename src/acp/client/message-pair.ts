@@ -1,4 +1,4 @@
-/** The two streams of messages that a client of ACP is to its user. */
+/* The two streams of messages that a client of ACP is to its user. */
 
 import { wrongType } from '../../util/check.ts'
 import { onAbort } from '../../util/on-abort.ts'

@@ -1,4 +1,4 @@
-/** The options of the client's stream, checked and with their defaults. */
+/* The options of the client's stream, checked and with their defaults. */
 
 import { checkRequestHeaders, checkStreamOptions, type SseOptions } from '../../client/internal.ts'
 import { bindContext } from '../../util/async-context.ts'

@@ -1,4 +1,4 @@
-/** The requests of a client that are no event streams. Each is repeated until the server has taken it, where that is safe. */
+/* The requests of a client that are no event streams. Each is repeated until the server has taken it, where that is safe. */
 
 import {
   abortReason,

@@ -1,4 +1,4 @@
-/**
+/*
  * A client's connection to a bridge over WebSocket. One socket after the other carries all sessions.
  *
  * States:

@@ -1,4 +1,4 @@
-/** ACP over WebSocket: the same client as over HTTP, on another wire. */
+/* ACP over WebSocket: the same client as over HTTP, on another wire. */
 
 import type { SseOptions } from '../../client/internal.ts'
 import { check, option } from '../../util/check.ts'

@@ -1,4 +1,4 @@
-/**
+/*
  * One WebSocket of a client.
  *
  * - *Opening*, until `opened` resolves.

@@ -1,4 +1,4 @@
-/**
+/*
  * The lifetime of one call of `resumingFetch`.
  *
  * The call *ends* for its caller when the body is complete, fails, or is aborted. It is *closed* when its connection is dropped and

@@ -1,4 +1,4 @@
-/** Gets the first response of a call. A request is repeated only if the server is known to deduplicate it, or did not run it. */
+/* Gets the first response of a call. A request is repeated only if the server is known to deduplicate it, or did not run it. */
 
 import { throwIfAborted } from '../../client/abort.ts'
 import { isGatewayStatus } from '../../client/refusal.ts'

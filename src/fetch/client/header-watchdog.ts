@@ -1,4 +1,4 @@
-/**
+/*
  * Tells a dead connection from a slow handler or a slow upload, while a request to a resumable URL waits for its headers.
  *
  * A plain timeout would restart a slow upload for ever, and lose a slow handler's error response, which the server does not keep.

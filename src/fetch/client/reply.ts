@@ -1,4 +1,4 @@
-/** Interprets response headers. See `../wire.ts` for the format. */
+/* Interprets response headers. See `../wire.ts` for the format. */
 
 import type { Exchange } from '../../client/exchange.ts'
 import { retryAfterMsOf } from '../../client/refusal.ts'

@@ -1,4 +1,4 @@
-/** Builds and sends the requests of one call: the caller's own, and the bodiless ones that resume and stop its run. */
+/* Builds and sends the requests of one call: the caller's own, and the bodiless ones that resume and stop its run. */
 
 import { throwIfAborted } from '../../client/abort.ts'
 import { Exchange } from '../../client/exchange.ts'

@@ -1,4 +1,4 @@
-/** Builds the `Response` that the caller gets. */
+/* Builds the `Response` that the caller gets. */
 
 import { joinBytes } from '../../stream/join-bytes.ts'
 import { RUN_HEADER } from '../wire.ts'

@@ -19,7 +19,7 @@ export interface Import {
 export interface SourceFile {
   /** Below `src`, with forward slashes. */
   readonly path: string
-  /** The entry or the layer that the file belongs to: its folder, and `core` for the root entry. */
+  /** The entry or the layer that the file belongs to: its folder, and `root` for the root entry. */
   readonly unit: string
   readonly imports: readonly Import[]
   /** Names that are used and not written as a property: `process` in `process.pid`, but not in `job.process`. */
@@ -81,7 +81,7 @@ function readSource(path: string): SourceFile {
 }
 
 export function unitOf(path: string): string {
-  return path.includes('/') ? (path.split('/')[0] as string) : 'core'
+  return path.includes('/') ? (path.split('/')[0] as string) : 'root'
 }
 
 /** Files that reach themselves, each cycle as the path that closes it. */

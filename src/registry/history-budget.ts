@@ -1,4 +1,4 @@
-/**
+/*
  * One memory limit for the rings of many buses. When it is exceeded, the oldest event of all is dropped.
  *
  * A queue has one entry for each event, in the order of arrival, that names the event's ring. A ring also drops events by its own
@@ -6,7 +6,7 @@
  * head, and filtered out when they outnumber the others. An event therefore costs amortized O(1), however many rings there are.
  */
 
-import type { EventRing } from './ring.ts'
+import type { EventRing, RingBudget } from '../core/ring.ts'
 
 /** An event is retained as its object and as one encoding, each about as large as its JSON. */
 const COPIES_PER_EVENT = 2
@@ -25,7 +25,7 @@ interface Account {
   entries: number
 }
 
-export class HistoryBudget {
+export class HistoryBudget implements RingBudget {
   /** The estimated memory of all retained events. */
   bytes = 0
   readonly #maxBytes: number

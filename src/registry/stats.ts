@@ -1,7 +1,7 @@
-/** Adds up the statistics of a registry's buses. */
+/* Adds up the statistics of a registry's buses. */
 
-import type { BusLike } from './bus-like.ts'
-import type { BusStats } from './diagnostics.ts'
+import type { BusLike } from '../core/bus-like.ts'
+import type { BusStats } from '../core/diagnostics.ts'
 
 const COUNTERS = ['published', 'rejected', 'evicted', 'warned', 'resyncs'] as const
 

@@ -1,4 +1,4 @@
-/**
+/*
  * Buses by name, for rooms, jobs and chats. Each is made when it is first asked for, and goes when nobody has used it for a
  * while.
  *
@@ -12,17 +12,17 @@
  * - *Gone*: released and held by nobody, or closed.
  */
 
+import { EventBus } from '../core/bus.ts'
+import { hooksOf } from '../core/bus-hooks.ts'
+import type { BusLike, CloseOptions } from '../core/bus-like.ts'
+import { checkCloseOptions } from '../core/options.ts'
 import { check, checkBus, option } from '../util/check.ts'
 import { asyncDispose, dispose } from '../util/dispose.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { after, now } from '../util/timer.ts'
-import { EventBus } from './bus.ts'
-import { hooksOf } from './bus-hooks.ts'
-import type { BusLike, CloseOptions } from './bus-like.ts'
 import { HistoryBudget } from './history-budget.ts'
-import { checkCloseOptions } from './options.ts'
-import { type BusRegistryStats, StatsCollector } from './registry-stats.ts'
+import { type BusRegistryStats, StatsCollector } from './stats.ts'
 
 export interface BusRegistryOptions<Made> {
   /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
