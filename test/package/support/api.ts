@@ -1,0 +1,135 @@
+/* The public API as an editor sees it: every export, member and option with its hover text. */
+
+import { readFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
+import ts from 'typescript'
+import { ROOT } from './project.ts'
+
+export interface Item {
+  /** Such as `EventBus`, `EventBus.publish` or `serveSse(options).filter`. */
+  readonly name: string
+  /** `<file>:<line>` of its declaration. Inherited members have that of their base. */
+  readonly location: string
+  readonly hover: string
+  readonly examples: readonly string[]
+  /** It is marked `@internal` or `@deprecated`. */
+  readonly isDiscouraged: boolean
+}
+
+export interface Export extends Item {
+  readonly isValue: boolean
+  /** The public members of a class or of an interface with methods, and the options that functions take. */
+  readonly members: readonly Item[]
+  /** The properties of a type whose name says that it holds options. */
+  readonly options: ReadonlyMap<string, Item>
+}
+
+const OPTIONS_TYPE = /(Options|Limits|Parameters)$/
+const OPTIONS_PARAMETER = /^(options|parameters)$/
+
+const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { exports: object }
+const ENTRIES = Object.keys(manifest.exports).filter((key) => key !== './package.json')
+
+export function readSourceApi(): Export[] {
+  return readApi(
+    ROOT,
+    ENTRIES.map((entry) => join(ROOT, 'src', entry, 'index.ts')),
+  )
+}
+
+export function readPackedApi(packageDirectory: string): Export[] {
+  return readApi(
+    packageDirectory,
+    ENTRIES.map((entry) => join(packageDirectory, 'dist', `${entry.slice(2) || 'index'}.d.ts`)),
+  )
+}
+
+function readApi(directory: string, entryFiles: readonly string[]): Export[] {
+  const program = ts.createProgram(entryFiles, {
+    target: ts.ScriptTarget.ES2022,
+    lib: ['lib.es2022.d.ts', 'lib.dom.d.ts', 'lib.esnext.disposable.d.ts'],
+    module: ts.ModuleKind.ESNext,
+    moduleResolution: ts.ModuleResolutionKind.Bundler,
+    types: [],
+    strict: true,
+  })
+  const checker = program.getTypeChecker()
+
+  function itemOf(name: string, symbol: ts.Symbol): Item {
+    const declaration = symbol.declarations?.[0] as ts.Declaration
+    const file = declaration.getSourceFile()
+    const { line } = file.getLineAndCharacterOfPosition(declaration.getStart())
+    const tags = symbol.getJsDocTags(checker)
+    const textsOf = (...names: string[]) =>
+      tags.filter((tag) => names.includes(tag.name)).map((tag) => ts.displayPartsToString(tag.text))
+    const notices = textsOf('internal', 'deprecated')
+    return {
+      name,
+      location: `${relative(directory, file.fileName)}:${line + 1}`,
+      hover: [ts.displayPartsToString(symbol.getDocumentationComment(checker)), ...notices].join(' ').trim(),
+      examples: textsOf('example'),
+      isDiscouraged: notices.length > 0,
+    }
+  }
+
+  function isOursAndPublic(symbol: ts.Symbol): boolean {
+    const declaration = symbol.declarations?.[0]
+    if (!declaration || relative(directory, declaration.getSourceFile().fileName).includes('node_modules')) {
+      return false
+    }
+    const isHidden =
+      ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier
+    return !isHidden && !symbol.name.startsWith('#')
+  }
+
+  function propertiesOf(type: ts.Type): ts.Symbol[] {
+    const alternatives = type.isUnion() ? type.types : [type]
+    return alternatives.flatMap((one) => checker.getPropertiesOfType(one)).filter(isOursAndPublic)
+  }
+
+  function optionsTakenBy(name: string, symbol: ts.Symbol): Item[] {
+    const type = checker.getTypeOfSymbol(symbol)
+    return [...type.getCallSignatures(), ...type.getConstructSignatures()]
+      .flatMap((signature) => signature.parameters)
+      .filter((parameter) => OPTIONS_PARAMETER.test(parameter.name))
+      .flatMap((parameter) => propertiesOf(checker.getTypeOfSymbol(parameter)))
+      .map((option) => itemOf(`${name}(options).${option.name}`, option))
+  }
+
+  function exportOf(exported: ts.Symbol): Export {
+    const { name } = exported
+    const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported
+    const isValue = (symbol.flags & ts.SymbolFlags.Value) !== 0
+    const properties =
+      symbol.flags & ts.SymbolFlags.Type ? propertiesOf(checker.getDeclaredTypeOfSymbol(symbol)) : []
+    const hasBehavior =
+      isValue || properties.some((one) => checker.getTypeOfSymbol(one).getCallSignatures().length > 0)
+    const members = (hasBehavior ? properties : []).flatMap((member) => [
+      itemOf(`${name}.${member.name}`, member),
+      ...optionsTakenBy(`${name}.${member.name}`, member),
+    ])
+    const options = OPTIONS_TYPE.test(name) ? properties : []
+    return {
+      ...itemOf(name, symbol),
+      isValue,
+      members: [...members, ...(isValue ? optionsTakenBy(name, symbol) : [])],
+      options: new Map(options.map((option) => [option.name, itemOf(`${name}.${option.name}`, option)])),
+    }
+  }
+
+  const exports = entryFiles
+    .map((path) => checker.getSymbolAtLocation(program.getSourceFile(path) as ts.SourceFile) as ts.Symbol)
+    .flatMap((entry) => checker.getExportsOfModule(entry))
+    .map(exportOf)
+  return distinct(exports)
+}
+
+/** Every export, member and option, once for each declaration. */
+export function itemsOf(exports: readonly Export[]): Item[] {
+  return distinct(exports.flatMap((one) => [one, ...one.options.values(), ...one.members]))
+}
+
+function distinct<T extends Item>(items: readonly T[]): T[] {
+  const keyOf = ({ location, name }: Item) => `${location} ${name.split('.').at(-1)}`
+  return [...new Map(items.map((item) => [keyOf(item), item])).values()]
+}
