@@ -1,0 +1,62 @@
+name: Publish
+
+on:
+  push:
+    tags: ['v*']
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
+  publish:
+    needs: test
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    environment: npm
+    permissions:
+      contents: read
+      id-token: write # For provenance and trusted publishing.
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          package-manager-cache: false
+
+      - name: Check the version and the changelog against the tag
+        run: |
+          version=$(node -p "require('./package.json').version")
+          if [[ $GITHUB_REF_NAME != "v$version" ]]; then
+            echo "::error::The tag is $GITHUB_REF_NAME, but package.json has version $version"
+            exit 1
+          fi
+          if ! grep -qE "^## ${version//./\\.} \([0-9]{4}-[0-9]{2}-[0-9]{2}\)$" CHANGELOG.md; then
+            echo "::error::CHANGELOG.md has no heading '## $version (YYYY-MM-DD)'"
+            exit 1
+          fi
+
+      # The registry accepts provenance only if `repository` names the repository that runs this workflow.
+      - name: Add the repository to package.json
+        run: |
+          url=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY
+          npm pkg set repository.type=git repository.url="git+$url.git" homepage="$url#readme" bugs.url="$url/issues"
+
+      - name: Build
+        run: npm ci --ignore-scripts && npm pack
+
+      - name: Publish
+        env:
+          # Only for the first release: a trusted publisher can be added only to a package that exists.
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          if [[ -n $NPM_TOKEN ]]; then
+            registry=$(npm config get registry)
+            npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          fi
+          if [[ $GITHUB_REF_NAME == *-* ]]; then tag=next; else tag=latest; fi
+          npm publish "./resumable-bus-${GITHUB_REF_NAME#v}.tgz" --provenance --access public --tag "$tag"
