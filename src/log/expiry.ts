@@ -1,6 +1,5 @@
 /* The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
 
-import { option } from '../util/check.ts'
 import { after, settlesWithin } from '../util/timer.ts'
 
 /** A renewal may come late. */
@@ -10,9 +9,10 @@ const RENEWALS_PER_TTL = 3
 /** How long `stop` waits for a server that is silent. */
 const LAST_RENEWAL_MS = 1000
 
-/** Returns 0 for a log that never expires. Throws `TypeError` or `RangeError`. */
-export function checkTtl(options: { readonly ttlMs?: number | undefined }): number {
-  const ttlMs = option(options, 'ttlMs', 'number', 0, 0)
+export const TTL_RULE = { type: 'number', default: 0, min: 0 } as const
+
+/** Returns 0 for a log that never expires. */
+export function effectiveTtl(ttlMs: number): number {
   // Servers have no `Infinity`, nor times that are longer than their clock.
   return ttlMs === 0 || ttlMs > Number.MAX_SAFE_INTEGER ? 0 : Math.max(ttlMs, MIN_TTL_MS)
 }

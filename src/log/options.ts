@@ -2,8 +2,7 @@
 
 import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
-import { option } from '../util/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 
 /** Something that happened on a bus, or to its connection to the backend. */
 export type LogDiagnostic = Diagnostic | BackendDiagnostic
@@ -26,22 +25,19 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
   checkIntervalMs?: number | undefined
 }
 
-const LOG_OPTIONS: OptionNames<Omit<LogBusOptions, keyof EventBusOptions>> = {
-  timeoutMs: true,
-  maxEventBytes: true,
-  checkIntervalMs: true,
-}
+const LOG_RULES = {
+  timeoutMs: { type: 'number', default: 10_000, min: 0 },
+  maxEventBytes: { type: 'number', default: 16_777_216 },
+  checkIntervalMs: { type: 'number', default: 1000, min: 100 },
+} as const satisfies OptionRules<Omit<LogBusOptions, keyof EventBusOptions>>
 
 export type CheckedLogOptions = ReturnType<typeof checkLogOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkLogOptions(options: LogBusOptions) {
-  warnOfMisspelledOptions(options, LOG_OPTIONS)
-  const timeoutMs = option(options, 'timeoutMs', 'number', 10_000, 0) || Infinity
-  const maxEventBytes = option(options, 'maxEventBytes', 'number', 16 * 2 ** 20)
-  const checkIntervalMs = option(options, 'checkIntervalMs', 'number', 1000, 100)
+  const { timeoutMs, maxEventBytes, checkIntervalMs } = readOptions(options, LOG_RULES)
   const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
-  return { ...shared, timeoutMs, maxEventBytes, checkIntervalMs }
+  return { ...shared, timeoutMs: timeoutMs || Infinity, maxEventBytes, checkIntervalMs }
 }
 
 /** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */

@@ -1,12 +1,11 @@
 /* The options of a bus on PostgreSQL, checked, with every default filled in. */
 
 import { utf8 } from '../core/encoding-cache.ts'
-import { checkTtl } from '../log/expiry.ts'
+import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
-import { check, option } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkPool, type PostgresPool } from './pool.ts'
 
 export interface PostgresBusOptions extends LogBusOptions {
@@ -34,13 +33,13 @@ export interface PostgresBusOptions extends LogBusOptions {
   ttlMs?: number | undefined
 }
 
-const POSTGRES_OPTIONS: OptionNames<Omit<PostgresBusOptions, keyof LogBusOptions>> = {
-  pool: true,
-  listenPool: true,
-  key: true,
-  prefix: true,
-  ttlMs: true,
-}
+const POSTGRES_RULES = {
+  pool: {},
+  listenPool: {},
+  key: {},
+  prefix: { type: 'string', default: '' },
+  ttlMs: TTL_RULE,
+} as const satisfies OptionRules<Omit<PostgresBusOptions, keyof LogBusOptions>>
 
 /** A key and the name of a state must fit into one index entry, and an escaped key into a notification. */
 const MAX_NAME_BYTES = 1024
@@ -51,14 +50,13 @@ export type CheckedPostgresOptions = ReturnType<typeof checkPostgresOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkPostgresOptions(options: PostgresBusOptions) {
-  warnOfMisspelledOptions(options, POSTGRES_OPTIONS)
-  const { pool, listenPool = pool, key } = check('options', options, 'object')
+  const { pool, listenPool = pool, key, prefix, ttlMs } = readOptions(options, POSTGRES_RULES)
   const { ringSize, maxRingBytes, maxEventBytes } = checkLogOptions(options)
   return {
     pool: checkPool('pool', pool),
     listenPool: checkPool('listenPool', listenPool),
-    key: checkKey('key', key, option(options, 'prefix', 'string', '')),
-    ttlMs: Math.min(checkTtl(options), MAX_TTL_MS),
+    key: checkKey('key', key, prefix),
+    ttlMs: Math.min(effectiveTtl(ttlMs), MAX_TTL_MS),
     ringSize,
     maxRingBytes,
     maxEventBytes,

@@ -1,11 +1,10 @@
 /* The options of a bus on Redis, checked, with every default filled in. */
 
-import { checkTtl } from '../log/expiry.ts'
+import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
-import { check, option } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 import { isReservedKey } from './states.ts'
 
@@ -30,12 +29,12 @@ export interface RedisBusOptions extends LogBusOptions {
   ttlMs?: number | undefined
 }
 
-const REDIS_OPTIONS: OptionNames<Omit<RedisBusOptions, keyof LogBusOptions>> = {
-  client: true,
-  key: true,
-  prefix: true,
-  ttlMs: true,
-}
+const REDIS_RULES = {
+  client: { type: 'object', required: true },
+  key: {},
+  prefix: { type: 'string', default: '' },
+  ttlMs: TTL_RULE,
+} as const satisfies OptionRules<Omit<RedisBusOptions, keyof LogBusOptions>>
 
 const MAX_KEY_LENGTH = 65_536
 
@@ -43,12 +42,14 @@ export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkRedisOptions(options: RedisBusOptions) {
-  warnOfMisspelledOptions(options, REDIS_OPTIONS)
-  const client = check('client', check('options', options, 'object').client, 'object')
+  const { client, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
   checkClient(client)
-  const prefix = keyPrefixOf(client) + option(options, 'prefix', 'string', '')
-  const key = checkPrefixedKey('key', options.key, prefix, checkKeyLimits)
-  return { client, key, ttlMs: checkTtl(options), checkIntervalMs: checkLogOptions(options).checkIntervalMs }
+  return {
+    client,
+    key: checkPrefixedKey('key', key, keyPrefixOf(client) + prefix, checkKeyLimits),
+    ttlMs: effectiveTtl(ttlMs),
+    checkIntervalMs: checkLogOptions(options).checkIntervalMs,
+  }
 }
 
 function checkKeyLimits(key: string): void {

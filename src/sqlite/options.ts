@@ -2,9 +2,9 @@
 
 import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
-import { check, checkName, option, wrongType } from '../util/check.ts'
+import { checkName, wrongType } from '../util/check.ts'
 import { invalidArgument, outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkDatabase, type SqliteDatabase } from './database.ts'
 import type { Durability } from './event-file.ts'
 
@@ -33,22 +33,20 @@ export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'start
   durability?: Durability | undefined
 }
 
-const SQLITE_OPTIONS: OptionNames<Omit<SqliteBusOptions, keyof EventBusOptions>> = {
-  file: true,
-  database: true,
-  key: true,
-  ttlMs: true,
-  durability: true,
-}
+const SQLITE_RULES = {
+  file: { type: 'string' },
+  database: {},
+  key: {},
+  ttlMs: { type: 'number', default: 0, min: 0 },
+  durability: { type: 'string', default: 'process', oneOf: ['process', 'machine'] },
+} as const satisfies OptionRules<Omit<SqliteBusOptions, keyof EventBusOptions>>
 
 export type CheckedSqliteOptions = ReturnType<typeof checkSqliteOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSqliteOptions(options: SqliteBusOptions) {
-  warnOfMisspelledOptions(options, SQLITE_OPTIONS)
-  const key = checkName('key', check('options', options, 'object').key)
-  const { database } = options
-  const file = option(options, 'file', 'string')
+  const { file, database, key, ttlMs, durability } = readOptions(options, SQLITE_RULES)
+  checkName('key', key)
   if (database !== undefined) {
     checkDatabase(database)
     if (file !== undefined) throw wrongType('file', 'omitted when database is set', file)
@@ -56,14 +54,8 @@ export function checkSqliteOptions(options: SqliteBusOptions) {
   else if (file.startsWith('file:')) {
     throw outOfRange('file must be a path, not a URL: convert it with fileURLToPath from node:url')
   }
-  const durability = option(options, 'durability', 'string', 'process')
-  if (durability !== 'process' && durability !== 'machine') {
-    throw outOfRange("durability must be 'process' or 'machine'")
-  }
-  const bus = checkStoredBusOptions(options)
-  const ttlMs = option(options, 'ttlMs', 'number', 0, 0)
   return {
-    bus,
+    bus: checkStoredBusOptions(options),
     source: (database ?? file) as SqliteDatabase | string,
     key,
     ttlMs: ttlMs > Number.MAX_SAFE_INTEGER / 2 ? 0 : ttlMs,

@@ -1,6 +1,9 @@
 import type { BusEvent } from '../core/event.ts'
 import type { PlacedSnapshot, Snapshot } from '../snapshot/snapshot.ts'
-import type { OptionNames } from '../util/misspelled-options.ts'
+import { bindContext } from '../util/async-context.ts'
+import { checkName } from '../util/check.ts'
+import { invalidArgument } from '../util/errors.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 
 export interface ProjectionOptions<State, Event = BusEvent> {
   /** The state before the first event. It is deeply frozen. */
@@ -27,12 +30,30 @@ export interface ProjectionOptions<State, Event = BusEvent> {
   storeAs?: string | undefined
 }
 
-export const PROJECTION_OPTIONS: OptionNames<ProjectionOptions<unknown>> = {
-  initial: true,
-  reduce: true,
-  load: true,
-  save: true,
-  storeAs: true,
-}
-
 export type LoadedSnapshot<State> = Snapshot<State> | null | undefined
+
+const PROJECTION_RULES = {
+  initial: {},
+  reduce: { type: 'function', required: true },
+  load: { type: 'function' },
+  save: { type: 'function' },
+  storeAs: { type: 'string' },
+} as const satisfies OptionRules<ProjectionOptions<unknown>>
+
+/** Binds the callbacks to the caller's async context. Throws `TypeError` or `RangeError` naming the option. */
+export function checkProjectionOptions<State>(options: ProjectionOptions<State>): ProjectionOptions<State> {
+  const { initial, reduce, load, save, storeAs } = readOptions(options, PROJECTION_RULES)
+  if (save && !load) throw invalidArgument('save requires load')
+  if (storeAs !== undefined) {
+    if (save) throw invalidArgument('storeAs cannot be combined with save')
+    checkName('storeAs', storeAs)
+  }
+  if (initial === undefined) throw invalidArgument('initial must be a JSON value, such as null')
+  return {
+    initial,
+    storeAs,
+    reduce: bindContext(reduce.bind(options)),
+    load: bindContext(load?.bind(options)),
+    save: bindContext(save?.bind(options)),
+  }
+}

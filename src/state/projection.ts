@@ -26,17 +26,15 @@ import {
 } from '../snapshot/snapshot.ts'
 import type { StateKeeper, StateText } from '../snapshot/state-keeper.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
-import { bindContext } from '../util/async-context.ts'
-import { check, checkBus, checkName, option } from '../util/check.ts'
+import { checkBus } from '../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
-import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState } from './next-state.ts'
-import { type LoadedSnapshot, PROJECTION_OPTIONS, type ProjectionOptions } from './projection-options.ts'
+import { checkProjectionOptions, type LoadedSnapshot, type ProjectionOptions } from './projection-options.ts'
 import { StateSaver } from './state-saver.ts'
 import { carriedOver, inheritedFrom, jsonLossReporter, storedOn, takeName } from './storage.ts'
 
@@ -69,34 +67,13 @@ export function createProjection<State, Event = BusEvent>(
   options: ProjectionOptions<State, Event>,
 ): Projection<State> {
   checkBus(bus)
-  warnOfMisspelledOptions(options, PROJECTION_OPTIONS)
-  check('reduce', check('options', options, 'object').reduce, 'function')
-  option(options, 'load', 'function')
-  if (option(options, 'save', 'function') && !options.load) throw invalidArgument('save requires load')
-  if (option(options, 'storeAs', 'string') !== undefined) {
-    if (options.save) throw invalidArgument('storeAs cannot be combined with save')
-    checkName('storeAs', options.storeAs as string)
-    if (!('keepState' in bus || 'loadState' in bus)) {
-      throw invalidArgument('storeAs requires a SQLite, PostgreSQL or Redis bus')
-    }
+  const checked = checkProjectionOptions(options as ProjectionOptions<State>)
+  if (checked.storeAs !== undefined && !('keepState' in bus || 'loadState' in bus)) {
+    throw invalidArgument('storeAs requires a SQLite, PostgreSQL or Redis bus')
   }
-  if (options.initial === undefined) throw invalidArgument('initial must be a JSON value, such as null')
   // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
-  const isStored = options.load !== undefined || options.storeAs !== undefined
-  if (isDurable(bus) && !isStored) reportOnce(bus, notStored())
-  return new BusProjection(bus, inOwnContext(options as ProjectionOptions<State>))
-}
-
-/** The callbacks are called on behalf of publishers and timers, and must not see their async context. */
-function inOwnContext<State>(options: ProjectionOptions<State>): ProjectionOptions<State> {
-  const { initial, storeAs, reduce, load, save } = options
-  return {
-    initial,
-    storeAs,
-    reduce: bindContext(reduce.bind(options)),
-    load: bindContext(load?.bind(options)),
-    save: bindContext(save?.bind(options)),
-  }
+  if (isDurable(bus) && !checked.load && checked.storeAs === undefined) reportOnce(bus, notStored())
+  return new BusProjection(bus, checked)
 }
 
 class BusProjection<State> implements Projection<State> {

@@ -19,9 +19,9 @@ import {
 } from '../client/internal.ts'
 import type { BusEvent } from '../core/event.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
-import { check, option } from '../util/check.ts'
+import { check } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { endedEarly } from './errors.ts'
 import { freezeState } from './freeze.ts'
@@ -43,12 +43,13 @@ export interface StoreOptions<State, Event = BusEvent> extends ConnectBusOptions
   lazy?: boolean | undefined
 }
 
-const STORE_OPTIONS: OptionNames<StoreOptions<unknown>> = {
-  ...BUS_STREAM_OPTIONS,
-  initial: true,
-  reduce: true,
-  lazy: true,
-}
+const STORE_RULES = {
+  initial: {},
+  reduce: { type: 'function', required: true },
+  lazy: { type: 'boolean', default: false },
+} as const satisfies OptionRules<Omit<StoreOptions<unknown>, keyof ConnectBusOptions>>
+
+const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, STORE_RULES)
 
 /** A client-side store. Its methods can be called unbound. */
 export interface StateStore<State> {
@@ -88,7 +89,6 @@ export function createStore<State, Event = BusEvent>(
   url: string | URL | Channel,
   options: StoreOptions<State, Event>,
 ): StateStore<State> {
-  warnOfMisspelledOptions(options, STORE_OPTIONS)
   return new Store(url, options)
 }
 
@@ -113,12 +113,11 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   #isNotifying = false
 
   constructor(url: string | URL | Channel, options: StoreOptions<State, Event>) {
-    check('reduce', check('options', options, 'object').reduce, 'function')
-    const isLazy = option(options, 'lazy', 'boolean', false)
+    const { initial, lazy } = readOptions(options, STORE_RULES, KNOWN_OPTIONS)
     this.#url = url
     this.#options = options
     this.#lastEventId = options.lastEventId
-    this.#state = freezeState(options.initial)
+    this.#state = freezeState(initial)
     this.ready = new Promise((resolve, reject) => {
       this.#settleReady = { resolve, reject }
     })
@@ -126,7 +125,7 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     this.ready.catch(() => {})
     if (isRenderingOnServer(url, options)) {
       this.#settleReady.reject(invalidArgument('url must be absolute outside browsers'))
-    } else if (isLazy) {
+    } else if (lazy) {
       // Invalid options throw here, not in the first `subscribe`.
       this.#url = pinSource(url, options as ConnectBusOptions)
       this.#connectsOnDemand = true
