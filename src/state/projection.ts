@@ -24,19 +24,17 @@ import {
   type ProjectedState,
   snapshotTooOld,
 } from '../snapshot/snapshot.ts'
-import type { StateKeeper, StateText } from '../snapshot/state-keeper.ts'
+import type { StoredState } from '../snapshot/state-keeper.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
 import { checkBus } from '../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../util/errors.ts'
-import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState } from './next-state.ts'
 import { checkProjectionOptions, type LoadedSnapshot, type ProjectionOptions } from './projection-options.ts'
-import { StateSaver } from './state-saver.ts'
-import { carriedOver, inheritedFrom, jsonLossReporter, storedOn, takeName } from './storage.ts'
+import { carriedOver, inheritedFrom, openStorage, type StateStorage } from './storage.ts'
 
 /** How long it takes until `load` is called again: about a second at first, then longer. */
 const MIN_RETRY_MS = 1000
@@ -85,10 +83,9 @@ class BusProjection<State> implements Projection<State> {
   readonly #bus: BusLike
   readonly #hooks: BusHooks
   readonly #options: ProjectionOptions<State>
-  /** The application loads the state, so it may hold more than the events do. */
-  readonly #hasOwnSource: boolean
-  /** Withdraw what the bus was asked for. */
-  readonly #withdrawals: (() => void)[]
+  readonly #storage: StateStorage<State>
+  /** Run once, when the projection ends. */
+  readonly #cleanups: (() => void)[]
   /** Withdraws the call of `load` that is under way, or the next one. */
   #cancelLoad: (() => void) | undefined
   /** Reads the events after the state, while the projection is starting. */
@@ -97,31 +94,24 @@ class BusProjection<State> implements Projection<State> {
   /** The epoch of the bus when the projection was last starting. */
   #startEpoch = ''
   #failures = 0
-  readonly #saver: StateSaver<State> | undefined
-  /** Stores the state in the file of the bus. */
-  #storeInFile = () => {}
-  readonly #reportJsonLoss: (state: State) => void
 
-  constructor(bus: BusLike, given: ProjectionOptions<State>) {
-    const options = storedOn(bus, given)
-    this.#hasOwnSource = given.load !== undefined
+  constructor(bus: BusLike, options: ProjectionOptions<State>) {
     this.#value = freezeState(options.initial)
     this.epoch = bus.epoch
     this.#bus = bus
     this.#hooks = hooksOf(bus)
     this.#options = options
-    const { storeAs, save } = options
-    this.#reportJsonLoss = jsonLossReporter(bus)
-    if (save || storeAs !== undefined) this.#reportJsonLoss(options.initial)
-    if (save) this.#saver = new StateSaver(bus, { read: () => this.#present(), save })
-    this.#withdrawals = [
-      takeName(bus, storeAs),
+    // Not `restored`, whose events must not stay in memory.
+    const { restored, ...storage } = openStorage(bus, options, () => this.#storable())
+    this.#storage = storage
+    this.#cleanups = [
+      () => this.#storage.close?.(),
       this.#hooks.onClose(() => this.#end(closedError('the bus was closed'))),
       this.#hooks.onEvent((frame) => this.#onFrame(frame)),
     ]
     this.#renewReady()
     if (bus.closed) this.#end(closedError('the bus was closed'))
-    else if (storeAs !== undefined && 'keepState' in bus) this.#restore(bus as BusLike & StateKeeper, storeAs)
+    else if (restored) this.#restore(restored)
     else this.#start()
   }
 
@@ -140,48 +130,17 @@ class BusProjection<State> implements Projection<State> {
     this.#end(closedError('the projection was closed'))
   }
 
-  /** Goes on with the state in the file, and has it stored there. The file may have more events than the ring. */
-  #restore(bus: StateKeeper, name: string): void {
-    const { stored, store, forget } = this.#keepIn(bus, name)
-    this.#storeInFile = store
-    this.#withdrawals.push(forget)
-    if (!stored || (stored.data === undefined && this.#options.load)) {
-      this.#start()
-      return
-    }
-    if (stored.data !== undefined) this.#value = freezeState(stored.data as State)
-    this.#lastEventId = stored.lastEventId
+  #restore({ data, lastEventId, events }: StoredState): void {
+    if (data !== undefined) this.#value = freezeState(data as State)
+    this.#lastEventId = lastEventId
     this.#follow()
-    for (const event of stored.events) this.#onFrame(event)
+    for (const event of events) this.#onFrame(event)
   }
 
-  #keepIn(bus: StateKeeper, name: string): ReturnType<StateKeeper['keepState']> {
-    try {
-      return bus.keepState(name, () => this.#asText())
-    } catch (error) {
-      // The caller gets no projection that it could close.
-      this.#end(error)
-      throw error
-    }
-  }
-
-  #asText(): StateText | undefined {
-    const present = this.#present()
-    if (!present) return undefined
-    try {
-      return { json: toJson(present.data, MAX_STATE_DEPTH), lastEventId: present.lastEventId }
-    } catch (error) {
-      reportOnce(this.#bus, error)
-      return undefined
-    }
-  }
-
-  /** The state to be stored. Undefined while an old one is there, and for `initial`, which the next version may have changed. */
-  #present(): PlacedSnapshot<State> | undefined {
+  /** Undefined while the state is outdated, and for `initial`, which the next version may have changed. */
+  #storable(): PlacedSnapshot<State> | undefined {
     const isInitial = this.#lastEventId === 0 && this.#value === this.#options.initial
-    if (!this.#isFollowing || isInitial) return undefined
-    this.#reportJsonLoss(this.#value)
-    return this.#last()
+    return this.#isFollowing && !isInitial ? this.#last() : undefined
   }
 
   #last(): PlacedSnapshot<State> {
@@ -200,12 +159,13 @@ class BusProjection<State> implements Projection<State> {
     }
     const { epoch } = this.#bus
     this.#startEpoch = epoch
-    if (!this.#options.load) {
+    const { load } = this.#storage
+    if (!load) {
       this.#goOnFrom(this.#last())
       return
     }
     this.#cancelLoad = whenSettled(
-      new Promise<LoadedSnapshot<State>>((resolve) => resolve(this.#options.load?.())),
+      new Promise<LoadedSnapshot<State>>((resolve) => resolve(load())),
       (loaded) => {
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()
@@ -258,7 +218,7 @@ class BusProjection<State> implements Projection<State> {
   /** One unusable event must not cost everybody the state. Clients do not get it either. */
   #skip(id: number): void {
     this.#lastEventId = id
-    if (this.#isFollowing) this.#saver?.noteChange()
+    if (this.#isFollowing) this.#storage.onChange?.()
     reportOnce(this.#bus, eventSkipped(id))
   }
 
@@ -267,7 +227,7 @@ class BusProjection<State> implements Projection<State> {
     const { epoch } = this.#bus
     if (this.epoch === epoch) {
       const error = snapshotTooOld(this.#lastEventId)
-      if (this.#options.load) this.#retryAfter(error)
+      if (this.#storage.load) this.#retryAfter(error)
       else this.#fail(error)
     } else if (this.#startEpoch === epoch) {
       this.#pause()
@@ -286,7 +246,7 @@ class BusProjection<State> implements Projection<State> {
   #inherited(): PlacedSnapshot<State> {
     const { epoch, earliestAvailableId } = this.#bus
     const inheritedId = inheritedFrom(this.#bus, this.epoch)
-    const isKept = this.#hasOwnSource && this.#lastEventId <= inheritedId
+    const isKept = this.#options.load !== undefined && this.#lastEventId <= inheritedId
     if (inheritedId === 0 || (earliestAvailableId === 1 && !isKept)) {
       return { data: this.#options.initial, lastEventId: 0, epoch }
     }
@@ -298,9 +258,7 @@ class BusProjection<State> implements Projection<State> {
     this.#failures = 0
     this.#isFollowing = true
     this.#settleReady?.resolve()
-    this.#saver?.noteChange()
-    // A state that `load` has brought may be more than the events make.
-    if (this.#options.load) this.#storeInFile()
+    this.#storage.onCaughtUp?.()
   }
 
   #onFrame(frame: BusEvent | StateResyncRequired): void {
@@ -320,7 +278,7 @@ class BusProjection<State> implements Projection<State> {
       const value = nextState(this.#options, this.#value, sent)
       this.#value = value
       this.#lastEventId = event.id
-      if (this.#isFollowing) this.#saver?.noteChange()
+      if (this.#isFollowing) this.#storage.onChange?.()
     } catch (error) {
       this.#fail(error)
     }
@@ -351,9 +309,8 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #end(error: unknown): void {
-    this.#saver?.end()
     // Only once: another projection may have the name by the time of a second `close`.
-    for (const withdraw of this.#withdrawals.splice(0)) withdraw()
+    for (const cleanUp of this.#cleanups.splice(0)) cleanUp()
     this.#pause()
     this.#settleReady?.reject(error)
   }

@@ -1,43 +1,134 @@
-/* Stores the states of projections on buses whose events outlive the process. */
+/*
+ * Where a projection's state comes from and where it is stored. A projection sees one `StateStorage`, behind which there are two
+ * schedules:
+ *
+ * - A SQLite bus restores the state synchronously, and stores it itself before it deletes events that the stored one lacks.
+ * - Anywhere else, the state is loaded asynchronously, and a `StateSaver` saves it after each change.
+ */
 
 import type { EventBus } from '../core/bus.ts'
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
-import type { RemoteStateKeeper, StateKeeper } from '../snapshot/state-keeper.ts'
+import type { RemoteStateKeeper, StateKeeper, StoredState } from '../snapshot/state-keeper.ts'
 import { invalidArgument } from '../util/errors.ts'
+import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
 import type { ProjectionOptions } from './projection-options.ts'
+import { StateSaver } from './state-saver.ts'
 
-/** `load` and `save` for a bus on Redis, where a failover may take back events that are in the state already. */
-export function storedOn<State>(
-  bus: BusLike & Partial<RemoteStateKeeper>,
+type Load<State> = ProjectionOptions<State>['load']
+type Save<State> = (snapshot: PlacedSnapshot<State>) => unknown
+
+export interface StateStorage<State> {
+  /** A state to start from synchronously, with all events after it. */
+  readonly restored?: StoredState | undefined
+  /** Provides the state if none was restored, and after a gap. */
+  readonly load: Load<State>
+  /** The projection has caught up with the bus. */
+  onCaughtUp?(): void
+  /** It has applied a live event. */
+  onChange?(): void
+  /** Stores the state for the last time. */
+  close?(): void
+}
+
+/** Returns the state to be stored, or undefined if there is none. */
+type ReadState<State> = () => PlacedSnapshot<State> | undefined
+
+/** Throws a `TypeError` if `storeAs` is in use, and `SqliteBusError` if the stored state cannot be read. */
+export function openStorage<State>(
+  bus: BusLike,
   options: ProjectionOptions<State>,
-): ProjectionOptions<State> {
-  const { storeAs, load, save } = options
-  if (storeAs !== undefined && bus.loadState) {
-    return {
-      ...options,
-      async load() {
-        const stored = (await bus.loadState?.(storeAs)) as PlacedSnapshot<State> | null
-        return stored && (!load || hasEventsAfter(bus, stored)) ? stored : load?.()
-      },
-      save: (snapshot) => bus.saveState?.(storeAs, snapshot),
-    }
+  readState: ReadState<State>,
+): StateStorage<State> {
+  const { initial, storeAs, load, save } = options
+  if (storeAs === undefined && !save) return { load }
+  const reportJsonLoss = jsonLossReporter(bus)
+  reportJsonLoss(initial)
+  if (bus.closed) return { load }
+  const read = () => {
+    const snapshot = readState()
+    if (snapshot) reportJsonLoss(snapshot.data)
+    return snapshot
   }
-  if (!save || !bus.catchUp) return options
+  if (storeAs === undefined) return withSaver(bus, load, guardedSave(bus, save as Save<State>), read)
+
+  const releaseName = takeName(bus, storeAs)
+  try {
+    const storage =
+      'keepState' in bus
+        ? inFile(bus as BusLike & StateKeeper, storeAs, load, read)
+        : inSharedLog(bus as BusLike & RemoteStateKeeper, storeAs, load, read)
+    return {
+      ...storage,
+      close() {
+        releaseName()
+        storage.close?.()
+      },
+    }
+  } catch (error) {
+    releaseName()
+    throw error
+  }
+}
+
+function inFile<State>(
+  bus: BusLike & StateKeeper,
+  name: string,
+  load: Load<State>,
+  read: ReadState<State>,
+): StateStorage<State> {
+  const { stored, store, forget } = bus.keepState(name, () => {
+    const snapshot = read()
+    try {
+      return snapshot && { json: toJson(snapshot.data, MAX_STATE_DEPTH), lastEventId: snapshot.lastEventId }
+    } catch (error) {
+      reportOnce(bus, error)
+      return undefined
+    }
+  })
+  if (!load) return { restored: stored, load, close: forget }
+  // A loaded state may hold more than the events do, so it is preferred to `initial`, and stored at once.
+  return { restored: stored?.data === undefined ? undefined : stored, load, onCaughtUp: store, close: forget }
+}
+
+function inSharedLog<State>(
+  bus: BusLike & RemoteStateKeeper,
+  name: string,
+  load: Load<State>,
+  read: ReadState<State>,
+): StateStorage<State> {
+  const loadStored = async () => {
+    const stored = (await bus.loadState(name)) as PlacedSnapshot<State> | null
+    return stored && (!load || hasEventsAfter(bus, stored)) ? stored : load?.()
+  }
+  return withSaver(bus, loadStored, (snapshot) => bus.saveState(name, snapshot), read)
+}
+
+function withSaver<State>(
+  bus: BusLike,
+  load: Load<State>,
+  save: Save<State>,
+  read: ReadState<State>,
+): StateStorage<State> {
+  const saver = new StateSaver(bus, { read, save })
+  const onChange = () => saver.noteChange()
+  return { load, onCaughtUp: onChange, onChange, close: () => saver.end() }
+}
+
+/** On a shared log, a failover may take back events that are already in the state. Such a state must not be saved. */
+function guardedSave<State>(bus: BusLike & Partial<RemoteStateKeeper>, save: Save<State>): Save<State> {
+  if (!bus.catchUp) return save
   const checkAndSave = async (snapshot: PlacedSnapshot<State>) => {
     await bus.catchUp?.()
     // If events of this state are gone, the bus has noticed that now, and the projection restarts.
     if (snapshot.epoch === bus.epoch) await save(snapshot)
   }
-  return {
-    ...options,
-    save(snapshot) {
-      const saving = checkAndSave(snapshot)
-      bus.stayOpenFor?.(saving)
-      return saving
-    },
+  return (snapshot) => {
+    const saving = checkAndSave(snapshot)
+    bus.stayOpenFor?.(saving)
+    return saving
   }
 }
 
@@ -45,8 +136,7 @@ export function storedOn<State>(
 const namesOf = /* @__PURE__ */ new WeakMap<BusLike, Set<string>>()
 
 /** Two projections under one name would each begin with the state of the other one. The returned function gives the name back. */
-export function takeName(bus: BusLike, name: string | undefined): () => void {
-  if (name === undefined) return () => {}
+function takeName(bus: BusLike, name: string): () => void {
   const names = namesOf.get(bus) ?? new Set()
   if (names.has(name)) {
     throw invalidArgument(
@@ -57,7 +147,7 @@ export function takeName(bus: BusLike, name: string | undefined): () => void {
   return () => void names.delete(name)
 }
 
-/** Whether the state can go on with the events that the bus still has, and those do not begin anew. */
+/** Whether the retained events continue the state. */
 function hasEventsAfter(
   { epoch, earliestAvailableId, inheritedId = 0 }: BusLike,
   state: PlacedSnapshot,
@@ -84,7 +174,7 @@ export function carriedOver<State>(
 }
 
 /** Returns a function that reports the first state that would not survive being stored as JSON. It never throws. */
-export function jsonLossReporter(bus: BusLike): (state: unknown) => void {
+function jsonLossReporter(bus: BusLike): (state: unknown) => void {
   let loss: unknown
   return (state) => {
     if (loss) return
