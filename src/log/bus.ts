@@ -41,10 +41,23 @@ import { LogSubscription } from './subscription.ts'
 import { LogTail } from './tail.ts'
 
 /**
- * Opens a bus on a shared log, and owns the handle from then on: closing the bus closes it, as does a failure to open.
+ * Opens a bus on a shared log, for a backend of your own. The bus owns `log` from then on: closing the bus closes it, as does a
+ * backend failure while opening.
  *
- * Rejects with a `TypeError` or `RangeError` for an invalid argument, with `BackendUnavailableError`
- * (`code: 'backend_unavailable'`) if the backend does not respond within `timeoutMs`, and with any fatal error of the driver.
+ * Rejects with a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid argument, with `BackendUnavailableError`
+ * (`code: 'backend_unavailable'`) if the backend does not respond within `timeoutMs`, with `code: 'invalid_log'` if the driver
+ * breaks its contract, and with any fatal error of the driver.
+ *
+ * @example
+ * ```ts
+ * import { createLogBus, type SharedLog } from 'resumable-bus/log'
+ *
+ * declare function openLog(key: string): SharedLog // your driver
+ *
+ * const room = await createLogBus(openLog('room:42'), { onDiagnostic: console.warn })
+ * await room.publish({ type: 'progress', data: { step: 1 } })
+ * await room.close()
+ * ```
  */
 export async function createLogBus<Events extends EventMap<Events> = AnyEvents>(
   log: SharedLog,
@@ -66,6 +79,11 @@ export async function createLogBus<Events extends EventMap<Events> = AnyEvents>(
   return new LogBus<Events>(checked as never, tail as never)
 }
 
+/**
+ * A bus on a log that several processes share. All of them see the same events under the same IDs, so a client can resume on any.
+ * The API is that of `EventBus`, except that `publish`, `end` and `close` return promises. Open one with `createRedisBus`,
+ * `createPostgresBus` or `createLogBus`, and await `close()` before the process exits.
+ */
 export class LogBus<Events extends EventMap<Events> = AnyEvents> implements RemoteStateKeeper {
   readonly #options: CheckedLogOptions
   readonly #core: BusCore
@@ -98,7 +116,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
   /** Settles when every state was stored that projections have handed over. */
   #saving: Promise<unknown> | undefined
 
-  /** Use `createLogBus`. */
+  /** @internal Use `createLogBus`. */
   constructor(options: never, tail: never)
   constructor(options: CheckedLogOptions, tail: LogTail) {
     const core = new BusCore(options, tail.window.ring)
@@ -140,17 +158,17 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     }
   }
 
-  /** Identifies the log's ID sequence. A cursor of another epoch cannot be resumed. */
+  /** Identifies the log's ID sequence. It changes if the log is deleted or loses events. A cursor of another epoch gets a resync. */
   get epoch(): string {
     return this.#tail.epoch
   }
 
-  /** The last ID that this bus has read. Another process may be ahead. */
+  /** The last ID that this bus has read. Another process may be ahead, especially while nobody reads this bus: see `catchUp`. */
   get lastEventId(): number {
     return this.#tail.head
   }
 
-  /** The oldest ID that the log retains, as far as this bus knows. */
+  /** The oldest ID that the log retains as far as this bus knows, or the next ID if it retains nothing. */
   get earliestAvailableId(): number {
     return this.#tail.window.earliestAvailableId
   }
@@ -160,16 +178,17 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     return this.#tail.window.inheritedId
   }
 
-  /** Subscribers in this process. */
+  /** The number of open subscriptions on this bus. Those of other processes are not counted. */
   get subscriberCount(): number {
     return this.#core.subscribers.size
   }
 
-  /** Whether this bus has read the end of the log, as recorded by any process. */
+  /** Whether this bus is closed, or has read the end of the log as recorded by any process. */
   get ended(): boolean {
     return this.#ended
   }
 
+  /** Whether `close` was called on this bus. Other processes are unaffected. */
   get closed(): boolean {
     return this.#closed
   }
@@ -250,8 +269,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
    * Ends the bus in every process. The end is recorded after this bus's earlier publishes, and each bus sets `ended`
    * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
    *
-   * If the backend does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open.
-   * Idempotent.
+   * If the backend does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open,
+   * though the end may still be recorded. Also rejects with a fatal error of the driver. Idempotent.
    */
   end(): Promise<void> {
     this.#ending ??= this.#end().finally(() => {
@@ -265,7 +284,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
    * Closes the bus in this process only. Queued frames stay readable unless `drain` is false. Replays in progress deliver
    * the events in memory and report the rest as a gap.
    *
-   * Resolves when pending publishes, `end` and projection saves have settled and the connections are released.
+   * Resolves when pending publishes, `end` and projection saves have settled and the connections are released. Never
+   * rejects, but throws a `TypeError` for an invalid option.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const drain = checkCloseOptions(options)
@@ -278,21 +298,21 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     return this.#closing
   }
 
-  /** For `createProjection`. Rejects like `catchUp`. */
+  /** @internal Use `storeAs` of `createProjection`. */
   async loadState(name: string): Promise<PlacedSnapshot | null> {
     const log = this.#stateStore()
     const state = await this.#tail.backend.confirm('loadState', () => log.loadState(name))
     return state ? { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch } : null
   }
 
-  /** For `createProjection`. `close` waits for it. Rejects like `catchUp`, or if the state is not JSON-serializable. */
+  /** @internal Use `storeAs` of `createProjection`. */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void> {
     const saving = this.#saveState(name, snapshot)
     this.stayOpenFor(saving)
     return saving
   }
 
-  /** For `createProjection`. `close` waits until a state is saved, but no longer than `timeoutMs` from now. */
+  /** @internal Use `save` of `createProjection`, for which this makes `close` wait up to `timeoutMs`. */
   stayOpenFor(saving: Promise<void>): void {
     const over = new Promise<void>((resolve) => {
       saving.finally(after(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
@@ -301,7 +321,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     this.#saving = Promise.all([this.#saving, over]).then(() => {})
   }
 
-  /** Statistics for this process. `published` counts local publishes only. */
+  /** Returns the statistics of this bus, without a request. `published` counts its own publishes, and `ringBytes` the events in memory. */
   stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {
@@ -315,7 +335,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     }
   }
 
-  /** `close({ drain: false })`. */
+  /** Calls `close({ drain: false })` at the end of an `await using` block, so queued frames are discarded. */
   async [asyncDispose](): Promise<void> {
     await this.close({ drain: false })
   }

@@ -4,11 +4,13 @@ import { createError } from '../util/errors.ts'
 
 /**
  * The backend did not confirm an operation in time. It may still succeed: if the backend stores an in-flight publish, every
- * subscriber receives it. `cause` is the driver's last error, if any.
+ * subscriber receives it, so retry only if duplicates are harmless. `cause` is the driver's last error, if any.
  */
 export class BackendUnavailableError extends Error implements CodedError {
+  /** Check this instead of using `instanceof`, since the ESM and CommonJS builds have separate classes. */
   readonly code = 'backend_unavailable'
 
+  /** @internal The bus creates these errors. Check `code` to recognize one. */
   constructor(what: string, timeoutMs: number, cause?: unknown) {
     const reason = (cause as Error | undefined)?.message
     super(

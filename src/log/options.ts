@@ -4,23 +4,33 @@ import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '.
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 
-/** Something that happened on a bus, or to its connection to the backend. */
+/** What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` once per outage. */
 export type LogDiagnostic = Diagnostic | BackendDiagnostic
 
+/**
+ * The options of `createLogBus`, which the Redis and PostgreSQL buses also take. The limits are those of `EventBus`: use the same
+ * ring limits in every process. Subscriber limits apply per process. `epoch` and `startAfterId` come from the log.
+ */
 export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
-  /** See `EventBus`. Also called when the backend becomes unavailable or recovers. */
+  /**
+   * Receives the diagnostics of `EventBus`, `backend_unavailable` once per outage or refusal, and `backend_available` after it.
+   * Exceptions are ignored.
+   */
   onDiagnostic?: BackendDiagnosticCallback | undefined
-  /** How long opening, `publish`, `end` and `catchUp` wait for the backend. Default: 10,000 ms; 0 and `Infinity`: forever. */
+  /**
+   * Milliseconds that opening, `publish`, `end` and `catchUp` wait for the backend before they reject with
+   * `code: 'backend_unavailable'`. Default: 10000. 0 means no timeout, like `Infinity`.
+   */
   timeoutMs?: number | undefined
   /**
-   * Maximum size of one event, in UTF-8 bytes of JSON. Default: 16 MiB. A large event delays every bus that shares its
-   * connection.
+   * Maximum size of one event, in UTF-8 bytes of JSON. Default: 16 MiB. Above it, `publish` rejects with `code: 'event_too_large'`.
+   * A large event delays every bus that shares its connection.
    */
   maxEventBytes?: number | undefined
   /**
-   * Period of the safety check, a request that finds changes whose notification was lost. It runs only while the bus has a
-   * subscriber or a projection. Default: 1,000 ms; at least 100. With `Infinity` there is none, and such a change is found with
-   * the next event, resume or `catchUp`.
+   * Milliseconds between safety checks, the requests that find changes whose notification was lost. They run only while the bus has
+   * a subscriber or a projection. Default: 1000. Values below 100, including 0, are refused. `Infinity` disables the check, and such a
+   * change is then found with the next event, resume or `catchUp`.
    */
   checkIntervalMs?: number | undefined
 }

@@ -1,7 +1,8 @@
 /* The contract between `createLogBus` and a backend's driver. */
 
-/** A stored event. */
+/** A stored event, as a driver returns it from `read` and passes it to `onEntries`. */
 export interface LogEntry {
+  /** The ID that `append` assigned: consecutive from 1, and a number, not a string or `bigint`. */
   readonly id: number
   /** The log's epoch when the event was appended. */
   readonly epoch: string
@@ -11,16 +12,17 @@ export interface LogEntry {
   readonly dedupKey: string
 }
 
-/** How far a bus has read. */
+/** How far a bus has read. A driver compares it with the log to detect lost events. */
 export interface LogPosition {
   /** Empty before the first `sync`. */
   readonly epoch: string
+  /** The ID of the last event that the bus has read, or 0. */
   readonly lastId: number
   /** The `dedupKey` of that event; empty if unknown. */
   readonly dedupKey: string
 }
 
-/** The state of a log at one moment. */
+/** The state of a log at one moment, as `sync` returns it. Invalid IDs or an invalid epoch fail with `code: 'invalid_log'`. */
 export interface LogBounds {
   /** Must match `[A-Za-z0-9_-]{1,64}`. */
   readonly epoch: string
@@ -30,6 +32,7 @@ export interface LogBounds {
   readonly firstId: number
   /** The last ID assigned, even if that entry was trimmed; 0 for a new log. */
   readonly lastId: number
+  /** Whether `end` was called for the log, by any process. */
   readonly ended: boolean
   /**
    * The oldest ID such that the entries from there on fit into `maxBytes`. An entry counts as the UTF-8 bytes of its JSON with
@@ -40,7 +43,7 @@ export interface LogBounds {
   readonly lastDedupKey?: string | undefined
 }
 
-/** Events to append together. */
+/** Events that `append` stores atomically. A batch may arrive more than once, and must be stored at most once. */
 export interface LogBatch {
   /** Append only if the log still has this epoch. */
   readonly epoch: string
@@ -60,8 +63,11 @@ export interface LogBatch {
 
 /** The state of a projection, and the last event in it. */
 export interface LogState {
+  /** The state as JSON text. Return it unchanged. */
   readonly json: string
+  /** The epoch of `lastEventId`. */
   readonly epoch: string
+  /** The ID of the last event in the state, or 0. */
   readonly lastEventId: number
 }
 
@@ -72,7 +78,7 @@ export interface LogState {
 export interface LogFollower {
   /** These entries were appended. Saves a `sync` and a `read` if they are the next ones. */
   onEntries(entries: readonly LogEntry[]): void
-  /** The log may have changed. */
+  /** Call it when the log may have changed in any way, such as its end. The bus then calls `sync`. */
   onChange(): void
   /** A bus on this log, perhaps this one, passed the message to `broadcast`. */
   onBroadcast(message: string): void
@@ -83,6 +89,8 @@ export interface LogFollower {
 }
 
 /**
+ * What a bus does about an error of its driver.
+ *
  * - `'fatal'`: retrying will not help. The caller gets the error immediately, so it should have a `code`.
  * - `'rejected'`: the backend did not apply the request. It is retried.
  * - `'unknown'`: the request may have been applied. It is retried with the same `dedupKey`.
@@ -134,7 +142,7 @@ export interface SharedLog {
    * and without storing it. Without this method, ephemeral events stay in their process.
    */
   broadcast?(message: string): Promise<void>
-  /** Default: every error is `'unknown'`. */
+  /** Decides whether a request that failed with this error is retried. Without this method, every error is `'unknown'`. */
   classify?(error: unknown): LogErrorKind
   /** For `storeAs`. Returns the state saved under this name, whatever its epoch, or null. */
   loadState?(name: string): Promise<LogState | null>

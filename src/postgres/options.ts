@@ -8,6 +8,7 @@ import { outOfRange } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkPool, type PostgresPool } from './pool.ts'
 
+/** The options of `createPostgresBus`: where the log is and when it expires, and all options of `createLogBus`. */
 export interface PostgresBusOptions extends LogBusOptions {
   /**
    * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
@@ -20,15 +21,16 @@ export interface PostgresBusOptions extends LogBusOptions {
    */
   listenPool?: PostgresPool | undefined
   /**
-   * Appended to `prefix`. Buses with the same key share events across all processes. At most 1,024 bytes of valid Unicode
-   * without NUL, including the prefix.
+   * Identifies the log, appended to `prefix`. Buses with the same key share events across all processes. It must not be empty, and may
+   * have 1,024 bytes of valid Unicode without NUL, including the prefix. Otherwise opening rejects with `code: 'invalid_key'`.
    */
   key: string
-  /** A prefix for every key. SQL functions take the key with its prefix. Default: none. */
+  /** Goes before `key`. SQL functions take the key with its prefix. Default: none. */
   prefix?: string | undefined
   /**
-   * Milliseconds until the log is deleted after its last bus closes and its last event; at least 3,000. Default: 0 (never). An
-   * open bus renews it three times per period, even while it is idle, so a short one costs writes for every open bus.
+   * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Other values
+   * below 3000 are raised to 3000. An open bus renews it three times per period, even while it is idle, so a short one costs writes
+   * for every open bus.
    */
   ttlMs?: number | undefined
 }

@@ -7,9 +7,11 @@ import { identityOfSettings } from '../log/settings-identity.ts'
 import { captureContext } from '../util/async-context.ts'
 import { wrongType } from '../util/check.ts'
 
-/** A `Pool` of `pg`. */
+/** A `Pool` of `pg` 8.7 or later. The type names just enough of it to exclude a `Client`; an object that only has these members is refused. */
 export interface PostgresPool {
+  /** The number of the pool's own clients. The connections of the buses are not among them. */
   readonly totalCount: number
+  /** Checks out a client. The bus never calls it: it opens its own connections with the settings of the pool. */
   connect(): unknown
 }
 

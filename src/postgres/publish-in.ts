@@ -5,8 +5,12 @@ import { createError } from '../util/errors.ts'
 import { explain } from './errors.ts'
 import type { CheckedPostgresOptions } from './options.ts'
 
-/** A client of `pg`, or a transaction of TypeORM or pg-promise. */
+/**
+ * A client of `pg`, an `EntityManager` or `QueryRunner` of TypeORM, or a transaction of pg-promise. With other libraries, call
+ * `resumable_bus.publish` in SQL.
+ */
 export interface PostgresClient {
+  /** Runs one statement with `$1` parameters, in the open transaction. May also resolve with the array of rows. */
   query(text: string, values: string[]): PromiseLike<{ rows: unknown[] }>
 }
 

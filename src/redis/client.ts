@@ -4,41 +4,56 @@ import { wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 
 interface Duplicable {
+  /** The settings of the client. Buses whose clients have equal settings share their connections. */
   readonly options?: object | undefined
+  /** Returns an unconnected copy. The bus opens its own connections with it. */
   duplicate(overrides?: object): RedisClient
+  /** Opens the connection. The bus calls it only on its own copies. */
   connect(): Promise<unknown>
+  /** Adds a listener, as for connection errors. */
   // biome-ignore lint/suspicious/noExplicitAny: each event has arguments of its own.
   on(event: string, listener: (...args: any[]) => void): unknown
 }
 
 /** From `createClient` of `redis`. */
 export interface NodeRedisClient extends Duplicable {
+  /** Closes a client of `redis`. The bus never closes the one that you passed. */
   destroy(): void
+  /** Sends a raw command with `redis`. */
   sendCommand(args: readonly string[], options?: object): Promise<unknown>
 }
 
 /** From `new Redis` of `ioredis`, with or without `sentinels`. */
 export interface IoRedisClient extends Duplicable {
+  /** Closes a client of `ioredis`. The bus never closes the one that you passed. */
   disconnect(): void
+  /** Sends a raw command with `ioredis`. */
   call(command: string, args: string[]): Promise<unknown>
 }
 
 /** From `createCluster` of `redis`. */
 export interface NodeRedisCluster extends Duplicable {
+  /** Closes a cluster client of `redis`. The bus never closes the one that you passed. */
   destroy(): void
+  /** Picks a node of a `redis` cluster client, from which the bus learns the layout. */
   getRandomNode(): unknown
+  /** Returns the connection to one node. It distinguishes a cluster client of `redis`. */
   nodeClient(node: never): unknown
 }
 
 /** From `createSentinel` of `redis`. */
 export interface NodeRedisSentinel extends Duplicable {
+  /** Closes a sentinel client of `redis`. The bus never closes the one that you passed. */
   destroy(): unknown
+  /** Returns the current primary. It distinguishes a sentinel client of `redis`. */
   getMasterNode(): unknown
 }
 
 /** From `new Cluster` of `ioredis`. */
 export interface IoRedisCluster extends Duplicable {
+  /** Closes a cluster client of `ioredis`. The bus never closes the one that you passed. */
   disconnect(): void
+  /** Returns the connections to the primaries. It distinguishes a cluster client of `ioredis`. */
   nodes(role: 'master'): unknown[]
 }
 

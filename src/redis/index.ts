@@ -14,18 +14,37 @@ export { BackendUnavailableError } from '../log/errors.ts'
 export type { RedisClient } from './client.ts'
 export type { RedisBusOptions } from './options.ts'
 
+/**
+ * A bus on a Redis stream, shared by all processes that open the same key. The API is that of `EventBus`, except that `publish`,
+ * `end` and `close` return promises.
+ */
 export type RedisBus<Events extends EventMap<Events> = AnyEvents> = LogBus<Events>
 
-/** Something that happened on a bus, or to its connection to Redis. */
+/**
+ * What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` once per outage.
+ * The warnings `pubsub_unavailable` and `database_unknown` arrive as the `error` of a `callback_error`.
+ */
 export type RedisDiagnostic = LogDiagnostic
 
 /**
- * Opens the bus for a key, creating its Redis stream if needed. All buses in a process share two connections per
- * server, duplicated from `client`.
+ * Opens the bus for a key, creating its Redis stream if needed. Requires Redis 7 or later, or Valkey. All buses in a process share two
+ * connections per server, duplicated from `client`. Await `close()` before the process exits, or pending events are lost.
  *
- * Rejects with a `TypeError` or `RangeError` for an invalid option, and with `BackendUnavailableError`
+ * Rejects with a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and with `BackendUnavailableError`
  * (`code: 'backend_unavailable'`) if Redis does not respond within `timeoutMs`. Rejects without waiting with the codes
  * `invalid_key`, `key_conflict`, `permission_denied` and `backend_unsupported`. A failed call holds no connection.
+ *
+ * @example
+ * ```ts
+ * import { createClient } from 'redis'
+ * import { serveSse } from 'resumable-bus/node'
+ * import { createRedisBus } from 'resumable-bus/redis'
+ *
+ * const client = createClient({ url: process.env.REDIS_URL }) // need not be connected
+ * const room = await createRedisBus({ client, key: 'room:42', onDiagnostic: console.warn })
+ * server.on('request', (req, res) => serveSse(room, req, res))
+ * await room.publish({ type: 'progress', data: { step: 1 } })
+ * ```
  */
 export async function createRedisBus<Events extends EventMap<Events> = AnyEvents>(
   options: RedisBusOptions,

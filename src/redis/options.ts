@@ -8,6 +8,7 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 import { isReservedKey } from './states.ts'
 
+/** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
 export interface RedisBusOptions extends LogBusOptions {
   /**
    * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
@@ -16,15 +17,16 @@ export interface RedisBusOptions extends LogBusOptions {
    */
   client: RedisClient
   /**
-   * The stream key, appended to the client's `keyPrefix` and to `prefix`. Buses with the same key share events across
-   * all processes. At most 65,536 characters of valid Unicode.
+   * The stream key, appended to the client's `keyPrefix` and to `prefix`. Buses with the same key share events across all processes.
+   * It must not be empty or end in `:states{…}`, and may have 65,536 characters of valid Unicode, including the prefixes. Otherwise
+   * opening rejects with `code: 'invalid_key'`.
    */
   key: string
-  /** A prefix for every key. Default: none. */
+  /** Goes before `key`, and after the client's `keyPrefix`. Default: none. */
   prefix?: string | undefined
   /**
-   * Milliseconds until the stream expires after its last bus closes; at least 3,000. Default: 0 (never). An open bus renews it
-   * three times per period, even without readers, so a short one costs commands for every open bus.
+   * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Other values below 3000 are raised
+   * to 3000. An open bus renews it three times per period, even without readers, so a short one costs commands for every open bus.
    */
   ttlMs?: number | undefined
 }

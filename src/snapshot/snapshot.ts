@@ -1,11 +1,16 @@
-/* A state together with the last event in it: what a client needs to go on from there. */
+/* A state together with the last event in it: what a client needs to resume from there. */
 
 import { cursorText, readCursor } from '../protocol/cursor.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
 
+/**
+ * A state with the cursor of its last event. Read both in one step, such as one transaction: otherwise events are applied twice or
+ * skipped.
+ */
 export interface Snapshot<State = unknown> {
+  /** The state, as a JSON value. It must not be `undefined`. */
   readonly data: State
-  /** The ID of the last event that is in `data`, or 0. */
+  /** The ID of the last event that is in `data`, or 0 if there is none. */
   readonly lastEventId: number
   /** The epoch of that ID. Default: the bus's epoch when the snapshot was requested. */
   readonly epoch?: string | undefined
@@ -13,16 +18,26 @@ export interface Snapshot<State = unknown> {
 
 /** A snapshot whose epoch is known. */
 export interface PlacedSnapshot<State = unknown> extends Snapshot<State> {
+  /** The epoch of `lastEventId`. Store it with the state, so that a replaced log is detected. */
   readonly epoch: string
 }
 
 /** A state that follows a bus, as `createProjection` of `./state` returns it. */
 export interface ProjectedState<State = unknown> {
+  /**
+   * The state after event `lastEventId`. Do not mutate it. It is `initial` or an outdated state until `ready` resolves, and
+   * includes each event by the time `publish` returns (or resolves, on a shared log).
+   */
   readonly value: State
-  /** The ID of the last event that is in `value`. */
+  /** The ID of the last event that is in `value`, or 0 if there is none. */
   readonly lastEventId: number
+  /** The epoch of `lastEventId`. It changes if the bus's log is replaced or loses events. */
   readonly epoch: string
-  /** Resolves when `value` is usable, or rejects with the cause of the failure. */
+  /**
+   * Resolves when `value` has caught up with the bus. Rejects with the error of `load`, `reduce` or the backend, or with
+   * `code: 'snapshot_too_old'`, `'snapshot_timed_out'`, `'no_state'` or `'closed'`. It is replaced after a failure or a gap, so read
+   * it again each time. Never causes an unhandled rejection.
+   */
   readonly ready: Promise<void>
 }
 

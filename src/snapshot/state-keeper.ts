@@ -1,13 +1,13 @@
 import type { BusEvent } from '../core/event.ts'
 import type { PlacedSnapshot } from './snapshot.ts'
 
-/** A bus that keeps states of projections with its events, as that of `./sqlite`. */
+/** A bus that stores projection states synchronously, and decides when: the SQLite bus. */
 export interface StateKeeper {
-  /** The last event that the log has kept of an earlier epoch. 0 for the epoch of another log. */
+  /** The last event that the log retains of an earlier epoch. 0 for the epoch of another log. */
   inheritedFrom(epoch: string): number
   /**
-   * Returns the state that was stored under that name, or undefined if events after it are gone. Until `forget` is called,
-   * `read` is asked for the current one, as often as it must be stored. `store` and `forget` have it stored now.
+   * Returns the state stored under this name, or undefined if events after it are gone. Until `forget` is called, the bus calls
+   * `read` whenever it must store the current one. `store` and `forget` store it immediately.
    */
   keepState(
     name: string,
@@ -25,11 +25,11 @@ export interface StoredState {
   /** Undefined if nothing was stored yet. */
   readonly data: unknown
   readonly lastEventId: number
-  /** All that came after it. */
+  /** All events after `lastEventId`. */
   readonly events: readonly BusEvent[]
 }
 
-/** A bus that stores projection states on its server, such as the Redis bus. */
+/** A bus that stores projection states on its server, when asked to: a bus on a shared log. */
 export interface RemoteStateKeeper {
   /** Returns the latest state stored under this name by any node, or null. */
   loadState(name: string): Promise<PlacedSnapshot | null>

@@ -18,11 +18,15 @@ import { EventFile } from './event-file.ts'
 import type { CheckedSqliteOptions } from './options.ts'
 import type { LogReader, OpenLog } from './write-queue.ts'
 
+/**
+ * An `EventBus` whose epoch, IDs, retained events and end are stored in SQLite, so that clients resume after a restart. An event
+ * reaches subscribers only once it is stored. Open one with `createSqliteBus`.
+ */
 export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
   extends EventBus<Events>
   implements StateKeeper
 {
-  /** The last event that the file had when it was opened. If the machine had crashed, the events up to here are of an earlier epoch. */
+  /** The last ID in the file when this bus was opened. After a machine crash, the events up to it belong to an earlier epoch. */
   readonly inheritedId: number
   readonly #file: EventFile
   /** The log of the key, which other buses of this process may have open, too. */
@@ -36,7 +40,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
   readonly #reader: LogReader
   readonly #ttlMs: number
 
-  /** For `createSqliteBus`. Throws `SqliteBusError`, and then holds nothing. */
+  /** @internal Use `createSqliteBus`. */
   constructor({ source, key, ttlMs, durability, bus }: CheckedSqliteOptions) {
     const file = EventFile.open(source, durability)
     const { log, events } = file.openLog(key, ttlMs)
@@ -76,13 +80,13 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     if (log.hasEnded) super.end()
   }
 
-  /** The ID of the last event. What was published in this turn of the event loop is stored and delivered first. */
+  /** The ID of the last stored event, or 0. Reading it first stores and delivers the events published in this event loop turn. */
   override get lastEventId(): number {
     this.#file.queue.settle()
     return super.lastEventId
   }
 
-  /** The oldest retained ID, or the next ID if nothing is retained. */
+  /** The oldest retained ID, or the next ID if nothing is retained. Reading it commits pending events, like `lastEventId`. */
   override get earliestAvailableId(): number {
     this.#file.queue.settle()
     return super.earliestAvailableId
@@ -115,7 +119,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     return event as EventOf<Events>
   }
 
-  /** Like `EventBus.publishEphemeral`, and reaches every bus with this key. */
+  /** Like `EventBus.publishEphemeral`, and reaches the subscribers of every bus with this key. Nothing is stored. */
   override publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
     const event = super.publishEphemeral(input)
     if (!event) return undefined
@@ -132,14 +136,17 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     else this.#core.reject({ ...rejection('not_stored', type), error })
   }
 
-  /** Like `EventBus.end`, but applies to every bus with this key and persists across restarts. */
+  /**
+   * Like `EventBus.end`, but applies to every bus with this key and persists across restarts. `ended` is set once pending events and
+   * the end are stored, which a failing file or an open transaction on `database` delays. Later publishes return undefined.
+   */
   override end(): void {
     if (!this.#isOver) this.#file.queue.end(this.#log)
   }
 
   /**
-   * Flushes pending events, then closes like `EventBus.close`. Events stay in the file, which is closed with its last
-   * bus.
+   * Stores pending events, then closes like `EventBus.close`. Other buses with this key stay open, and events stay in the file,
+   * which is closed with its last bus. Pending events that the file still refuses then are lost.
    */
   override close(options: CloseOptions = {}): void {
     checkCloseOptions(options)
@@ -153,12 +160,12 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     return this.ended || this.#log.hasEnded
   }
 
-  /** For `createProjection`. */
+  /** @internal Use `createProjection`, which calls this to continue a state of an earlier epoch. */
   inheritedFrom(epoch: string): number {
     return this.#log.earlierEpochs?.get(epoch) ?? 0
   }
 
-  /** For `createProjection`. Throws `SqliteBusError` if the file cannot be read. */
+  /** @internal Use `storeAs` of `createProjection`. */
   keepState(name: string, read: () => StateText | undefined): ReturnType<StateKeeper['keepState']> {
     const log = this.#log
     const state = { name, read, storedId: undefined }

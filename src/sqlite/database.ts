@@ -6,25 +6,31 @@ import { resolve } from 'node:path'
 import { wrongType } from '../util/check.ts'
 import { SqliteBusError } from './errors.ts'
 
+/** The part of a prepared statement that the bus uses. Parameters are positional. */
 export interface SqliteStatement {
+  /** Executes the statement synchronously. The result is ignored. */
   // biome-ignore lint/suspicious/noExplicitAny: each library has types of its own for what can be bound.
   run(...values: any[]): unknown
+  /** Executes the statement synchronously, and returns its rows as objects, with integers as numbers. */
   // biome-ignore lint/suspicious/noExplicitAny: as above.
   all(...values: any[]): unknown[]
-  /** Of `bun:sqlite`, where a database stays open until its statements are finalized. */
+  /** Releases the statement. `bun:sqlite` leaves a database open until its statements are finalized. */
   finalize?(): void
 }
 
-/** An open database of `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite`. */
+/** An open database of `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite`, reduced to what the bus uses. */
 export interface SqliteDatabase {
+  /** Executes one or more statements synchronously. The result is ignored. */
   exec(sql: string): unknown
+  /** Compiles one statement, which the bus reuses while the file is open. */
   prepare(sql: string): SqliteStatement
+  /** Closes the connection. The bus never calls it on a `database` that you passed. */
   close(): unknown
-  /** Of `better-sqlite3` and `libsql`. */
+  /** False once the connection is closed, in `better-sqlite3` and `libsql`. */
   readonly open?: boolean
-  /** A transaction is open: of `better-sqlite3`, `libsql` and `bun:sqlite`. */
+  /** Whether a transaction is open, in `better-sqlite3`, `libsql` and `bun:sqlite`. Events then wait for its end. */
   readonly inTransaction?: boolean
-  /** The same, of `node:sqlite`. */
+  /** Whether a transaction is open, in `node:sqlite`. */
   readonly isTransaction?: boolean
 }
 

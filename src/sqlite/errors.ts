@@ -1,25 +1,34 @@
 import type { CodedError } from '../util/errors.ts'
 
-/** Why the database could not be opened or written to. */
+/**
+ * Why the database could not be opened or written to.
+ *
+ * - `'file_in_use'`: another process or connection has it open, or `database` has an open transaction or iterator.
+ * - `'file_full'`: the disk is full, or a quota was reached.
+ * - `'file_read_only'`: this process may not write to it.
+ * - `'file_damaged'`: it is not a SQLite database, or its events are unreadable.
+ * - `'file_too_new'`: a later version of this package wrote it.
+ * - `'file_unavailable'`: any other failure, such as a missing directory. See `cause`.
+ * - `'sqlite_missing'`: the runtime has no built-in SQLite. Pass `database`.
+ */
 export type SqliteBusErrorCode =
-  /** Another process has it, or another connection of this one. */
   | 'file_in_use'
-  /** It cannot grow: the disk is full, or a quota was reached. */
   | 'file_full'
   | 'file_read_only'
-  /** It is no SQLite file, or its content does not hold together. */
   | 'file_damaged'
-  /** A later version of this package has written it. */
   | 'file_too_new'
-  /** It cannot be opened, read or written for another reason: see `cause`. */
   | 'file_unavailable'
-  /** This runtime has no SQLite that can be loaded: pass `database`. */
   | 'sqlite_missing'
 
-/** The database cannot be used. `cause` is the SQLite error, if any. */
+/**
+ * The database cannot be used. `createSqliteBus` throws it; once a bus is open, it is the `error` of the diagnostics
+ * `event_rejected` and `backend_unavailable`. `cause` is the error of the SQLite library, if any.
+ */
 export class SqliteBusError extends Error implements CodedError {
+  /** What went wrong. Check it instead of using `instanceof`, since the ESM and CommonJS builds have separate classes. */
   readonly code: SqliteBusErrorCode
 
+  /** @internal The bus creates these errors. Check `code` to recognize one. */
   constructor(code: SqliteBusErrorCode, message: string, cause?: unknown) {
     super(message, cause === undefined ? undefined : { cause })
     this.name = 'SqliteBusError'

@@ -1,7 +1,4 @@
-/*
- * The bus of `resumable-bus`, with its events in an SQLite file: a restart of the process loses none, and its clients go on as
- * if there had been none. For one process; several share a bus of `resumable-bus/redis`.
- */
+/* A bus whose events are stored in a SQLite file, for one process. Clients resume across restarts. */
 
 import type { AnyEvents, EventMap } from '../core/event.ts'
 import { SqliteBus } from './bus.ts'
@@ -14,14 +11,24 @@ export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
 
 /**
  * Opens the bus for a key and restores its epoch, IDs and events. All buses in a process share one connection per file,
- * and buses with the same key share events.
+ * and buses with the same key share events. Only one process can have the file open.
  *
  * As on `EventBus`, `publish` returns the event and its ID synchronously. Subscribers receive it once it is stored, at
  * the end of the current event loop turn. If the write fails, `publish` returns undefined and reports `event_rejected`
  * with the reason `not_stored` and the error. Data must be JSON-serializable and is restored from JSON after a restart.
  *
- * Throws a `TypeError` or `RangeError` for an invalid option, and `SqliteBusError` if the file cannot be used
- * (`code: 'file_in_use'` if another process has it open). A failed call holds no resources.
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and `SqliteBusError` if the file cannot
+ * be used (`code: 'file_in_use'` if another process has it open). A failed call holds no resources.
+ *
+ * @example
+ * ```ts
+ * import { serveSse } from 'resumable-bus/node'
+ * import { createSqliteBus } from 'resumable-bus/sqlite'
+ *
+ * const room = createSqliteBus({ file: 'events.db', key: 'room:42', onDiagnostic: console.warn })
+ * server.on('request', (req, res) => serveSse(room, req, res))
+ * room.publish({ type: 'progress', data: { step: 1 } })
+ * ```
  */
 export function createSqliteBus<Events extends EventMap<Events> = AnyEvents>(
   options: SqliteBusOptions,

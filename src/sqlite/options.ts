@@ -8,27 +8,38 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkDatabase, type SqliteDatabase } from './database.ts'
 import type { Durability } from './event-file.ts'
 
-/** Something that happened on a bus, or to its file. */
+/** What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` for failed commits. */
 export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
 
+/**
+ * The options of `createSqliteBus`. Pass either `file` or `database`. The limits are those of `EventBus`, and `ringSize` and
+ * `maxRingBytes` also apply on disk. `epoch` and `startAfterId` come from the file.
+ */
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
-  /** See `EventBus`. Also called when writing published events fails or recovers. */
+  /**
+   * Receives the diagnostics of `EventBus`, `backend_unavailable` when a commit fails after `publish` has returned, and
+   * `backend_available` when a retry succeeds. Exceptions are ignored.
+   */
   onDiagnostic?: BackendDiagnosticCallback | undefined
-  /** Path to the database file, which is created if needed. Opened with `node:sqlite` or `bun:sqlite`. */
+  /**
+   * Path (not a URL) of the database file, which is created if its directory exists. Opened with `node:sqlite` or `bun:sqlite`, so it
+   * requires Node 22.13 or later, Deno or Bun; otherwise opening throws with `code: 'sqlite_missing'`.
+   */
   file?: string | undefined
   /**
-   * Alternative to `file`: an open `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite` database. Close it
-   * yourself after closing its last bus.
+   * Alternative to `file`: an open `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite` database. It is locked against other
+   * connections while a bus is open. Close it yourself after closing its last bus.
    */
   database?: SqliteDatabase | undefined
-  /** The name of the bus in the file. Buses with the same key are one bus. */
+  /** Identifies the bus within the file: a non-empty string of valid Unicode. Buses with the same key share events. */
   key: string
-  /** Milliseconds until a key's events expire after its last bus closes. Default: 0 (never). */
+  /** Milliseconds after a key's last bus closes until its events and stored states are deleted. Default: 0, which means never. */
   ttlMs?: number | undefined
   /**
-   * `'process'` (default): events survive a process crash. After a machine crash, the latest events may be lost and the
-   * epoch changes. `'machine'`: events survive both, but every transaction waits for the disk, for all buses in the
-   * file.
+   * What committed events survive. Default: `'process'`.
+   *
+   * - `'process'`: a process crash. After a machine crash, the latest events may be lost and the epoch changes.
+   * - `'machine'`: both, but every transaction waits for the disk, for all buses in the file.
    */
   durability?: Durability | undefined
 }

@@ -5,27 +5,31 @@ import { checkName } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 
+/** The options of `createProjection`. `initial` and `reduce` can be shared with `createStore`. */
 export interface ProjectionOptions<State, Event = BusEvent> {
-  /** The state before the first event. It is deeply frozen. */
+  /** The state before the first event: a JSON value, not `undefined`. It is deeply frozen. */
   initial: State
   /**
-   * Returns the next state without mutating the current one. Receives events as clients do, after a JSON round trip.
+   * Returns the next state without mutating the current one. Receives events as clients do, after a JSON round trip. If it throws, or
+   * returns `undefined` or a promise (`code: 'no_state'`), the projection stops for good at the previous state.
    */
   reduce: (state: State, event: Event) => State
   /**
-   * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and
-   * whenever the bus loses events. Retried after a delay if it fails or takes longer than a minute.
+   * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and whenever the bus
+   * loses events. If it fails, takes longer than a minute, or returns a state older than the retained events, `ready` rejects and it
+   * is retried after 1 to 30 seconds.
    */
   load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**
-   * Persists the state for `load`. Called one second after an event with the latest state, and on close if there are
-   * unsaved changes. Calls never overlap, and failures are retried. Requires `load`.
+   * Persists the state for `load`; store all three fields. Called one second after an event with the latest state (less often if
+   * it blocks the event loop), and on close if there are unsaved changes. Calls never overlap. A failure is reported as
+   * `callback_error` and retried, except on close. Requires `load`, and cannot be combined with `storeAs`.
    */
   save?: ((snapshot: PlacedSnapshot<State>) => unknown) | undefined
   /**
-   * Persists the state under this name on a persistent bus, so that it survives restarts. The name must be unique
-   * per bus; change it when the behavior of `reduce` changes. `load` is then called only if the stored state is missing
-   * or too old.
+   * Stores the state under this name in the bus's backend, so that it survives restarts. Requires a SQLite, PostgreSQL or Redis
+   * bus, or a `SharedLog` that stores states. No other open projection of the bus may have the name; change it when the behavior of
+   * `reduce` changes. `load` is then called only if the stored state is missing or too old.
    */
   storeAs?: string | undefined
 }

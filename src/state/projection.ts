@@ -40,9 +40,12 @@ import { carriedOver, inheritedFrom, openStorage, type StateStorage } from './st
 const MIN_RETRY_MS = 1000
 const MAX_RETRY_MS = 30_000
 
-/** State derived from a bus. `value` and `lastEventId` are always consistent with each other. */
+/** State derived from a bus, as `createProjection` returns it. `value` and `lastEventId` are always consistent with each other. */
 export interface Projection<State> extends ProjectedState<State> {
-  /** Stops applying events and keeps the current state. */
+  /**
+   * Stops applying events, stores unsaved changes and releases the `storeAs` name. `value` stays readable, and a pending `ready`
+   * rejects with `code: 'closed'`. Closing the bus does the same. Idempotent.
+   */
   close(): void
 }
 
@@ -50,15 +53,29 @@ export interface Projection<State> extends ProjectedState<State> {
  * Derives state from a bus. Pass the result to `serveSse` or `sseResponse` as `snapshot`. Create one per bus, not per
  * request.
  *
- * Starts from the retained events. If the earliest events were dropped, as eventually happens with Redis and SQLite, it
+ * Starts from the retained events. If the earliest events were dropped, as eventually happens on a persistent bus, it
  * requires `storeAs` or `load`. Otherwise `ready` rejects with `code: 'snapshot_too_old'` and clients receive
- * `stream_error`. If `reduce` throws or returns no state, `value` keeps its previous state and `ready` rejects with the
- * error. Each failure is reported to the bus as `callback_error`.
+ * `stream_error`. If `reduce` throws or returns no state, the projection stops at the previous state and `ready` rejects with the
+ * error. Each failure is reported to the bus's `onDiagnostic` as `callback_error`.
  *
  * A projection lives as long as its bus. It does not count as a subscriber on an `EventBus` or keep a bus in a
  * `BusRegistry`.
  *
- * Throws a `TypeError` for an invalid option.
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and `SqliteBusError` if a state stored
+ * in SQLite cannot be read.
+ *
+ * @example
+ * ```ts
+ * import type { BusEvent } from 'resumable-bus'
+ * import { serveSse } from 'resumable-bus/node'
+ * import { createProjection } from 'resumable-bus/state'
+ *
+ * const total = createProjection(bus, {
+ *   initial: 0,
+ *   reduce: (sum, event: BusEvent<'paid', number>) => (event.type === 'paid' ? sum + event.data : sum),
+ * })
+ * server.on('request', (req, res) => serveSse(bus, req, res, { snapshot: total }))
+ * ```
  */
 export function createProjection<State, Event = BusEvent>(
   bus: BusLike,

@@ -28,17 +28,28 @@ import { freezeState } from './freeze.ts'
 import { nextState, type Reducer } from './next-state.ts'
 import { type StateHandler, StateReader } from './state-reader.ts'
 
+/**
+ * - `'connecting'`: the store has not been live yet. The state is `initial`, or a snapshot that lacks later events.
+ * - `'live'`: the state is current, and events are applied as they arrive.
+ * - `'reconnecting'`: the state is stale until the missing events or a new snapshot arrive.
+ * - `'closed'`: the state is final. `error` is set if the store failed.
+ */
 export type StoreStatus = 'connecting' | 'live' | 'reconnecting' | 'closed'
 
+/** The options of `createStore`: the reducer that the server also uses, and all options of `connectBus`. */
 export interface StoreOptions<State, Event = BusEvent> extends ConnectBusOptions<Event> {
   /** The state until the first snapshot arrives. It is deeply frozen. */
   initial: State
-  /** Returns the next state without mutating the current one, which is frozen once it has been read. */
+  /**
+   * Returns the next state without mutating the current one, which is frozen once it has been read. Returning the same state notifies
+   * no listener. If it throws, or returns `undefined` or a promise (`code: 'no_state'`), the store closes with that error.
+   */
   reduce: (state: State, event: Event) => State
   /**
-   * Connects only while the store has listeners, and resumes from its cursor when it gets one again; default false. Creating a lazy
-   * store has no side effects, and it needs no `close()`. Without listeners its status is `connecting` or `reconnecting`, and
-   * `ready` stays pending until one has subscribed.
+   * Connects only while the store has listeners, and resumes from its cursor when it gets one again. Default: false.
+   *
+   * Creating a lazy store has no side effects, and it needs no `close()`. Without listeners its status is `connecting` or
+   * `reconnecting`, and `ready` stays pending until one has subscribed.
    */
   lazy?: boolean | undefined
 }
@@ -51,18 +62,29 @@ const STORE_RULES = {
 
 const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, STORE_RULES)
 
-/** A client-side store. Its methods can be called unbound. */
+/** A client's copy of server state, as `createStore` returns it. Its methods can be passed unbound, as to `useSyncExternalStore`. */
 export interface StateStore<State> {
-  /** The current state: the same value until it changes. */
+  /** Returns the current state, deeply frozen. It is the same value until the state changes. */
   readonly getSnapshot: () => State
-  /** Calls the listener when the state or status changes, once per batch of events. Returns an unsubscribe function. */
+  /**
+   * Calls the listener after the state or status changes, once per batch of events, and not on subscribing. Returns a function that
+   * unsubscribes. Exceptions of the listener go to `reportError`, where the platform has it.
+   */
   readonly subscribe: (listener: () => void) => () => void
+  /** Whether the state is current (`'live'`), not yet or no longer current, or final (`'closed'`). Listeners are called when it changes. */
   readonly status: StoreStatus
-  /** Why the store ended. Undefined while it runs, after `close()`, and when the bus has ended. */
+  /**
+   * Why the store closed: what `reduce` threw, an error of `connectBus`, or one with `code: 'no_snapshot'`, `'no_state'`,
+   * `'too_large'` or `'ended_early'`. Undefined while it runs, after `close()` or an abort, and when the bus has ended normally.
+   */
   readonly error: unknown
-  /** Resolves when the store is live for the first time: it has a state and the events published before it connected. Rejects if it ends before. */
+  /**
+   * Resolves when the store is live for the first time: it has a state and the events published before it connected. If it closes
+   * first, rejects with `error`, or else with `code: 'ended_early'`. Rejects with `code: 'invalid_argument'` for a relative URL
+   * outside a browser. Never causes an unhandled rejection.
+   */
   readonly ready: Promise<void>
-  /** Closes the stream, keeps the current state and stops notifying listeners. */
+  /** Disconnects for good and removes all listeners without calling them. The state stays readable. Idempotent. */
   readonly close: () => void
 }
 
@@ -70,20 +92,28 @@ export interface StateStore<State> {
  * Mirrors server state on the client. Requires a stream or a channel with the `snapshot` option. The store
  * receives a snapshot, then each event once and in order, and a new snapshot after a gap.
  *
- * ```ts
- * const store = createStore('/events', { initial: 0, reduce: (total, { data }: BusEvent<'paid', number>) => total + data })
- * store.subscribe(() => show(store.getSnapshot()))
- * ```
- *
  * The state may be stale while reconnecting, but is always one that the server had. The store reconnects like
  * `connectBus` and accepts its options. To resume from a saved state, pass it as `initial` and its cursor as
  * `lastEventId`.
  *
- * Closes with an `error` if the server sends no snapshot, the snapshot exceeds `maxBufferSize`, or `reduce` throws.
+ * Closes with an `error` if the server refuses the request or sends no snapshot (`code: 'no_snapshot'`), the snapshot exceeds
+ * `maxBufferSize` (`code: 'too_large'`), or `reduce` fails.
  *
- * With a relative URL outside a browser, as in server-side rendering, it does not connect and keeps `initial`.
+ * With a relative URL outside a browser, as in server-side rendering, it does not connect, and the state stays `initial`.
  *
- * Throws a `TypeError` or `RangeError` for an invalid option.
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
+ *
+ * @example
+ * ```ts
+ * import type { BusEvent } from 'resumable-bus'
+ * import { createStore } from 'resumable-bus/state'
+ *
+ * const total = createStore('/events', {
+ *   initial: 0,
+ *   reduce: (sum, event: BusEvent<'paid', number>) => (event.type === 'paid' ? sum + event.data : sum),
+ * })
+ * total.subscribe(() => console.log(total.getSnapshot(), total.status))
+ * ```
  */
 export function createStore<State, Event = BusEvent>(
   url: string | URL | Channel,
