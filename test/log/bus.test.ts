@@ -15,7 +15,7 @@ describe('a driver', () => {
 
   it('needs only four methods', async () => {
     const server = new MemoryServer()
-    const [a, b] = [await open(minimal(server)), await open(minimal(server))]
+    const [a, b] = [await open(minimal(server)), await open(minimal(server), { checkIntervalMs: 100 })]
     const follower = new Follower(b.bus)
     const events = await publish(a.bus, 3)
     expect((await follower.upTo(last(events))).events).toEqual(events)

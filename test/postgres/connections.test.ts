@@ -1,9 +1,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import pg from 'pg'
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
 import { BusRegistry, type EphemeralEvent } from '../../src/index.ts'
 import { createPostgresBus, type PostgresBus } from '../../src/postgres/index.ts'
+import { refusingServer } from '../redis/refusing-server.ts'
 import { ChannelSite, Recording } from '../support/channels.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
@@ -233,8 +234,11 @@ describeWithDatabases('the connections of a process', (databases) => {
 })
 
 describe('the options', () => {
-  // Nothing listens there, and a refused option opens no connection.
-  const pool = new pg.Pool({ host: '127.0.0.1', port: 1 })
+  async function unusedPool(): Promise<pg.Pool> {
+    const server = await refusingServer()
+    onTestFinished(() => expect(server.connections).toBe(0))
+    return new pg.Pool({ host: '127.0.0.1', port: server.port })
+  }
 
   it.each([
     [{ pool: undefined }, TypeError],
@@ -245,7 +249,7 @@ describe('the options', () => {
     [{ ttlMs: -1 }, RangeError],
     [{ ringSize: 1.5 }, RangeError],
   ])('are checked: %#', async (options, type) => {
-    const opening = createPostgresBus({ pool, key: 'room', ...options } as never)
+    const opening = createPostgresBus({ pool: await unusedPool(), key: 'room', ...options } as never)
     await expect(opening).rejects.toThrow(type)
     await expect(opening).rejects.toThrow(`${Object.keys(options)} must`)
   })
@@ -253,6 +257,7 @@ describe('the options', () => {
   it.each([undefined, 7, '', 'a\0', '\ud800', 'é'.repeat(512)])(
     'refuse an unusable key with a code: %#',
     async (key) => {
+      const pool = await unusedPool()
       await expect(createPostgresBus({ pool, prefix: 'p', key: key as string })).rejects.toMatchObject({
         code: 'invalid_key',
       })

@@ -1,5 +1,7 @@
 import fc from 'fast-check'
-import { beforeAll, expect, it } from 'vitest'
+import pg from 'pg'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { createPostgresBus, type PostgresBus } from '../../src/postgres/index.ts'
 import { CONTROL_TYPES } from '../../src/protocol/control-types.ts'
 import {
   clientOf,
@@ -12,7 +14,7 @@ import {
   uniqueName,
 } from '../support/postgres-bus.ts'
 import { runs } from '../support/runs.ts'
-import { Follower, withoutSweep } from '../support/shared-bus.ts'
+import { Follower } from '../support/shared-bus.ts'
 
 const PUBLISH = 'select resumable_bus.publish($1, $2, $3, $4)'
 const nested = (depth: number, inner = '') => '['.repeat(depth) + inner + ']'.repeat(depth)
@@ -42,13 +44,18 @@ const INPUTS: readonly (readonly [Input, boolean])[] = [
 
 describeWithDatabases('an event from SQL', (databases) => {
   let url: string
+  let pool: pg.Pool
+  let first: PostgresBus
   beforeAll(async () => {
     url = await databases.create()
+    pool = new pg.Pool({ connectionString: url })
+    // The tests share its connections, which take longer to open than most tests to run.
+    first = await createPostgresBus({ pool, key: uniqueName() })
   })
+  afterAll(() => first.close())
 
   async function scene(key = uniqueName()) {
-    withoutSweep()
-    const { bus, reports } = await node(url, { key })
+    const { bus, reports } = await node(url, { pool, key, checkIntervalMs: Infinity })
     return { key, bus, reports, follower: new Follower(bus), client: await clientOf(url) }
   }
 

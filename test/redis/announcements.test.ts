@@ -11,13 +11,17 @@ import { until } from '../support/until.ts'
 const shared = sharedRedis()
 
 /** A bus whose commands are recorded, and which can be made to miss announcements. */
-async function observed(server: RedisServer) {
-  const seen = { operations: [] as string[], hears: true }
+async function observed(server: RedisServer, checkIntervalMs?: number) {
+  const seen = { operations: [] as string[], hears: true, missed: 0 }
+  const hears = () => {
+    if (!seen.hears) seen.missed++
+    return seen.hears
+  }
   const record = (args: readonly string[], send: (args: readonly string[]) => Promise<unknown>) => {
     if (args[0] !== 'PING') seen.operations.push(operationOf(args))
     return send(args)
   }
-  const { bus } = await node(server.url, { client: meddled(server.url, record, () => seen.hears) })
+  const { bus } = await node(server.url, { client: meddled(server.url, record, hears), checkIntervalMs })
   seen.operations.length = 0
   return Object.assign(seen, { bus, follower: new Follower(bus) })
 }
@@ -37,14 +41,14 @@ describeOnRedis('announcements', () => {
     const witness = await observed(shared())
     reader.hears = false
     const lost = await publish(witness.bus, 3)
-    await shared().call('PING')
+    await until(() => reader.missed === lost.length)
     reader.hears = true
     const next = await publish(witness.bus, 1)
     expect((await reader.follower.upTo(last(next))).events).toEqual([...lost, ...next])
   })
 
   it('that are lost delay the last event of a room and its end, and lose neither', async () => {
-    const reader = await observed(shared())
+    const reader = await observed(shared(), 100)
     reader.hears = false
     const { bus } = await node(shared().url)
     const events = await publish(bus, 1)
@@ -159,31 +163,6 @@ describeOnRedis('a writer that does not announce, such as an earlier version', (
     const reader = await observed(server)
     await new Follower(reader.bus, { lastEventId: 0 }).upTo(last(await publish(reader.bus, 1)))
     expect(await server.clients()).toHaveLength(2)
-  })
-})
-
-describeOnRedis('an idle process', () => {
-  it('checks a fixed number of rooms in one go, each in its turn, and none that has ended or has no reader', async () => {
-    const server = shared()
-    const checked: string[] = []
-    let together = 0
-    let mostTogether = 0
-    const client = meddled(server.url, (args, send) => {
-      if (operationOf(args) !== 'sync') return send(args)
-      checked.push(`${args[3]}`)
-      mostTogether = Math.max(mostTogether, ++together)
-      setImmediate(() => together--)
-      return send(args)
-    })
-    const keys = range(1, 250).map((n) => `room:${n}`)
-    const rooms = await Promise.all([...keys, 'ended'].map((key) => node('', { client, key })))
-    await node('', { client, key: 'unread' })
-    for (const { bus } of rooms) bus.subscribe()
-    await rooms.at(-1)?.bus.end()
-    checked.length = mostTogether = 0
-    await until(() => checked.length >= keys.length)
-    expect(checked.slice(0, keys.length).sort()).toEqual(keys.sort())
-    expect(mostTogether).toBeLessThanOrEqual(100)
   })
 })
 

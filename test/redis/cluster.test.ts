@@ -14,6 +14,7 @@ import { RoomLoad } from '../support/redis-rooms.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
 import { Follower, last, publish, withoutSweep } from '../support/shared-bus.ts'
 import { until, untilAsync } from '../support/until.ts'
+import { refusingServer } from './refusing-server.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 
@@ -144,8 +145,9 @@ describeOnRedis('Redis Cluster', () => {
   it('applies the address map and the key prefix of the client', async () => {
     const cluster = await RedisCluster.start({ primaries: 1 })
     const server = cluster.nodes[0] as RedisServer
-    await server.call('CONFIG', 'SET', 'cluster-announce-port', '1')
-    const map = { '127.0.0.1:1': { host: '127.0.0.1', port: server.port } }
+    const { port } = await refusingServer()
+    await server.call('CONFIG', 'SET', 'cluster-announce-port', `${port}`)
+    const map = { [`127.0.0.1:${port}`]: { host: '127.0.0.1', port: server.port } }
     await server.call('CONFIG', 'SET', 'cluster-announce-ip', '127.0.0.1')
     const clients = [
       cluster.nodeRedis({ nodeAddressMap: map, keyPrefix: 'app:' }),

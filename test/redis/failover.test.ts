@@ -8,6 +8,7 @@ import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { Follower, last, type Node, publish, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
+import { refusingServer } from './refusing-server.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
@@ -149,7 +150,8 @@ describeOnRedis('a stream that is no longer what it was', () => {
   }
 
   async function tellsEachOnce(server: RedisServer, damage: string, first: string): Promise<void> {
-    const nodes = await pair(server.url, { key: damage })
+    const checkIntervalMs = first === 'reading' ? 100 : undefined
+    const nodes = await pair(server.url, { key: damage, checkIntervalMs })
     const [a, b] = nodes
     const { epoch } = a.bus
     const live = [a, a, b, b].map(({ bus }) => new Follower(bus))
@@ -254,7 +256,7 @@ describeOnRedis('a stream that somebody trims', () => {
     const before = last(await publish(a.bus, 5))
     for (const follower of live) await follower.upTo(before)
 
-    proxy.target = 1
+    proxy.target = (await refusingServer()).port
     proxy.cut()
     await until(() => a.changes.includes('backend_unavailable'))
     await publishTogether(b.bus, 1200)
@@ -276,7 +278,7 @@ describeOnRedis('a stream that somebody trims', () => {
 
   it('does not end silently where the last events were deleted', async () => {
     const server = shared()
-    const [a, b] = await pair(server.url)
+    const [a, b] = await pair(server.url, { checkIntervalMs: 100 })
     const live = b.bus.subscribe()
     await publish(a.bus, 2)
     await until(() => b.bus.lastEventId === 2)

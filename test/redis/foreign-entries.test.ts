@@ -77,7 +77,7 @@ describeOnRedis('an entry that no bus wrote', () => {
 
   it('and that is in the way of all to come begins a new epoch, and ends nothing', async () => {
     const server = shared()
-    const nodes = await pair(server.url)
+    const nodes = await pair(server.url, { checkIntervalMs: 100 })
     const live = nodes.map(({ bus }) => new Follower(bus))
     const { epoch } = nodes[0].bus
     await publish(nodes[0].bus, 3)

@@ -3,7 +3,9 @@ import { createClient } from 'redis'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { RedisClient } from '../../src/redis/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
+import { range } from '../support/frames.ts'
 import { node } from '../support/redis-bus.ts'
+import { meddled, operationOf } from '../support/redis-client.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { Follower, last, publish, publishTogether, replayedIds } from '../support/shared-bus.ts'
 import { settle, until, untilAsync } from '../support/until.ts'
@@ -105,5 +107,32 @@ describeOnRedis('the periodic commands', () => {
       await until(() => opened.changes.length === 2)
       expect((await published)?.id).toBe(1)
     })
+  })
+})
+
+describeOnRedis('an idle process', () => {
+  it('checks a fixed number of rooms in one go, each in its turn, and none that has ended or has no reader', async () => {
+    const checked: string[] = []
+    const client = meddled(shared().url, (args, send) => {
+      if (operationOf(args) === 'sync') checked.push(`${args[3]}`)
+      return send(args)
+    })
+    const keys = range(1, 250).map((n) => `room:${n}`)
+    const rooms = await Promise.all([...keys, 'ended'].map((key) => node('', { client, key })))
+    const unread = await node('', { client, key: 'unread' })
+    for (const { bus } of rooms) bus.subscribe()
+    await rooms.at(-1)?.bus.end()
+    for (const round of [
+      keys.slice(0, 100),
+      keys.slice(100, 200),
+      [...keys.slice(200), ...keys.slice(0, 50)],
+    ]) {
+      // Its reply follows all earlier ones on the connection.
+      await unread.bus.catchUp()
+      checked.length = 0
+      await vi.advanceTimersByTimeAsync(1000)
+      await until(() => checked.length >= round.length)
+      expect(checked).toEqual(round)
+    }
   })
 })

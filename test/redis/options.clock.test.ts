@@ -8,15 +8,12 @@ import { complete, range } from '../support/frames.ts'
 import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, type RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { Follower, last, publish, publishTogether } from '../support/shared-bus.ts'
-import { until } from '../support/until.ts'
+import { settle, until, untilAsync } from '../support/until.ts'
+import { refusingServer } from './refusing-server.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
-/** Sockets of the whole process. Other test files may have left some that are about to close. */
-const openSockets = () => process.getActiveResourcesInfo().filter((name) => name === 'TCPSocketWrap').length
-
 describe('an option of the wrong type or out of its domain', () => {
-  const client = createClient()
   const bad: [string, unknown, typeof TypeError | typeof RangeError][] = [
     ['client', undefined, TypeError],
     ['client', null, TypeError],
@@ -45,12 +42,14 @@ describe('an option of the wrong type or out of its domain', () => {
   ]
 
   it.each(bad)('is refused by name: %s %j', async (name, value, kind) => {
+    const server = await refusingServer()
+    const client = createClient({ url: `redis://127.0.0.1:${server.port}` })
     const options = { client, key: KEY, [name]: value } as unknown as RedisBusOptions
-    const before = openSockets()
     const error = await createRedisBus(options).catch((reason) => reason)
     expect(error).toBeInstanceOf(kind)
     expect(error.message).toContain(name)
-    expect(openSockets()).toBeLessThanOrEqual(before)
+    await settle(1)
+    expect(server.connections).toBe(0)
   })
 
   it.each([undefined, null, 1])('is refused where there are no options at all: %j', async (options) => {
@@ -129,9 +128,12 @@ describeOnRedis('a client of the user', () => {
       ...['+exists', '+del', '-@admin'],
     )
     await works(createClient({ url: server.url, username: 'writer', password: 'secret' }))
-    const wrong = createClient({ url: server.url, username: 'writer', password: 'wrong' })
+    const wrong = createClient({ url: server.url, username: 'writer', password: 'old-secret' })
     const error = await createRedisBus({ client: wrong, key: KEY, timeoutMs: 300 }).catch((reason) => reason)
-    expect(error).toMatchObject({ code: 'backend_unavailable', cause: { message: /WRONGPASS/ } })
+    expect(error).toMatchObject({
+      code: 'backend_unavailable',
+      cause: { message: expect.stringMatching(/WRONGPASS/) },
+    })
     expect(`${error.stack}${error.cause}`).not.toContain('secret')
   })
 })
@@ -163,9 +165,10 @@ describeOnRedis('`ttlMs`', () => {
     expect(await left()).toBeGreaterThan(1500)
     // Whoever renews it does so by making it short again.
     await server.call('PEXPIRE', KEY, '100000')
-    while ((await left()) > 3000);
+    await untilAsync(async () => (await left()) <= 3000, 'a renewal')
     await b.bus.close()
     expect(await left()).toBeGreaterThan(0)
+    await untilAsync(async () => (await server.clients()).length === 0, 'nobody to be left to renew it')
   })
 
   it.each([0, Infinity, 1e300])('of %d lets it stay', async (ttlMs) => {

@@ -9,7 +9,7 @@ import { Program } from '../support/programs.ts'
 import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { Follower, last, Publisher, publish, publishTogether, saidBy } from '../support/shared-bus.ts'
-import { hops, pause, until, untilAsync, within } from '../support/until.ts'
+import { hops, pause, untilAsync, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 40_000 })
 
@@ -102,7 +102,6 @@ describeOnRedis('a Redis that is paused', () => {
     expect(refused.map(({ status }) => status)).toEqual(Array(20).fill('rejected'))
     for (const one of refused) expect(one).toMatchObject({ reason: { code: 'backend_unavailable' } })
     server.goOn()
-    await until(() => follower.events.length >= 3)
     const [last] = await publish(bus, 1)
     await follower.upTo(last as NonNullable<typeof last>)
     // It may still have been stored, whole or from the front, but each at most once and in its order.

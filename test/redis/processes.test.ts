@@ -6,10 +6,10 @@ import { createRedisBus } from '../../src/redis/index.ts'
 import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
 import { Program } from '../support/programs.ts'
-import { node } from '../support/redis-bus.ts'
+import { node, separateClient } from '../support/redis-bus.ts'
 import { describeOnRedis, type RedisServer, sharedRedis } from '../support/redis-server.ts'
-import { Follower, publish, saidBy } from '../support/shared-bus.ts'
-import { until, within } from '../support/until.ts'
+import { Follower, last, publish, saidBy } from '../support/shared-bus.ts'
+import { until, untilAsync, within } from '../support/until.ts'
 
 const shared = sharedRedis()
 
@@ -104,15 +104,19 @@ describeOnRedis('two processes on one Redis', () => {
     })
     const clients = range(1, CLIENTS).map(() => new Client(proxy.url, `${a.epoch}:0`))
     const stop = cutting(proxy)
-    let last = 0
+    let lastId = 0
     for (let left = EVENTS; left > 0; left -= 2 * SHARE) {
-      last = Math.max(...(await Promise.all([published(a, SHARE), published(b, SHARE)])))
-      await clients[0]?.upTo(last)
+      const publishing = Promise.all([published(a, SHARE), published(b, SHARE)])
+      // On a fast machine, all events may arrive before the first timed cut.
+      for (const client of clients) await client.upTo(lastId + 1)
+      proxy.cut()
+      lastId = Math.max(...(await publishing))
     }
     stop()
-    expect(last).toBe(EVENTS)
+    expect(lastId).toBe(EVENTS)
     for (const client of clients) {
-      await client.upTo(last)
+      await client.upTo(lastId)
+      expect(client.connections).toBeGreaterThan(1)
       expect(client.losses).toEqual([])
       expect(client.events.map(({ id }) => id)).toEqual(range(1, EVENTS))
       for (const name of ['a', 'b']) {
@@ -138,11 +142,11 @@ describeOnRedis('two processes on one Redis', () => {
     expect(await dying).toBe(0)
     toA.target = b.port
 
-    const last = await published(b, SHARE)
+    const lastId = await published(b, SHARE)
     for (const client of [...stay, ...move]) {
-      await client.upTo(last)
+      await client.upTo(lastId)
       expect(client.losses).toEqual([])
-      expect(client.events.map(({ id }) => id)).toEqual(range(1, last))
+      expect(client.events.map(({ id }) => id)).toEqual(range(1, lastId))
       expect(saidBy('b', client.events)).toEqual(range(1, 2 * SHARE))
     }
     for (const client of stay) expect(client.connections).toBe(1)
@@ -163,7 +167,7 @@ describeOnRedis('the connections of a process', () => {
     program.send('close')
     expect(await program.said()).toBe('closed')
     expect(await within(program.over, 'the process to end by itself')).toBe(0)
-    while ((await server.clients()).length > 0);
+    await untilAsync(async () => (await server.clients()).length === 0, 'the connections to close')
   })
 
   it('are shared by buses of different clients of one server, and stay until the last of them is closed', async () => {
@@ -178,7 +182,7 @@ describeOnRedis('the connections of a process', () => {
     await follower.upTo(event as NonNullable<typeof event>)
     expect(await server.clients()).toHaveLength(2)
     await buses[2]?.close()
-    while ((await server.clients()).length > 0);
+    await untilAsync(async () => (await server.clients()).length === 0, 'the connections to close')
     // And again, after there were none.
     const again = await open('a')
     expect(await server.clients()).toHaveLength(2)
@@ -187,39 +191,37 @@ describeOnRedis('the connections of a process', () => {
 
   it('bring every bus what is published elsewhere, also one that is opened while the others wait', async () => {
     const server = shared()
-    const keys = range(1, 8).map((n) => `bus:${n}`)
-    const here = await Promise.all(keys.map((key) => node(`${server.url}`, { key })))
-    const client = createClient({ url: `${server.url}?elsewhere` })
-    for (const [at, key] of keys.entries()) {
-      const follower = new Follower((here[at] as (typeof here)[number]).bus)
-      const there = await createRedisBus({ client, key })
-      const [event] = await publish(there, 1)
-      await follower.upTo(event as NonNullable<typeof event>)
-      await there.close()
+    const [here, there] = [separateClient(server.url), separateClient(server.url)]
+    const rooms = []
+    for (const key of range(1, 8).map((n) => `bus:${n}`)) {
+      const { bus } = await node('', { client: here, key, checkIntervalMs: Infinity })
+      rooms.push({ follower: new Follower(bus), writer: (await node('', { client: there, key })).bus })
+      for (const { follower, writer } of rooms) await follower.upTo(last(await publish(writer, 1)))
     }
+    expect(rooms.map(({ follower }) => follower.events.length)).toEqual(range(1, 8).reverse())
+    expect(await subscriptions(server)).toEqual([0, 0, 8, 8])
   })
 
   it('tell of one key that holds something else to nobody but its own bus', async () => {
     const server = shared()
     const client = createClient({ url: server.url })
-    const [good, bad] = [
-      await createRedisBus({ client, key: 'good' }),
-      await createRedisBus({ client, key: 'bad' }),
-    ]
+    const { bus: good, reports } = await node('', { client, key: 'good' })
+    const { bus: bad, reports: ofBad } = await node('', { client, key: 'bad' })
     const other = await node(server.url, { key: 'good' })
     const followers = [new Follower(good), new Follower(bad)]
     await publish(bad, 1)
     const { epoch } = bad
     await server.call('SET', 'bad', 'text')
+    await expect(bad.catchUp()).rejects.toMatchObject({ code: 'key_conflict' })
     const late = await publish(other.bus, 3)
     await followers[0]?.upTo(late[2] as NonNullable<(typeof late)[number]>)
-    expect(followers[0]?.resyncs).toEqual([])
+    expect([followers[0]?.resyncs, reports]).toEqual([[], []])
+    expect(ofBad).toMatchObject([{ type: 'backend_unavailable', error: { code: 'key_conflict' } }])
     await server.call('DEL', 'bad')
     await bad.catchUp()
     await until(() => bad.epoch !== epoch, 'the stream to be made anew')
     const [event] = await publish(bad, 1)
     await followers[1]?.upTo(event as NonNullable<typeof event>)
     expect(followers[1]?.reasons).toEqual(['epoch_reset'])
-    await Promise.all([good.close(), bad.close()])
   })
 })

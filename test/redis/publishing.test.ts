@@ -16,7 +16,7 @@ import {
   publishTogether,
   saidBy,
 } from '../support/shared-bus.ts'
-import { pause, until, within } from '../support/until.ts'
+import { until, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
 
@@ -75,7 +75,8 @@ describeOnRedis('what two nodes publish without waiting', () => {
           .filter((id) => id !== own)
         const id = ids[Math.floor(Math.random() * ids.length)]
         if (id !== undefined) kill += Number(await admin.sendCommand(['CLIENT', 'KILL', 'ID', id]))
-        await pause(Math.random() * 40)
+        // Half of the kills hit a node that is still reconnecting.
+        if (id === undefined || Math.random() < 0.5) await publishers[kill % 2]?.more(1)
       }
       admin.destroy()
       await Promise.all(publishers.map((publisher) => publisher.more(100)))
@@ -98,8 +99,7 @@ describeOnRedis('what two nodes publish without waiting', () => {
     const server = shared()
     await throughout(await pair(server.url, Publisher.KEEP_ALL), async (publishers) => {
       await Promise.all(publishers.map((publisher) => publisher.more(100)))
-      const end = performance.now() + 1100
-      while (performance.now() < end);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
       await Promise.all(publishers.map((publisher) => publisher.more(100)))
     })
   })

@@ -2,7 +2,7 @@ import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { describe, expect, it } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../src/redis/index.ts'
-import { KEY, node } from '../support/redis-bus.ts'
+import { KEY, node, separateClient } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { Follower, last, publish, withoutSweep } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
@@ -34,9 +34,10 @@ describeOnRedis('a Redis user', () => {
       async (...rules) => {
         withoutSweep()
         const { client } = await user(...rules)
+        const unlimited = separateClient(shared().url)
         for (const key of ODD_KEYS) {
           const limited = await node('', { client, key })
-          const other = await node(shared().url, { key })
+          const other = await node('', { client: unlimited, key })
           const follower = new Follower(limited.bus)
           const events = [...(await publish(limited.bus, 2)), ...(await publish(other.bus, 2))]
           expect((await follower.upTo(last(events))).events).toEqual(events)

@@ -410,7 +410,13 @@ test('a bus whose database was closed first can still be closed, and does not th
 
 test('names that UTF-8 cannot carry are refused, since two of them would be one in the file', () => {
   const file = TestFile.forTest()
-  expect(() => file.open({}, '\ud800')).toThrow(new RangeError('key must be valid Unicode'))
+  expect(() => file.open({}, '\ud800')).toThrow(
+    expect.objectContaining({
+      name: 'RangeError',
+      code: 'invalid_argument',
+      message: 'key must be valid Unicode',
+    }),
+  )
   const names = ['a', 'a\0b', 'a\0c', 'é', 'e\u0301', 'A', ' a', '\u{1f68c}']
   for (const [index, name] of names.entries()) publish(file.open({}, name), index)
   file.close()

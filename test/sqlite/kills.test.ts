@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
 import { Program } from '../support/programs.ts'
 import { TestFile } from '../support/sqlite-bus.ts'
-import { pause, until } from '../support/until.ts'
+import { until } from '../support/until.ts'
 
 /** How often the process is killed; `KILLS=300` for a long run. */
 const KILLS = Number(process.env.KILLS ?? 3)
@@ -36,7 +36,8 @@ test(
     let server = await start()
     const { port, epoch } = server
     const clients = Array.from({ length: CLIENTS }, () => {
-      const client = { seen: 0, wrong: [] as unknown[], stream: connectBus(`http://127.0.0.1:${port}/`) }
+      const stream = connectBus(`http://127.0.0.1:${port}/`, { maxRetryMs: 50 })
+      const client = { seen: 0, wrong: [] as unknown[], stream }
       void (async () => {
         for await (const frame of client.stream) {
           // The first event is whichever came after the subscription.
@@ -48,10 +49,10 @@ test(
       return client
     })
 
+    await until(() => clients.every(({ seen }) => seen > 0), 'every client to connect', 30_000)
     for (let kill = 0; kill < KILLS; kill++) {
-      const before = published
-      await until(() => published > before, 'the process to publish', 30_000)
-      await pause(Math.random() * 60)
+      const goal = server.head + Math.random() * 500
+      await until(() => published > goal, 'the process to publish', 30_000)
       server.program.kill()
       await server.program.over
       const seen = Math.max(published, ...clients.map((client) => client.seen))
@@ -59,7 +60,8 @@ test(
       expect(server.epoch).toBe(epoch)
       expect(server.head).toBeGreaterThanOrEqual(seen)
     }
-    const goal = published
+    // Only the last process has this event.
+    const goal = server.head + 1
     await until(
       () => clients.every(({ seen }) => seen >= goal),
       `every client to have ${goal} events`,

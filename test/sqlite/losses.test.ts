@@ -80,11 +80,8 @@ describe('events that a client has seen, and that are gone, are announced by a n
     file.open().publish({ type: 'lost' })
     const room = file.open({ ttlMs: 1 }, 'room')
     room.publish({ type: 'last' })
-    const last = () => readFileSync(`${file.path}-last`).toString('hex')
-    await vi.waitFor(() => expect(last()).not.toBe(''))
-    const before = last()
     room.close()
-    await vi.waitFor(() => expect(last()).not.toBe(before))
+    await vi.waitFor(() => expect(file.killed().keys()).toEqual(['bus']), 10_000)
     file.close()
 
     copyFileSync(copy, file.path)

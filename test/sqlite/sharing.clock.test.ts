@@ -9,10 +9,12 @@ import { createSqliteBus } from '../../src/sqlite/index.ts'
 import { publish } from '../support/bus.ts'
 import { codeOf, textReader } from '../support/fetch-answers.ts'
 import { complete, DONE } from '../support/frames.ts'
+import { fakeClock } from '../support/http-surfaces.ts'
 import { numbers, replay, storeNotes } from '../support/mcp.ts'
 import { framesOf } from '../support/reading.ts'
 import { TestFile } from '../support/sqlite-bus.ts'
 import { SQLITE_LIBRARY, TestDatabase } from '../support/sqlite-database.ts'
+import { runUntil } from '../support/unreliable-network.ts'
 
 describe('buses of one key', () => {
   test('are one bus, until each is closed', async () => {
@@ -141,7 +143,10 @@ describe('ttlMs', () => {
         again.close()
         expect([lastEventId, epoch === goes.epoch]).toEqual([0, false])
       }, 10_000)
-      expect([stays.lastEventId, open.lastEventId]).toEqual([2, 2])
+      // A second bus reads the file, where the first would read its ring.
+      for (const again of [file.open({}, 'stays'), file.open({ ttlMs: 1 }, 'open')]) {
+        expect(await framesOf(again.subscribe({ lastEventId: 0 }))).toEqual([1, 2, complete(2, 2)])
+      }
     } finally {
       vi.useRealTimers()
     }
@@ -231,11 +236,15 @@ describe('on a bus in a file', () => {
     const resume = serve(file.killed())
     vi.useFakeTimers()
     let seconds = 0
+    let refusal: Response | undefined
     try {
       while (seconds < 30) {
-        const { status, body } = await resume({ range: 'bytes=0-' })
-        if (status !== 206) break
-        const reader = body?.getReader()
+        const response = await resume({ range: 'bytes=0-' })
+        if (response.status !== 206) {
+          refusal = response
+          break
+        }
+        const reader = response.body?.getReader()
         reader?.read().catch(() => {})
         await vi.advanceTimersByTimeAsync(1000)
         reader?.cancel().catch(() => {})
@@ -247,9 +256,11 @@ describe('on a bus in a file', () => {
       vi.useRealTimers()
     }
     expect(seconds).toBeLessThanOrEqual(12)
+    expect([refusal?.status, await refusal?.text()]).toEqual([410, expect.stringContaining('writer_lost')])
   })
 
   test('an answer whose process was killed is read as far as it came, and then says why it ends', async () => {
+    fakeClock()
     const file = TestFile.forTest()
     const serve = (from: TestFile) => {
       const handler = resumable(
@@ -270,11 +281,11 @@ describe('on a bus in a file', () => {
         body: 'question',
       })
     }
-    const reader = textReader(await serve(file))
-    expect(await reader.next()).toBe('the beginning')
-    const next = textReader(await serve(file.killed()))
-    expect(await next.next()).toBe('the beginning')
-    expect(await codeOf(next.next())).toBe('writer_lost')
-    await reader.cancel()
-  }, 20_000)
+    const reader = textReader(await runUntil(serve(file)))
+    expect(await runUntil(reader.next())).toBe('the beginning')
+    const next = textReader(await runUntil(serve(file.killed())))
+    expect(await runUntil(next.next())).toBe('the beginning')
+    expect(await runUntil(codeOf(next.next()))).toBe('writer_lost')
+    await runUntil(reader.cancel())
+  })
 })

@@ -1,12 +1,35 @@
 import { statSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
 import { TestFile } from '../support/sqlite-bus.ts'
+import { changed, TestDatabase } from '../support/sqlite-database.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 
 /** Of the file and its log, which SQLite writes first. */
 function bytesOf(file: TestFile): number {
   return statSync(file.path).size + statSync(`${file.path}-wal`).size
+}
+
+/** The statements that run and the rows that are read to open one key of a closed file, publish to it and close it. */
+function costOfVisit(file: TestFile): { statements: number; rows: number } {
+  const cost = { statements: 0, rows: 0 }
+  const connection = new TestDatabase(file.path)
+  const database = changed(connection.database, (statement) => ({
+    run(...values) {
+      cost.statements++
+      return statement.run(...values)
+    },
+    all(...values) {
+      const rows = statement.all(...values)
+      cost.statements++
+      cost.rows += rows.length
+      return rows
+    },
+  }))
+  file.open({ database }, 'visited').publish({ type: 'tick' })
+  file.close()
+  connection.close()
+  return cost
 }
 
 test('a file does not grow with what has left the ring, however much that is', async () => {
@@ -59,6 +82,10 @@ test('10,000 keys in one file are found again, and an idle one costs the others 
   expect(new Set(epochs).size).toBe(keys.length)
   expect(busy.publish({ type: 'tick' })?.id).toBe(1)
   file.close()
+  const small = TestFile.forTest()
+  small.open({}, 'busy').publish({ type: 'tick' })
+  small.close()
+  expect(costOfVisit(file)).toEqual(costOfVisit(small))
   for (let n = 0; n < keys.length; n += 100) {
     const bus = file.open({}, keys[n])
     expect([bus.epoch, bus.lastEventId]).toEqual([epochs[n], 1])

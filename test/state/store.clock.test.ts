@@ -44,7 +44,9 @@ describe('the state', () => {
 
   test('is replaced by a later snapshot, also by an older one or one of another epoch', async () => {
     const { store, send, cut } = openStore()
-    await send(snapshotText('e1:3', [1, 2, 3]) + resyncText() + snapshotText('e1:2', [1, 2]) + eventText(3))
+    await send(snapshotText('e1:3', [1, 2, 3]) + resyncText() + snapshotText('e1:2', [1, 2]))
+    expect(store.getSnapshot()).toEqual([1, 2])
+    await send(eventText(3))
     expect(store.getSnapshot()).toEqual([1, 2, 3])
     await send(resyncText({ snapshot: true }, 'e2') + snapshotText('e2:1', [1]) + eventText(2, 'e2'))
     expect(store.getSnapshot()).toEqual([1, 2])
@@ -255,6 +257,7 @@ describe('a store ends without an error', () => {
     const { store } = openStore()
     store.close()
     await expect(store.ready).rejects.toMatchObject({ code: 'ended_early' })
+    expect(store).toMatchObject({ status: 'closed', error: undefined })
   })
 })
 
@@ -356,6 +359,12 @@ describe('listeners', () => {
 })
 
 describe('createStore', () => {
+  function stubFetch() {
+    const fetch = vi.spyOn(globalThis, 'fetch').mockReturnValue(new Promise(() => {}))
+    onTestFinished(() => fetch.mockRestore())
+    return fetch
+  }
+
   test('calls the reducer as a method of the definition', async () => {
     const definition = {
       initial: [0] as readonly number[],
@@ -390,13 +399,12 @@ describe('createStore', () => {
   })
 
   test('opens no connection for a relative URL outside browsers, where a page is being rendered', async () => {
-    const fetch = vi.spyOn(globalThis, 'fetch')
+    const fetch = stubFetch()
     const store = createStore('/events', { ...ticks, initial: [1, 2] })
     store.subscribe(() => {})
     expect([store.getSnapshot(), store.status, store.error]).toEqual([[1, 2], 'connecting', undefined])
     await expect(store.ready).rejects.toThrow('url')
     expect(fetch).not.toHaveBeenCalled()
-    fetch.mockRestore()
   })
 
   test.each([
@@ -405,6 +413,8 @@ describe('createStore', () => {
     ['onOpen', { ...ticks, onOpen: 1 }],
     ['retryMs', { ...ticks, retryMs: -1 }],
   ])('refuses bad %s by name', (name, options) => {
+    const fetch = stubFetch()
     expect(() => createStore('http://test/', options as never)).toThrow(name)
+    expect(fetch).not.toHaveBeenCalled()
   })
 })

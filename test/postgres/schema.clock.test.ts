@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../src/postgres/index.ts'
 import { range } from '../support/frames.ts'
 import {
@@ -105,8 +105,10 @@ describeWithDatabases('the schema', (databases) => {
   )
 
   it('is refused and left alone if a later version wrote it', async () => {
+    vi.useFakeTimers({ toFake: ['performance'] })
+    onTestFinished(() => void vi.useRealTimers())
     const url = await databases.create()
-    const { bus, reports } = await node(url)
+    const { bus, reports } = await node(url, { checkIntervalMs: 100 })
     await publish(bus, 1)
     await sql(
       url,
@@ -115,6 +117,8 @@ describeWithDatabases('the schema', (databases) => {
     const before = await sql(url, 'select xmin::text, * from resumable_bus.logs')
     await expect(open(url)).rejects.toMatchObject({ code: 'schema_too_new' })
     bus.subscribe()
+    // A process checks the schema every five seconds.
+    vi.advanceTimersByTime(5000)
     await until(() => reports.length > 0)
     expect(reports).toMatchObject([{ type: 'backend_unavailable', error: { code: 'schema_too_new' } }])
     await expect(bus.publish({ type: 'said' })).rejects.toMatchObject({ code: 'schema_too_new' })

@@ -10,8 +10,10 @@ import { createProjection } from '../../src/state/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { scripted } from '../support/fetch-answers.ts'
 import { command, keyed, MARK } from '../support/fetch-requests.ts'
+import { fakeClock } from '../support/http-surfaces.ts'
 import { MemoryServer } from '../support/memory-log.ts'
 import { openNode, publishTogether } from '../support/shared-bus.ts'
+import { runUntil } from '../support/unreliable-network.ts'
 import { until } from '../support/until.ts'
 
 const DENIED = { code: 'denied' }
@@ -29,20 +31,22 @@ async function openFailing(server: MemoryServer) {
 }
 
 async function setUp() {
-  const server = new MemoryServer({ pageSize: 3 })
+  const server = new MemoryServer({ pageSize: 3, delay: () => Promise.resolve() })
   const { bus: writer } = await openNode((options) => createLogBus(server.log(), options))
   await publishTogether(writer, 9)
   return { server, writer, ...(await openFailing(server)) }
 }
 
 test('a projection stores nothing, and completes the replay when the backend allows it', async () => {
+  const clock = fakeClock()
   const { server, bus, state } = await setUp()
   const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1, storeAs: 'count' })
   await expect(count.ready).rejects.toMatchObject(DENIED)
   await bus.publish({ type: 'tick' })
+  await clock.pass(5000)
   expect([count.value, count.lastEventId, server.stored?.states.size]).toEqual([3, 3, 0])
   state.isDenied = false
-  await count.ready
+  await runUntil(count.ready)
   await bus.close()
   expect(server.stored?.states.get('count')).toMatchObject({ json: '10', lastEventId: 10 })
 })

@@ -1,4 +1,4 @@
-import { expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
 import type { RedisBus } from '../../src/redis/index.ts'
 import { createProjection, type Snapshot } from '../../src/state/index.ts'
@@ -10,11 +10,28 @@ import { web } from '../support/http-surfaces.ts'
 import { KEY, lagging, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { publish, publishTogether } from '../support/shared-bus.ts'
-import { pause, until } from '../support/until.ts'
+import { until, untilAsync, within } from '../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
 const shared = sharedRedis()
+
+beforeEach(
+  () =>
+    void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'], shouldAdvanceTime: true }),
+)
+afterEach(() => void vi.useRealTimers())
+
+/** Skips to the next save, renewal and safety check. */
+const nextSecond = () => vi.advanceTimersByTimeAsync(1000)
+
+async function untilStored(bus: RedisBus, lastEventId: number): Promise<void> {
+  await nextSecond()
+  await untilAsync(
+    async () => (await bus.loadState('ids'))?.lastEventId === lastEventId,
+    'the state to be stored',
+  )
+}
 
 /** The key under which the bus stores the states. */
 const STATES = `${KEY}:states`
@@ -100,6 +117,7 @@ describeOnRedis('a projection on Redis', () => {
     const old = createProjection(first.bus, { ...ids, ...stored.storage })
     await old.ready
     const head = last(await publishTogether(first.bus, 1200))
+    await nextSecond()
     await until(() => stored.savedId === head)
     await publish(first.bus, 3)
     await first.bus.close()
@@ -116,12 +134,13 @@ describeOnRedis('a projection on Redis', () => {
     const old = createProjection(first.bus, { ...ids, storeAs: 'ids' })
     await old.ready
     const head = last(await publishTogether(first.bus, 1200))
-    while ((await first.bus.loadState('ids'))?.lastEventId !== head);
+    await untilStored(first.bus, head)
     await first.bus.close()
     // A node that only publishes has no projection, and keeps the state alive all the same.
     const publisher = await node(server.url, options)
     await server.call('PEXPIRE', STATES, '2500')
-    while (Number(await server.call('PTTL', STATES)) <= 2500);
+    await nextSecond()
+    await untilAsync(async () => Number(await server.call('PTTL', STATES)) > 2500, 'a renewal')
     await publisher.bus.close()
     const { bus } = await node(server.url, options)
     const projection = createProjection(bus, { ...ids, storeAs: 'ids' })
@@ -136,8 +155,10 @@ describeOnRedis('a projection on Redis', () => {
     await projection.ready
     await publish(bus, 1)
     server.pause()
+    const closing = bus.close()
     // Long before the connection is taken for dead.
-    await expect(Promise.race([bus.close(), pause(10_000).then(() => 'late')])).resolves.toBeUndefined()
+    await nextSecond()
+    await within(closing, 'the bus to close')
   })
 
   it('asks `load` if the stream has begun anew', async () => {
@@ -147,7 +168,7 @@ describeOnRedis('a projection on Redis', () => {
     const projection = createProjection(bus, { ...ids, storeAs: 'ids', load })
     await projection.ready
     await publish(bus, 2)
-    while ((await bus.loadState('ids'))?.lastEventId !== 2);
+    await untilStored(bus, 2)
     await server.call('DEL', KEY)
     await publish(bus, 1)
     await until(() => projection.epoch === bus.epoch && projection.lastEventId === 1)
@@ -161,10 +182,11 @@ describeOnRedis('a projection on Redis', () => {
     const projection = createProjection(bus, { ...ids, storeAs: 'ids' })
     await projection.ready
     const head = last(await publishTogether(bus, 1200))
-    while ((await bus.loadState('ids'))?.lastEventId !== head);
+    await untilStored(bus, head)
     await server.call('DEL', STATES)
     // As a failover does that has lost nothing else.
     await server.call('XGROUP', 'DESTROY', KEY, `epoch:${epoch}`)
+    await nextSecond()
     await until(() => bus.epoch !== epoch)
     await projection.ready
     await publish(bus, 1)
@@ -179,8 +201,9 @@ describeOnRedis('a projection on Redis', () => {
     const projection = createProjection(bus, { ...ids, storeAs: 'ids', load })
     await projection.ready
     await publish(bus, 2)
-    while ((await bus.loadState('ids'))?.lastEventId !== 2);
+    await untilStored(bus, 2)
     await server.call('XGROUP', 'DESTROY', KEY, `epoch:${epoch}`)
+    await nextSecond()
     await until(() => bus.epoch !== epoch)
     await projection.ready
     await publish(bus, 1)
@@ -218,6 +241,7 @@ describeOnRedis('a projection on Redis', () => {
     const projection = createProjection(bus, { ...ids, ...stored.storage })
     await projection.ready
     const head = last(await publishTogether(bus, 1200))
+    await nextSecond()
     await until(() => stored.savedId === head)
     await replica.follow(primary)
     await replica.promote()

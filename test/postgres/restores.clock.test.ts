@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { LogBus } from '../../src/log/index.ts'
 import { createPostgresBus } from '../../src/postgres/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
@@ -60,9 +60,11 @@ describeOnPostgres('a restore', () => {
   })
 
   it('is announced by a process that stayed connected, also for a room that it did not have open', async () => {
+    vi.useFakeTimers({ toFake: ['performance'] })
+    onTestFinished(() => void vi.useRealTimers())
     const server = await PostgresServer.start()
     const pool = poolOf(server.url)
-    const other = await node(server.url, { pool, key: 'other' })
+    const other = await node(server.url, { pool, key: 'other', checkIntervalMs: 100 })
     other.bus.subscribe()
     const before = (await node(server.url, { pool })).bus
     await sayAll(before, 'kept')
@@ -73,6 +75,8 @@ describeOnPostgres('a restore', () => {
     await restore?.()
     for (const data of ['new', 'newer']) await say(pool, data)
 
+    // A process checks the schema every five seconds.
+    vi.advanceTimersByTime(5000)
     await until(() => other.bus.epoch !== epoch)
     const follower = new Follower((await node(server.url, { pool })).bus, {
       lastEventId: 2,
