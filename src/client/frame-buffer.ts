@@ -4,7 +4,7 @@
  * Each value is kept with the cursor after it, so that the stream can say where its reader stands.
  */
 
-type ReadResult<T> = IteratorResult<T, undefined>
+import { PendingReads, type ReadResult } from './pending-reads.ts'
 
 interface BufferedValue<T> {
   readonly value: T
@@ -20,7 +20,7 @@ export class FrameBuffer<T> {
   #readCount = 0
   /** The cursor after the last value that was handed out. */
   #lastReadCursor: string | undefined
-  readonly #readers: ((result: ReadResult<T> | Promise<ReadResult<T>>) => void)[] = []
+  readonly #reads = new PendingReads<T>()
   #hasEnded = false
   #error: unknown
   /** Resolves `untilWanted`. */
@@ -49,10 +49,9 @@ export class FrameBuffer<T> {
       return Promise.resolve({ done: false, value: entry.value })
     }
     if (!this.#hasEnded) {
-      return new Promise((resolve) => {
-        this.#readers.push(resolve)
-        this.#onWanted()
-      })
+      const read = this.#reads.add()
+      this.#onWanted()
+      return read
     }
     const error = this.#error
     this.#error = undefined
@@ -61,12 +60,12 @@ export class FrameBuffer<T> {
 
   /** Resolves when everything was handed out and a reader waits for more, at the end, or when it is interrupted. */
   async untilWanted(): Promise<void> {
-    if (this.#readers.length === 0 && !this.#hasEnded) {
+    if (this.#reads.size === 0 && !this.#hasEnded) {
       await new Promise<void>((resolve) => {
         this.#onWanted = resolve
       })
     }
-    if (this.#readers.length > 0) this.#clear()
+    if (this.#reads.size > 0) this.#clear()
   }
 
   /** Frees the values if all of them were handed out, and returns whether they were. */
@@ -82,11 +81,11 @@ export class FrameBuffer<T> {
     this.#onWanted()
   }
 
-  /** Answers the readers that wait, as far as there are values. */
+  /** Settles the pending reads, as far as there are values. */
   serveReaders(): void {
-    // Taken off the list first: a reader may ask again while it is answered.
-    const readers = this.#readers.splice(0, this.#hasEnded ? Infinity : this.#unreadCount)
-    for (const resolve of readers) resolve(this.next())
+    while (this.#reads.size > 0 && (this.#unreadCount > 0 || this.#hasEnded)) {
+      this.#reads.take()?.resolve(this.next())
+    }
   }
 
   /** Nothing more comes. What is kept may still be read, then the error. */

@@ -15,6 +15,7 @@ import { check, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { PendingReads, type ReadResult } from './pending-reads.ts'
 
 const GATE_OPTIONS: OptionNames<ResyncGateOptions> = {
   onResync: true,
@@ -286,12 +287,7 @@ class Gate<Events> {
   }
 }
 
-type FrameResult<Events> = IteratorResult<Frame<Events>, undefined>
-
-interface WaitingRead<Events> {
-  readonly resolve: (result: FrameResult<Events>) => void
-  readonly reject: (error: unknown) => void
-}
+type FrameResult<Events> = ReadResult<Frame<Events>>
 
 const done = () => ({ value: undefined, done: true }) as const
 
@@ -302,8 +298,7 @@ const done = () => ({ value: undefined, done: true }) as const
 class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefined>, AsyncDisposable {
   readonly #gate: Gate<Events>
   readonly #source: AsyncIterator<Frame<Events>>
-  /** Reads that wait. A set keeps its order, and both of its ends cost the same however many there are. */
-  readonly #reads = new Set<WaitingRead<Events>>()
+  readonly #reads = new PendingReads<Frame<Events>>()
   #isAsked = false
   /** The answer of the source, until the gate takes it. */
   #answer: IteratorResult<Frame<Events>, unknown> | undefined
@@ -317,12 +312,11 @@ class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefi
   }
 
   next(): Promise<FrameResult<Events>> {
-    return new Promise((resolve, reject) => {
-      if (this.#isOver) return resolve(done())
-      this.#gate.readers.add(this)
-      this.#reads.add({ resolve, reject })
-      this.serve()
-    })
+    if (this.#isOver) return Promise.resolve(done())
+    this.#gate.readers.add(this)
+    const read = this.#reads.add()
+    this.serve()
+    return read
   }
 
   async return(value?: unknown): Promise<FrameResult<Events>> {
@@ -351,7 +345,7 @@ class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefi
     try {
       while (this.#reads.size > 0 && this.#advance());
     } catch (error) {
-      this.#takeRead()?.reject(error)
+      this.#reads.take()?.reject(error)
       this.#end()
     }
     this.#isServing = false
@@ -361,7 +355,7 @@ class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefi
   #advance(): boolean {
     const frame = this.#gate.nextReleased()
     if (frame) {
-      this.#takeRead()?.resolve({ value: frame, done: false })
+      this.#reads.take()?.resolve({ value: frame, done: false })
       return true
     }
     const failure = this.#sourceFailure ?? this.#gate.takeFailure()
@@ -409,18 +403,11 @@ class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefi
     }
   }
 
-  #takeRead(): WaitingRead<Events> | undefined {
-    const [read] = this.#reads
-    if (read) this.#reads.delete(read)
-    return read
-  }
-
   #end(): void {
     if (this.#isOver) return
     this.#isOver = true
     this.#gate.readers.delete(this)
-    for (const read of this.#reads) read.resolve(done())
-    this.#reads.clear()
+    while (this.#reads.size > 0) this.#reads.take()?.resolve(done())
     this.#keepAnswer()
     // Not awaited: a generator that is stuck settles its `return` only when it goes on.
     if (!this.#answer?.done) (async () => this.#source.return?.())().catch(() => {})
