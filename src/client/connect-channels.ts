@@ -1,12 +1,17 @@
 import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
-import { checkName, option, rejectOptions } from '../util/check.ts'
+import { checkName, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
+import { readOptions } from '../util/read-options.ts'
 import { ChannelStream } from './channel-stream.ts'
 import { Demultiplexer } from './demultiplexer.ts'
-import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
+import {
+  BUS_STREAM_OPTIONS,
+  type ConnectBusOptions,
+  checkBusStreamOptions,
+  checkStreamOptions,
+} from './options.ts'
 import { checkLastEventId, StreamRequests } from './requests.ts'
 import { type Channel, type ChannelOpener, isRenderingOnServer, OPENER } from './stream-source.ts'
 
@@ -31,25 +36,7 @@ export interface ChannelConnection {
   [Symbol.dispose](): void
 }
 
-const CONNECTION_OPTIONS: OptionNames<ConnectChannelsOptions> = {
-  fetch: true,
-  method: true,
-  headers: true,
-  credentials: true,
-  signal: true,
-  retryMs: true,
-  maxRetryMs: true,
-  maxRetries: true,
-  notFoundGraceMs: true,
-  connectTimeoutMs: true,
-  idleTimeoutMs: true,
-  onEvicted: true,
-  maxBufferSize: true,
-  onOpen: true,
-  onRetry: true,
-  longPolling: true,
-  limitConnections: true,
-}
+const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as const
 
 /**
  * Reads any number of buses over one connection to `serveChannels` or `channelsResponse`.
@@ -71,11 +58,8 @@ const CONNECTION_OPTIONS: OptionNames<ConnectChannelsOptions> = {
  * @throws TypeError or RangeError for an invalid option.
  */
 export function connectChannels(url: string | URL, options: ConnectChannelsOptions = {}): ChannelConnection {
-  warnOfMisspelledOptions(options, CONNECTION_OPTIONS)
+  readOptions(options, METHOD_RULE, BUS_STREAM_OPTIONS)
   rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
-  if (!/^(GET|POST)$/.test(option(options, 'method', 'string', 'GET'))) {
-    throw outOfRange("method must be 'GET' or 'POST'")
-  }
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)
   const checkRequests = () => void new StreamRequests(url, options)

@@ -11,17 +11,17 @@
 import type { AnyEvents, EventMap, Frame, SnapshotFrame, StateResyncRequired } from '../index.ts'
 import { readCursor } from '../protocol/cursor.ts'
 import { bindContext } from '../util/async-context.ts'
-import { check, option, wrongType } from '../util/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { PendingReads, type ReadResult } from './pending-reads.ts'
 
-const GATE_OPTIONS: OptionNames<ResyncGateOptions> = {
-  onResync: true,
-  passthrough: true,
-  maxHeld: true,
-}
+const GATE_RULES = {
+  onResync: { type: 'function' },
+  passthrough: { type: 'function' },
+  maxHeld: { type: 'number', default: 1024 },
+} as const satisfies OptionRules<ResyncGateOptions>
 
 /** The last event that a loaded state contains: its ID, or the cursor `<epoch>:<id>`. Undefined if no state was loaded. */
 type Loaded = number | string | undefined
@@ -101,7 +101,6 @@ export interface ResyncGate<Events = AnyEvents> {
 export function createResyncGate<Events extends EventMap<Events> = AnyEvents>(
   options: ResyncGateOptions<Events> = {},
 ): ResyncGate<Events> {
-  warnOfMisspelledOptions(options, GATE_OPTIONS)
   const gate = new Gate<Events>(options)
   return {
     push(frame) {
@@ -156,10 +155,10 @@ class Gate<Events> {
   #failure: Thrown | undefined
 
   constructor(options: ResyncGateOptions<Events>) {
-    this.#onResync = bindContext(option(options, 'onResync', 'function'))
-    this.#passthrough =
-      bindContext(option(options, 'passthrough', 'function')) ?? (({ id }) => id === undefined)
-    this.#maxHeld = option(options, 'maxHeld', 'number', 1024)
+    const { onResync, passthrough, maxHeld } = readOptions(options, GATE_RULES)
+    this.#onResync = bindContext(onResync)
+    this.#passthrough = bindContext(passthrough) ?? (({ id }) => id === undefined)
+    this.#maxHeld = maxHeld
   }
 
   /** `onResync` runs, and its result will count. */

@@ -2,9 +2,7 @@
 
 import type { AnyEvents, EphemeralOf, EventOf } from '../core/event.ts'
 import { bindContext } from '../util/async-context.ts'
-import { checkSignal, option } from '../util/check.ts'
-import { outOfRange } from '../util/errors.ts'
-import type { OptionNames } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type SseRetry } from './retry-policy.ts'
 
 /** One SSE block, as `EventSource` would dispatch it. */
@@ -95,28 +93,6 @@ export interface SseOptions {
   onError?: ((error: Error, block: SseBlock) => void) | undefined
 }
 
-export const SSE_OPTIONS: OptionNames<SseOptions> = {
-  fetch: true,
-  method: true,
-  headers: true,
-  body: true,
-  credentials: true,
-  lastEventId: true,
-  cursorParam: true,
-  signal: true,
-  retryMs: true,
-  maxRetryMs: true,
-  maxRetries: true,
-  notFoundGraceMs: true,
-  connectTimeoutMs: true,
-  idleTimeoutMs: true,
-  onEvicted: true,
-  maxBufferSize: true,
-  onOpen: true,
-  onRetry: true,
-  onError: true,
-}
-
 /** The options of `connectBus` and `createStore`. */
 export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOptions {
   /**
@@ -137,47 +113,68 @@ export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOption
   limitConnections?: boolean | undefined
 }
 
-export const BUS_STREAM_OPTIONS: OptionNames<ConnectBusOptions> = {
-  ...SSE_OPTIONS,
-  onEphemeral: true,
-  longPolling: true,
-  limitConnections: true,
+/** The options that make up a request. `StreamRequests` checks those without a type. */
+const REQUEST_RULES = {
+  fetch: { type: 'function' },
+  method: { type: 'string' },
+  headers: {},
+  body: {},
+  credentials: { type: 'string' },
+  lastEventId: {},
+  cursorParam: { type: 'string' },
+} as const satisfies Partial<OptionRules<SseOptions>>
+
+const STREAM_RULES = {
+  signal: { type: 'AbortSignal' },
+  retryMs: { type: 'number', min: 0, default: 3000 },
+  maxRetryMs: { type: 'number', min: 0, default: 30_000 },
+  maxRetries: { type: 'number', min: 0, default: Infinity },
+  notFoundGraceMs: { type: 'number', min: 0, default: NOT_FOUND_GRACE_MS },
+  connectTimeoutMs: { type: 'number', min: 0, default: CONNECT_TIMEOUT_MS },
+  idleTimeoutMs: { type: 'number', min: 0 },
+  onEvicted: { type: 'string', oneOf: ['resume', 'end'], default: 'resume' },
+  maxBufferSize: { type: 'number', default: 33_554_432 },
+  onOpen: { type: 'function' },
+  onRetry: { type: 'function' },
+  onError: { type: 'function' },
+} as const satisfies OptionRules<Omit<SseOptions, keyof typeof REQUEST_RULES>>
+
+const BUS_RULES = {
+  onEphemeral: { type: 'function' },
+  longPolling: { type: 'boolean' },
+  limitConnections: { type: 'boolean', default: true },
+} as const satisfies OptionRules<Omit<ConnectBusOptions, keyof SseOptions>>
+
+// Bundlers cannot drop an object with a spread.
+export const SSE_OPTIONS = /* @__PURE__ */ Object.assign({}, REQUEST_RULES, STREAM_RULES)
+export const BUS_STREAM_OPTIONS = /* @__PURE__ */ Object.assign({}, SSE_OPTIONS, BUS_RULES)
+
+/** The functions below warn of no misspellings. Only the public function knows which options it takes. */
+const NO_SUGGESTIONS = {}
+
+/** Throws `TypeError` naming the option. */
+export function checkRequestOptions(options: SseOptions) {
+  return readOptions(options, REQUEST_RULES, NO_SUGGESTIONS)
 }
 
 /** Checks what `ConnectBusOptions` adds. Throws `TypeError` naming the option. */
 export function checkBusStreamOptions(options: ConnectBusOptions) {
-  return {
-    onEphemeral: bindContext(option(options, 'onEphemeral', 'function')),
-    longPolling: option(options, 'longPolling', 'boolean'),
-    limitConnections: option(options, 'limitConnections', 'boolean', true),
-  }
+  const checked = readOptions(options, BUS_RULES, NO_SUGGESTIONS)
+  return { ...checked, onEphemeral: bindContext(checked.onEphemeral) }
 }
 
 export type StreamOptions = ReturnType<typeof checkStreamOptions>
 
 /** Binds the callbacks to the caller's async context. Throws `TypeError` or `RangeError` naming the option. */
 export function checkStreamOptions(options: SseOptions) {
-  const ms = (
-    name: 'retryMs' | 'maxRetryMs' | 'connectTimeoutMs' | 'idleTimeoutMs' | 'maxRetries',
-    fallback: number,
-  ) => option(options, name, 'number', fallback, 0)
-  const { signal } = options
-  checkSignal(signal)
-  const onEvicted = option(options, 'onEvicted', 'string', 'resume')
-  if (!/^(resume|end)$/.test(onEvicted)) throw outOfRange("onEvicted must be 'resume' or 'end'")
+  const checked = readOptions(options, STREAM_RULES, NO_SUGGESTIONS)
   return {
-    signal,
-    onEvicted,
-    retryMs: ms('retryMs', 3000),
-    maxRetryMs: ms('maxRetryMs', 30_000),
-    maxRetries: ms('maxRetries', Infinity),
-    notFoundGraceMs: option(options, 'notFoundGraceMs', 'number', NOT_FOUND_GRACE_MS, 0),
-    connectTimeoutMs: ms('connectTimeoutMs', CONNECT_TIMEOUT_MS) || Infinity,
+    ...checked,
+    connectTimeoutMs: checked.connectTimeoutMs || Infinity,
     /** Undefined where the heartbeats of the server decide. */
-    idleTimeoutMs: options.idleTimeoutMs === undefined ? undefined : ms('idleTimeoutMs', 0) || Infinity,
-    maxBufferSize: option(options, 'maxBufferSize', 'number', 33_554_432),
-    onOpen: bindContext(option(options, 'onOpen', 'function')),
-    onRetry: bindContext(option(options, 'onRetry', 'function')),
-    onError: bindContext(option(options, 'onError', 'function')),
+    idleTimeoutMs: checked.idleTimeoutMs === 0 ? Infinity : checked.idleTimeoutMs,
+    onOpen: bindContext(checked.onOpen),
+    onRetry: bindContext(checked.onRetry),
+    onError: bindContext(checked.onError),
   }
 }

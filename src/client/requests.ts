@@ -1,10 +1,10 @@
 /* The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
 
 import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../protocol/stream-params.ts'
-import { check, option, wrongType } from '../util/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import { invalidArgument, outOfRange } from '../util/errors.ts'
 import { throwIfAborted } from './abort.ts'
-import type { SseOptions } from './options.ts'
+import { checkRequestOptions, type SseOptions } from './options.ts'
 
 const CURSOR_HEADER = 'Last-Event-ID'
 
@@ -32,27 +32,22 @@ export class StreamRequests {
    * would need a preflight, which the server may refuse. Throws `TypeError` or `RangeError` naming the option.
    */
   constructor(url: string | URL, options: SseOptions, isBus = false) {
-    const fetch = option(options, 'fetch', 'function')
+    const { fetch, method, body, credentials, lastEventId, cursorParam } = checkRequestOptions(options)
     this.#fetch = fetch
     this.url = checkUrl(url, fetch)
     this.#headers = checkRequestHeaders(options)
-    const cursorParam = option(options, 'cursorParam', 'string')
     if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
     this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? BUS_CURSOR_PARAM : undefined)
-    this.startCursor = checkLastEventId(options.lastEventId)
+    this.startCursor = checkLastEventId(lastEventId)
     if (this.#headers instanceof Headers) {
-      if (options.lastEventId === undefined) this.startCursor = this.#headers.get(CURSOR_HEADER) || undefined
+      if (lastEventId === undefined) this.startCursor = this.#headers.get(CURSOR_HEADER) || undefined
       // Later on it would be a cursor that the stream has left behind.
       this.#headers.delete(CURSOR_HEADER)
     }
 
-    const { body } = options
     if (!isRepeatable(body)) throw wrongType('body', 'a value that can be sent more than once', body)
-    const init: RequestInit = {
-      method: option(options, 'method', 'string', body === undefined ? 'GET' : 'POST'),
-    }
+    const init: RequestInit = { method: method ?? (body === undefined ? 'GET' : 'POST') }
     if (body !== undefined) init.body = body
-    const credentials = option(options, 'credentials', 'string')
     if (credentials !== undefined) init.credentials = credentials
     // Some hosts have no cache, and refuse the option.
     if ('cache' in Request.prototype) init.cache = 'no-store'

@@ -1,7 +1,7 @@
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type RetryPolicyOptions } from '../../client/retry-policy.ts'
-import { option, wrongType } from '../../util/check.ts'
+import { wrongType } from '../../util/check.ts'
 import { outOfRange } from '../../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
 
 export interface ResumingFetchOptions {
   /** Sends the requests. Default: the global `fetch`, looked up for each request. */
@@ -27,14 +27,15 @@ export interface ResumingFetchOptions {
   notFoundGraceMs?: number | undefined
 }
 
-const OPTIONS: OptionNames<ResumingFetchOptions> = {
-  fetch: true,
-  onAbort: true,
-  assumeResumable: true,
-  giveUpMs: true,
-  connectTimeoutMs: true,
-  notFoundGraceMs: true,
-}
+const RULES = {
+  fetch: { type: 'function' },
+  onAbort: { type: 'string', oneOf: ['stop', 'detach'], default: 'stop' },
+  assumeResumable: { type: 'boolean', default: false },
+  // Checked below, since it may be a fraction.
+  giveUpMs: { default: 120_000 },
+  connectTimeoutMs: { type: 'number', min: 0, default: CONNECT_TIMEOUT_MS },
+  notFoundGraceMs: { type: 'number', min: 0, default: NOT_FOUND_GRACE_MS },
+} as const satisfies OptionRules<ResumingFetchOptions>
 
 export interface Settings {
   readonly fetch: typeof fetch
@@ -46,24 +47,17 @@ export interface Settings {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkOptions(options: ResumingFetchOptions, defaultFetch: typeof fetch): Settings {
-  warnOfMisspelledOptions(options, OPTIONS)
-  const onAbort = option(options, 'onAbort', 'string', 'stop')
-  if (onAbort !== 'stop' && onAbort !== 'detach') throw outOfRange("onAbort must be 'stop' or 'detach'")
-  // Unlike the other times, this one may be a fraction.
-  const { giveUpMs = 120_000 } = options
+  const { fetch, onAbort, assumeResumable, giveUpMs, connectTimeoutMs, notFoundGraceMs } = readOptions(
+    options,
+    RULES,
+  )
   if (typeof giveUpMs !== 'number') throw wrongType('giveUpMs', 'a number', giveUpMs)
   if (!(giveUpMs >= 0)) throw outOfRange('giveUpMs must be 0 or more')
   return {
-    fetch: option(options, 'fetch', 'function', defaultFetch),
+    fetch: fetch ?? defaultFetch,
     onAbort,
-    assumeResumable: option(options, 'assumeResumable', 'boolean', false),
-    connectTimeoutMs: option(options, 'connectTimeoutMs', 'number', CONNECT_TIMEOUT_MS, 0) || Infinity,
-    retry: {
-      retryMs: 100,
-      maxRetryMs: 5000,
-      maxRetries: Infinity,
-      giveUpMs,
-      notFoundGraceMs: option(options, 'notFoundGraceMs', 'number', NOT_FOUND_GRACE_MS, 0),
-    },
+    assumeResumable,
+    connectTimeoutMs: connectTimeoutMs || Infinity,
+    retry: { retryMs: 100, maxRetryMs: 5000, maxRetries: Infinity, giveUpMs, notFoundGraceMs },
   }
 }
