@@ -1,5 +1,5 @@
 /*
- * The Agent Client Protocol over Streamable HTTP and WebSockets, with connections that survive a cut: {@link createAcpBridge} for
+ * The Agent Client Protocol over Streamable HTTP and WebSockets, with connections that survive disconnects: {@link createAcpBridge} for
  * the server, {@link createAcpHttpStream} and {@link createAcpWebSocketStream} for the client. All speak the wire of
  * `@agentclientprotocol/sdk` 2.12, and work with it or without it.
  *

@@ -15,8 +15,10 @@ export interface Message {
  * including `ndJsonStream`.
  */
 export interface MessageStream {
+  /** The messages that the peer sends, as parsed objects. */
   // biome-ignore lint/suspicious/noExplicitAny: users have message types of their own.
   readonly readable: ReadableStream<any>
+  /** Takes the messages for the peer, as objects. */
   // biome-ignore lint/suspicious/noExplicitAny: as above.
   readonly writable: WritableStream<any>
 }

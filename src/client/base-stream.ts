@@ -13,21 +13,32 @@ import type { EndDetails } from './last-frame.ts'
 import type { ConnectBusOptions, SseBlock, SseOpen, StreamOptions } from './options.ts'
 
 /**
- * A stream that resumes after disconnects. Exiting the loop closes it and releases all timers, listeners and sockets.
+ * A stream that resumes after disconnects, as returned by `connectBus` and `connectSse`. Read it with `for await`.
+ * Exiting the loop closes it and releases its timers, listeners and socket.
  */
 export interface SseStream<T> extends AsyncIterableIterator<T, undefined> {
+  /**
+   * Resolves with the next value, or as done once the stream has ended. Concurrent calls resolve in order. If the
+   * stream fails, buffered values are delivered first, then one call rejects and the rest resolve as done.
+   */
   next(): Promise<IteratorResult<T, undefined>>
-  /** Ends the stream, drops unread data and settles immediately. */
+  /** Closes the stream like `close`, and resolves as done immediately. */
   return(value?: unknown): Promise<IteratorResult<T, undefined>>
-  /** Ends the stream like `return`, and rejects with `error`. */
+  /** Closes the stream like `close`, and rejects with `error`. */
   throw(error?: unknown): Promise<IteratorResult<T, undefined>>
+  /** Returns the stream itself, so each value goes to only one of several loops. */
   [Symbol.asyncIterator](): SseStream<T>
+  /** Closes the stream like `close`, at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void>
-  /** Closes the stream like `return`. Pending reads resolve as done. */
+  /**
+   * Disconnects for good, and discards unread values and any unread error. Pending reads resolve as done, and `cursor`
+   * stays at the last value read. Can be called unbound and more than once.
+   */
   close(): void
   /**
-   * Reconnects now from the last ID, skipping the retry delay or dropping the current connection. Does nothing if a
-   * request started less than a second ago or the stream is closed.
+   * Reconnects now from the last ID, skipping the retry delay or dropping the current connection, which a channel
+   * shares with others. Does nothing if the stream is closed, or has waited less than a second for a response. Can be
+   * called unbound.
    *
    * In browsers, this happens automatically when the network returns. When the page becomes visible, the stream skips
    * the retry delay and drops a connection that has missed a heartbeat.
@@ -35,7 +46,10 @@ export interface SseStream<T> extends AsyncIterableIterator<T, undefined> {
   reconnect(): void
   /** 0: connecting or waiting to retry. 1: open. 2: closed, though buffered data may still be delivered. */
   readonly readyState: 0 | 1 | 2
-  /** The last delivered ID. Pass it as `lastEventId` to resume without a gap. */
+  /**
+   * The position after the last value that was read, or undefined while the stream has none. Pass it as `lastEventId`
+   * to resume without a gap.
+   */
   readonly cursor: string | undefined
 }
 

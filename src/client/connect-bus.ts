@@ -9,13 +9,6 @@ import { type Channel, openBusStream } from './stream-source.ts'
  * Reads a bus served by `sseResponse` or `serveSse`, or a channel of `connectChannels`. Yields every event exactly once and
  * in order, or a frame that reports the gap. Connects, retries and ends like {@link connectSse}.
  *
- * ```ts
- * for await (const frame of connectBus<ChatEvents>('/events')) {
- *   if (frame.type === 'chunk') append(frame.data)
- *   else if (frame.type === 'state_resync_required') await reload()
- * }
- * ```
- *
  * - Events at or below the cursor are dropped as duplicates. IDs are compared only within an epoch.
  * - After `state_resync_required`, the cursor moves to just before `earliestAvailableId`, so a reconnect does not
  *   report the gap twice. With the reason `invalid_cursor` it does not move; a cursor block follows.
@@ -27,15 +20,26 @@ import { type Channel, openBusStream } from './stream-source.ts'
  *   supported, because they send no envelopes. Non-frame blocks without an ID, such as heartbeat events, are skipped
  *   silently.
  * - Iteration completes when the bus has ended and every event has been read. `stream_ended` is not yielded.
+ * - Iteration rejects with an `SseHttpError` (`sse_http_error`) if the server refuses the request or `maxRetries` is
+ *   exceeded.
  *
  * After a connection goes silent, the next request may be lost too. For two minutes, the client probes with HEAD
  * requests and retries as soon as the server is reachable. It does not probe for a POST or with a custom `fetch`.
  *
- * The stream polls where it must, without any difference to its reader: see `longPolling` and `limitConnections`.
+ * When necessary, the stream polls instead, which the reader does not notice. See `longPolling` and `limitConnections`.
  *
  * Frames are not shared, frozen or validated against `Events`.
  *
- * @throws TypeError or RangeError for an invalid option.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { connectBus } from 'resumable-bus/client'
+ *
+ * for await (const frame of connectBus<{ text: string }>('/events', { lastEventId: 0 })) {
+ *   if (frame.type === 'text') console.log(frame.data)
+ *   else if (frame.type === 'state_resync_required') console.warn('events were lost:', frame.data.reason)
+ * }
+ * ```
  */
 export function connectBus<Events extends EventMap<Events> = AnyEvents>(
   url: string | URL | Channel,

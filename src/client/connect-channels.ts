@@ -15,6 +15,10 @@ import {
 import { checkLastEventId, StreamRequests } from './requests.ts'
 import { type Channel, type ChannelOpener, isRenderingOnServer, OPENER } from './stream-source.ts'
 
+/**
+ * The options of the shared connection. The stream of each channel inherits `retryMs`, `maxRetryMs`, `maxRetries`,
+ * `onEvicted` and `maxBufferSize`, and may override them.
+ */
 export interface ConnectChannelsOptions
   extends Omit<
     ConnectBusOptions,
@@ -33,6 +37,7 @@ export interface ChannelConnection {
   readonly channel: (name: string) => Channel
   /** Completes the streams of all channels, now and in future, and drops their unread frames. */
   readonly close: () => void
+  /** Calls `close`, at the end of a `using` block. */
   [Symbol.dispose](): void
 }
 
@@ -40,11 +45,6 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
 
 /**
  * Reads any number of buses over one connection to `serveChannels` or `channelsResponse`.
- *
- * ```ts
- * const events = connectChannels('/events')
- * for await (const frame of connectBus(events.channel('inbox'), { lastEventId: 0 })) show(frame)
- * ```
  *
  * It is connected only while a stream reads one of its channels. When a stream starts or ends, it reconnects with the cursors
  * of the others, which notice nothing. Each stream keeps the guarantees of `connectBus`:
@@ -55,7 +55,18 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * - If the connection fails permanently, as with a 401 or too many channels, all of its streams reject with that
  *   `SseHttpError`. Later streams connect again.
  *
- * @throws TypeError or RangeError for an invalid option.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { connectBus, connectChannels } from 'resumable-bus/client'
+ *
+ * const events = connectChannels('/events', { signal })
+ *
+ * async function follow(name: string) {
+ *   for await (const frame of connectBus(events.channel(name))) console.log(name, frame)
+ * }
+ * await Promise.all([follow('inbox'), follow('room:7')])
+ * ```
  */
 export function connectChannels(url: string | URL, options: ConnectChannelsOptions = {}): ChannelConnection {
   readOptions(options, METHOD_RULE, BUS_STREAM_OPTIONS)

@@ -12,10 +12,6 @@ import { type Channel, openerOf } from './stream-source.ts'
  * Reads SSE from any server (HTML Standard § 9.2) and reconnects automatically. Runs wherever `fetch` does. Unlike
  * `EventSource`, it supports custom headers, methods and request bodies.
  *
- * ```ts
- * for await (const { event, data } of connectSse('/chat', { method: 'POST', body: JSON.stringify(question) })) show(data)
- * ```
- *
  * Each reconnect sends the last ID (in `Last-Event-ID` or `cursorParam`), so the server can resume without a gap. The
  * ID persists across connections, and an empty ID clears it. Blocks are yielded unchanged and in order. An incomplete
  * block is dropped, and the server must resend it. Cursor blocks (an ID without data, or a `cursor` event with an ID
@@ -25,10 +21,10 @@ import { type Channel, openerOf } from './stream-source.ts'
  * applies backpressure instead of buffering.
  *
  * - The stream **reconnects** when a response ends or fails, when heartbeats stop (see `idleTimeoutMs`), and on status
- *   408, 425, 429, 5xx, or 404 within `notFoundGraceMs`. After a successful connection it retries within 500 ms, at
+ *   408, 425, 429, 5xx, or 404 within `notFoundGraceMs`. After a healthy connection it retries within 500 ms, at
  *   most once every ten seconds. Otherwise the delay is `retryMs` or the server's `retry:`, plus up to 50% jitter. It
  *   doubles with each consecutive failure up to `maxRetryMs`, and is at least `Retry-After` (capped at one hour). A
- *   connection is successful if it delivered an event with an ID or stayed open for a second, and did not end with
+ *   connection is healthy if it delivered an event with an ID or stayed open for a second, and did not end with
  *   `stream_error`.
  * - The stream **completes** on status 204, on abort, on `close()` and when the loop exits. It also completes after
  *   `stream_ended`, and after `stream_error` with the code `gone` or `session_taken_over`. After `client_evicted` it
@@ -39,7 +35,15 @@ import { type Channel, openerOf } from './stream-source.ts'
  *
  * Exceptions in callbacks are ignored.
  *
- * @throws TypeError or RangeError for an invalid option, or a request that `fetch` cannot send.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option, or a request that `fetch`
+ * cannot send.
+ * @example
+ * ```ts
+ * import { connectSse } from 'resumable-bus/client'
+ *
+ * const blocks = connectSse('/events', { headers: { authorization: 'Bearer token' }, signal })
+ * for await (const { event, data } of blocks) console.log(event, data)
+ * ```
  */
 export function connectSse(url: string | URL | Channel, options: SseOptions = {}): SseStream<SseBlock> {
   warnOfMisspelledOptions(options, SSE_OPTIONS)

@@ -2,10 +2,12 @@ import type { CodedError } from '../util/errors.ts'
 import { createError } from '../util/errors.ts'
 
 /**
- * The stream failed permanently: the server returned an error or a non-SSE response, or retries were exhausted. If the
- * last attempt got no response, `cause` is its error.
+ * The server returned an error or a non-SSE response, or `maxRetries` was exceeded. A stream rejects with it if the
+ * failure is permanent, and passes it to `onRetry` otherwise. If the last attempt got no response, `cause` is its
+ * error.
  */
 export class SseHttpError extends Error implements CodedError {
+  /** Check this instead of using `instanceof`, which fails across copies of this package. */
   readonly code = 'sse_http_error'
   /** The status of the last response; 0 if there was none. */
   readonly status: number
@@ -14,6 +16,7 @@ export class SseHttpError extends Error implements CodedError {
   /** The last response body, truncated to 65,536 characters. Empty for an event stream. */
   readonly body: string
 
+  /** The clients create these errors. Construct one yourself only to simulate a failure. */
   constructor(message: string, status: number, url: string, body: string, cause?: unknown) {
     super(message, { cause })
     this.name = 'SseHttpError'

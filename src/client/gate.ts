@@ -26,27 +26,45 @@ const GATE_RULES = {
 /** The last event that a loaded state contains: its ID, or the cursor `<epoch>:<id>`. Undefined if no state was loaded. */
 type Loaded = number | string | undefined
 
+/** The options of `createResyncGate`. Callbacks run in the async context of that call. */
 export interface ResyncGateOptions<Events = AnyEvents> {
   /**
-   * Reloads the state and returns the cursor of its last event. Called immediately with the resync frame. If it returns
-   * nothing, the gate stays closed until `resynced` is called.
+   * Reloads the state and returns the cursor of its last event, which opens the gate. Called synchronously with each
+   * resync frame. If it returns nothing or fails, the gate stays closed until `resynced` is called. Without it, a
+   * `snapshot` frame opens the gate.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: an async function that returns nothing returns `Promise<void>`.
   onResync?: ((frame: StateResyncRequired) => Loaded | void | PromiseLike<Loaded | void>) | undefined
-  /** Frames that pass while the gate is closed; default the control frames. `state_resync_required` always passes. */
+  /**
+   * Selects the frames that pass while the gate is closed. `state_resync_required` always passes, and an exception
+   * counts as false. Default: the control frames.
+   */
   passthrough?: ((frame: Frame<Events>) => boolean) | undefined
-  /** Maximum buffered frames. Default: 1024. */
+  /**
+   * The maximum number of frames buffered while the gate is closed. Beyond that, they are replaced by a resync frame
+   * with the reason `gate_overflow`, which calls `onResync` again. Default: 1024.
+   */
   maxHeld?: number | undefined
 }
 
+/** Buffers events while the state is reloaded, as returned by `createResyncGate`. Its methods can be called unbound. */
 export interface ResyncGate<Events = AnyEvents> {
-  /** Takes a frame, and returns the frames to apply now, in order: usually that frame, none while it is held. */
+  /**
+   * Takes one frame and returns the frames to apply now, in order: usually that frame, none if it is buffered or
+   * already in the state. If `onResync` has failed, throws that error once, and the next call returns the frames.
+   */
   push(frame: Frame<Events>): Frame<Events>[]
-  /** The same for a whole stream. Ending the returned iterator ends `source`. */
+  /**
+   * Reads `source` on demand and yields the frames to apply. Rejects if the source or `onResync` fails. Closing the
+   * returned iterator closes `source`.
+   */
   through(source: AsyncIterable<Frame<Events>>): AsyncIterableIterator<Frame<Events>, undefined>
   /**
-   * Opens the gate: the state was loaded up to `cursor`. Returns the frames to apply now, except while `through` is read, which
-   * then yields them.
+   * Opens the gate for a state that was loaded up to `cursor`, an ID or `<epoch>:<id>`. Returns the buffered frames
+   * after it, unless `through` is being read, which then yields them.
+   *
+   * Ignores the cursor if the gate is open, or if its epoch differs from the last resync frame's. Throws a `TypeError`
+   * or `RangeError` for an invalid cursor.
    */
   resynced(cursor: number | string): Frame<Events>[]
   /** Whether the gate is buffering events until the state is reloaded. */
@@ -56,23 +74,6 @@ export interface ResyncGate<Events = AnyEvents> {
 /**
  * Buffers events after `state_resync_required` until the state is reloaded. Each event is then either included in the
  * loaded state or applied to it, exactly once.
- *
- * ```ts
- * let state = { cursor: 'e1:0', total: 0 }
- * let latest: StateResyncRequired | undefined
- * const gate = createResyncGate({
- *   onResync: async (frame) => {
- *     latest = frame
- *     const loaded = await loadState()
- *     // A further resync loads again. An older load that comes last must not set the state.
- *     if (frame === latest) state = loaded
- *     return loaded.cursor
- *   },
- * })
- * for await (const frame of gate.through(connectBus('/events'))) {
- *   if (frame.type === 'paid') state.total += frame.data.amount
- * }
- * ```
  *
  * No event is missed, provided the state is loaded after the resync frame arrives and its cursor identifies its last
  * event.
@@ -95,8 +96,28 @@ export interface ResyncGate<Events = AnyEvents> {
  *   abort signal for the source and for loading the state. `return` and `throw` settle immediately, even during a read.
  *   A closed gate stays closed, and its frames carry over to the next `through` or `push`.
  *
- * Throws a `TypeError` or `RangeError` for an invalid option, as do `push`, `through` and `resynced` for an invalid
- * argument.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { connectBus, createResyncGate } from 'resumable-bus/client'
+ *
+ * type Events = { paid: { amount: number } }
+ * let state = { cursor: '0', total: 0 }
+ * let latest: unknown
+ *
+ * const gate = createResyncGate<Events>({
+ *   async onResync(frame) {
+ *     latest = frame
+ *     const loaded = (await (await fetch('/state')).json()) as typeof state
+ *     // An older load that finishes last must not overwrite a newer one.
+ *     if (frame === latest) state = loaded
+ *     return loaded.cursor
+ *   },
+ * })
+ * for await (const frame of gate.through(connectBus<Events>('/events', { lastEventId: state.cursor }))) {
+ *   if (frame.type === 'paid') state.total += frame.data.amount
+ * }
+ * ```
  */
 export function createResyncGate<Events extends EventMap<Events> = AnyEvents>(
   options: ResyncGateOptions<Events> = {},

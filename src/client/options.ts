@@ -11,27 +11,33 @@ export interface SseBlock {
   readonly id?: string
   /** The event name, or `message` if the block has none. */
   readonly event: string
+  /** The block's `data:` lines, joined with line feeds. */
   readonly data: string
   /** The last ID of the stream up to this block, its own included: resuming from it leaves no gap. */
   readonly cursor: string | undefined
 }
 
-/** A connection was opened. */
+/** Describes a new connection to `onOpen`. */
 export interface SseOpen {
   /** The URL of the response, after redirects. */
   readonly url: string
+  /** The response headers. */
   readonly headers: Headers
   /** The last event ID that was sent with the request. */
   readonly cursor: string | undefined
 }
 
+/**
+ * The options of `connectSse`, which `connectBus` and `createStore` also take. Callbacks run in the async context of
+ * the call that passed them, and their exceptions are ignored.
+ */
 export interface SseOptions {
   /**
-   * Default: the platform's. Called as `fetch(url, init)`, for every connection. `init.headers` is a plain object: a wrapper that
-   * adds to it with `{ ...init.headers }` keeps the cursor.
+   * Sends each request, called as `fetch(url, init)`. `init.headers` is a plain object, so a wrapper can extend it with
+   * `{ ...init.headers }`. Default: the global `fetch`.
    */
   fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined
-  /** Default `GET`, or `POST` if there is a body. */
+  /** The HTTP method of every request. Default: `GET`, or `POST` if there is a body. */
   method?: string | undefined
   /**
    * Request headers, or a function called before each request, for example to refresh a token. An async function counts
@@ -41,8 +47,12 @@ export interface SseOptions {
   headers?: RequestInit['headers'] | (() => RequestInit['headers'] | Promise<RequestInit['headers']>)
   /** The request body. It is resent on every reconnect, so it cannot be a stream. */
   body?: Exclude<RequestInit['body'], null | ReadableStream> | undefined
+  /** Passed to `fetch`. Use `'include'` to send cookies to another origin. Default: that of `fetch`. */
   credentials?: RequestInit['credentials'] | undefined
-  /** The cursor to start from: that of an earlier stream, or an integer ≥ 0. One line without NUL. */
+  /**
+   * The position to resume after: the `cursor` of an earlier stream, or an integer ≥ 0. On a bus, 0 replays all
+   * retained events. A string must be one line without NUL. Default: none, so a bus sends only live events.
+   */
   lastEventId?: number | string | undefined
   /**
    * Sends the cursor in this query parameter, replacing any existing value. Default: the `Last-Event-ID` header. For
@@ -52,43 +62,61 @@ export interface SseOptions {
   /** Aborting completes the stream immediately, without an error, and discards unread data. */
   signal?: AbortSignal | undefined
   /**
-   * Initial retry delay, until the server sends `retry:`. Default: 3000 ms; 0 always retries immediately. The first
-   * retry after a successful connection happens within 500 ms, at most once every ten seconds.
+   * The base retry delay in milliseconds, which doubles with each consecutive failure; 0 retries immediately. The
+   * server's `retry:` field replaces it, and `serveSse` sends one by default. Default: 3000.
+   *
+   * The first retry after a healthy connection happens within 500 ms, at most once every ten seconds.
    */
   retryMs?: number | undefined
-  /** Maximum retry delay. Default: 30,000 ms. `Retry-After` can extend it to one hour. */
+  /**
+   * The maximum retry delay in milliseconds; 0 retries immediately. `Retry-After` can extend a delay to one hour.
+   * Default: 30,000.
+   */
   maxRetryMs?: number | undefined
-  /** Maximum consecutive retries since the last successful connection. Default: `Infinity`. */
+  /**
+   * The maximum number of retries since the last healthy connection; 0 never retries. After that, the stream rejects
+   * with an `SseHttpError`. Default: `Infinity`.
+   */
   maxRetries?: number | undefined
   /**
-   * How long a 404 is retried once the stream has been open, since some proxies send it during a deploy; default 10,000 ms,
-   * 0 = never. A 404 before the first connection is always final.
+   * How many milliseconds a 404 is retried once the stream has been open, since some proxies send it during a deploy; 0
+   * makes every 404 final. A 404 before the first connection is always final. Default: 10,000.
    */
   notFoundGraceMs?: number | undefined
   /**
-   * How long to wait for response headers. Default: 10,000 ms; 0 disables the timeout. A poll that follows one that timed out gets
-   * up to 70 seconds more, since a proxy may hold it until a slow snapshot has loaded.
+   * How many milliseconds to wait for response headers before retrying with `connection_timeout`; 0 disables the
+   * timeout. Default: 10,000.
+   *
+   * A poll that follows one that timed out gets up to 70 seconds more, since a proxy may hold it until a slow snapshot
+   * has loaded.
    */
   connectTimeoutMs?: number | undefined
   /**
-   * Reconnects after this many milliseconds without data; 0 disables the timeout. Default: derived from the server's
-   * heartbeat interval (19 s for an 8 s interval), or no timeout if the server sends no heartbeats.
+   * Reconnects with `connection_timeout` after this many milliseconds without data; 0 disables the timeout.
+   * Default: 2.4 heartbeat intervals (19 seconds for `serveSse`), or no timeout if the server sends no heartbeats.
    */
   idleTimeoutMs?: number | undefined
-  /** After `client_evicted`, the stream reconnects from the last ID (default), or completes. */
+  /**
+   * What to do after a `client_evicted` frame: `'resume'` reconnects from the last ID, and `'end'` completes the
+   * stream. This is not a callback, and its default differs from that of the bus. Default: `'resume'`.
+   */
   onEvicted?: 'resume' | 'end' | undefined
   /**
-   * Maximum characters of data per block. Default: 33,554,432. Larger blocks are skipped: `connectBus` yields
-   * `state_resync_required` with the reason `too_large`, and `connectSse` calls `onError`.
+   * The maximum characters of data per block. Larger blocks are skipped: `connectBus` yields `state_resync_required`
+   * with the reason `too_large`, and `connectSse` calls `onError`. Default: 33,554,432.
    */
   maxBufferSize?: number | undefined
-  /** Called for each connection, before its first block. */
+  /**
+   * Called on connecting and after each disconnect, before the first block. Not called for a planned reconnect, such as
+   * the next poll or one at the server's `maxDurationMs`.
+   */
   onOpen?: ((open: SseOpen) => void) | undefined
-  /** Called before each delay. */
+  /** Called after a connection has failed or dropped, before the delay that precedes the next attempt. */
   onRetry?: ((retry: SseRetry) => void) | undefined
   /**
-   * Called for each skipped block; the cursor still advances. `connectBus` skips invalid frames. `connectSse` skips
-   * blocks larger than `maxBufferSize`, with the error code `too_large` and the block's data omitted.
+   * Called for each skipped block; the cursor still advances. `connectBus` skips invalid frames, with the `SyntaxError`
+   * of `JSON.parse` or the code `invalid_message`. `connectSse` skips blocks larger than `maxBufferSize`, with the code
+   * `too_large` and empty `data`. Connection errors go to `onRetry` instead.
    */
   onError?: ((error: Error, block: SseBlock) => void) | undefined
 }
@@ -101,14 +129,14 @@ export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOption
    */
   onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
   /**
-   * `true` always uses long polling, and `false` never does. By default, the stream falls back to it when a request times out,
-   * as behind a proxy that buffers responses, and streams again as soon as that works. GET only.
+   * `true` always uses long polling, and `false` never does. Applies only to GET. Default: automatic, so the stream
+   * polls after a request times out, as behind a proxy that buffers responses, and streams again as soon as that works.
    */
   longPolling?: boolean | undefined
   /**
-   * In a browser over HTTP/1.1, only three streams per origin stay connected across all tabs, and the others poll about once
-   * a second. A frozen or cached page disconnects until it is back. `false` turns this off for the stream. Default: true.
-   * GET only.
+   * In a browser over HTTP/1.1, only three streams per origin stay connected across all tabs, and the others poll about
+   * once a second. A frozen or cached page disconnects until it is restored. `false` exempts this stream. Applies only
+   * to GET. Default: `true`.
    */
   limitConnections?: boolean | undefined
 }

@@ -18,9 +18,9 @@ export const NOT_FOUND_GRACE_MS = 10_000
 /** An attempt counts for at most this long towards `giveUpMs`. A device that slept may need a moment to find its network. */
 const MAX_ATTEMPT_MS = 30_000
 
-/** Describes the retry after a lost or failed connection. */
+/** Describes the next attempt to `onRetry`, after a connection has failed or dropped. */
 export interface SseRetry {
-  /** The attempt number since the last successful connection, starting at 1. */
+  /** The attempt number since the last healthy connection, starting at 1. */
   readonly attempt: number
   /** Milliseconds until the next request. */
   readonly delayMs: number

@@ -7,8 +7,12 @@ import { Polling } from './polling.ts'
 import { StreamRequests } from './requests.ts'
 import { ResumingStream, type StreamKind } from './stream.ts'
 
-/** One channel of `connectChannels`. Pass it in place of a URL. It holds nothing until a stream reads it. */
+/**
+ * One channel of `connectChannels`. Pass it to `connectBus`, `connectSse` or `createStore` in place of a URL. It uses
+ * no resources until a stream reads it, and several streams may read it.
+ */
 export interface Channel {
+  /** The name that the server's resolver receives. */
   readonly name: string
 }
 

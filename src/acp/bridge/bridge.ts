@@ -34,26 +34,33 @@ import { type AcpBridgeOptions, type BridgeSettings, checkBridgeOptions } from '
 import { CLOSE, type ServerWebSocket } from './socket.ts'
 import { SocketConnection } from './socket-connection.ts'
 
+/** The current load of a bridge, as returned by `stats()`. */
 export interface AcpBridgeStats {
+  /** Connections over HTTP and WebSocket, including those that are initializing or in their grace period. */
   readonly connections: number
   /** Sessions with a stream, either connected or in their grace period. */
   readonly sessions: number
-  /** Streams that a client reads, those of connections included. */
+  /** Streams with a connected client, including each connection's own stream. */
   readonly streams: number
   /** Client and agent requests awaiting a response. */
   readonly pending: number
 }
 
+/** Serves ACP agents to remote clients, as returned by `createAcpBridge`. Its methods can be called unbound. */
 export interface AcpBridge {
-  /** Handles one ACP HTTP request. Never rejects. */
+  /** Handles a POST, GET or DELETE of ACP's HTTP transport, at any path. Other methods get a 405. Never rejects. */
   handleRequest(request: Request): Promise<Response>
   /**
    * Handles a WebSocket upgrade request. Resolves with a function that receives the open socket, or with an error
    * response. Never rejects.
    */
   handleUpgrade(request: Request): Promise<Response | ((socket: ServerWebSocket) => void)>
-  /** Ends every connection: streams end cleanly, and agents are closed. From then on `initialize` gets a 503. */
+  /**
+   * Ends every connection with the code `bridge_closed` and closes all agents, canceling their turns. From then on,
+   * `initialize` gets a 503.
+   */
   close(): Promise<void>
+  /** Counts the current connections, sessions, streams and pending requests. */
   stats(): AcpBridgeStats
 }
 
@@ -70,7 +77,29 @@ export interface AcpBridge {
  * no client connected and is canceled after `agentGraceMs`. Without an owner, each connection has its own agent and
  * `sessionGraceMs` applies.
  *
- * Throws a `TypeError` or `RangeError` for an invalid option.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { spawn } from 'node:child_process'
+ * import { createServer } from 'node:http'
+ * import { Readable, Writable } from 'node:stream'
+ * import { ndJsonStream } from '@agentclientprotocol/sdk'
+ * import { createAcpBridge } from 'resumable-bus/acp'
+ * import { toNodeHandler } from 'resumable-bus/node'
+ *
+ * // Without `authorize`, only requests with a local Host and Origin can start an agent.
+ * const bridge = createAcpBridge({
+ *   connectAgent({ signal }) {
+ *     const agent = spawn('my-acp-agent', { stdio: ['pipe', 'pipe', 'inherit'], signal })
+ *     agent.on('error', (error) => signal.aborted || console.error(error))
+ *     return ndJsonStream(
+ *       Writable.toWeb(agent.stdin) as WritableStream<Uint8Array>,
+ *       Readable.toWeb(agent.stdout) as ReadableStream<Uint8Array>,
+ *     )
+ *   },
+ * })
+ * createServer(toNodeHandler(bridge.handleRequest)).listen(3000, '127.0.0.1')
+ * ```
  */
 export function createAcpBridge(options: AcpBridgeOptions): AcpBridge {
   const bridge = new HttpBridge(checkBridgeOptions(options))

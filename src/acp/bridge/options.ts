@@ -7,59 +7,70 @@ import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled
 import type { MessageStream } from '../messages.ts'
 import type { AcpDiagnostic } from './diagnostics.ts'
 
-/** The connection for which an agent is started. Others may join it. */
+/** Tells `connectAgent` which connection needs an agent. Later connections may share that agent. */
 export interface AgentContext {
+  /** The ID of that connection, as in diagnostics. Keep it secret: without `authorize`, it grants access. */
   readonly connectionId: string
-  /** The POST of `initialize`, or the request that has opened the WebSocket. */
+  /** The POST of `initialize`, whose body has been read, or the WebSocket upgrade request. */
   readonly request: Request
-  /** Who sent it, if `authorize` returned a name. */
+  /** The user ID that `authorize` returned, if any. */
   readonly owner: string | undefined
   /** Aborts when the agent is no longer needed or the bridge closes. Use it to terminate the child process. */
   readonly signal: AbortSignal
 }
 
-/** Every limit is for one connection, unless it says otherwise. `Infinity` = none. */
+/** The resource limits of a bridge. Each is an integer ≥ 1, or `Infinity` for no limit. */
 export interface AcpLimits {
-  /** Maximum connections across the bridge. Default: 4096. At the limit, `initialize` gets a 503. */
+  /** Maximum connections across the bridge. At the limit, `initialize` gets a 503. Default: 4096. */
   maxConnections?: number | undefined
   /**
-   * Running agents of the bridge; default: `maxConnections`. At the limit, an agent without a connection or a running turn is closed
-   * to make room, the same owner's if possible. If there is none, `initialize` gets a 503.
+   * Maximum running agents across the bridge. At the limit, an agent without a connection or a running turn is closed,
+   * the same owner's if possible. If there is none, `initialize` gets a 503, or WebSocket close code 1013.
+   * Default: `maxConnections`.
    */
   maxAgents?: number | undefined
-  /** The same for the agents of one owner, default 32. Reaching it never closes another owner's agent. */
+  /** Like `maxAgents`, for the agents of one owner. Reaching it never closes another owner's agent. Default: 32. */
   maxAgentsPerOwner?: number | undefined
-  /** Maximum sessions with a stream. Default: 1024. A GET or POST for another session gets a 409. */
+  /** Maximum sessions with a stream, per connection. A GET or POST for another session gets a 409. Default: 1024. */
   maxSessions?: number | undefined
   /**
-   * Maximum client requests awaiting a response and, separately, client messages that the agent has not read. Default:
-   * 1024. Further POSTs get a 429.
+   * Maximum client requests awaiting a response and, separately, client messages that the agent has not read, per
+   * connection. Further POSTs get a 429. Default: 1024.
    */
   maxPendingRequests?: number | undefined
-  /** Bytes of the body of one POST, default 16,777,216. A larger one gets a 413. */
+  /**
+   * Maximum size of a client message. A larger POST gets a 413, and a larger WebSocket frame closes the socket with
+   * code 1009. Default: 16 MiB.
+   */
   maxBodyBytes?: number | undefined
-  /** Characters of a session ID or a request ID, default 1024. A longer one gets a 400. */
+  /** Maximum characters of a session ID or request ID. A POST or GET with a longer one gets a 400. Default: 1024. */
   maxIdLength?: number | undefined
   /**
-   * Maximum JSON bytes retained per session for clients that join later. Default: 16,777,216. The oldest messages are
-   * dropped first.
+   * Maximum bytes of history per session, as JSON, for clients that join later. The oldest messages are dropped first,
+   * which those clients see as a resync with the reason `transcript_truncated`. Default: 16 MiB.
    */
   maxTranscriptBytes?: number | undefined
   /**
-   * Maximum transcript bytes across the bridge. Default: 268,435,456. The least recently active transcript is dropped
-   * first. Its agent reloads it for the next client once no turn is running.
+   * Maximum bytes of history across the bridge. The history of the longest-idle session is dropped first. Its agent
+   * reloads it for the next client once no turn is running. Default: 256 MiB.
    */
   maxTotalTranscriptBytes?: number | undefined
-  /** Bytes of JSON that one stream keeps for replay, default 4,194,304. */
+  /**
+   * Maximum bytes of JSON that each stream retains for replay. The oldest messages are dropped first. Default: 4 MiB.
+   */
   maxRingBytes?: number | undefined
-  /** Maximum unacknowledged responses per stream. Default: 256. */
+  /** Maximum unacknowledged responses per stream. A stream that exceeds it is closed. Default: 256. */
   maxReplies?: number | undefined
-  /** Maximum bytes of unacknowledged responses per stream. Default: 4,194,304. */
+  /** Maximum bytes of unacknowledged responses per stream. A stream that exceeds it is closed. Default: 4 MiB. */
   maxReplyBytes?: number | undefined
-  /** Maximum bytes of unacknowledged responses across the bridge. Default: 67,108,864. */
+  /**
+   * Maximum bytes of unacknowledged responses across the bridge. Beyond that, the stream with the most is closed.
+   * Default: 64 MiB.
+   */
   maxTotalReplyBytes?: number | undefined
 }
 
+/** The options of `createAcpBridge`. Set `authorize` unless the bridge serves only its own machine. */
 export interface AcpBridgeOptions {
   /**
    * Starts an agent for a new connection and returns its output (`readable`) and input (`writable`). Both are closed
@@ -78,8 +89,8 @@ export interface AcpBridgeOptions {
     | undefined
   /**
    * `Host` header values allowed to start an agent, including any port, such as `agents.example.com` or
-   * `localhost:3000`. Others get a 403. Default: `localhost`, `127.0.0.1` and `[::1]` on any port, or any host if
-   * `authorize` is set.
+   * `localhost:3000`. Others get a 403. Default: `localhost`, its subdomains and loopback addresses on any port, or any
+   * host if `authorize` is set.
    */
   allowedHosts?: readonly string[] | undefined
   /**
@@ -91,42 +102,54 @@ export interface AcpBridgeOptions {
    */
   allowedOrigins?: readonly string[] | undefined
   /**
-   * How long the stream of a session waits for its client to reconnect, default 60,000 ms. After that the client has to load the
-   * session again, and its turn is canceled if no other client is in the session and `agentGraceMs` does not apply. The client has
-   * the same time to open the stream of a new session, or `connectionGraceMs` if this is 0.
+   * How many milliseconds a session's stream, or a WebSocket connection, waits for its client to reconnect; 0 expires
+   * it immediately. The client must then load the session again. Its turn is canceled unless another client is in the
+   * session or `agentGraceMs` applies. Default: 60,000.
+   *
+   * The client has the same time to open the stream of a new session, or `connectionGraceMs` if this is 0.
    */
   sessionGraceMs?: number | undefined
   /**
-   * How long a connection survives without its own stream, starting at the `initialize` response. Default: 60,000 ms.
-   * It stays open while any of its sessions has a stream or can still resume one.
+   * How many milliseconds an HTTP connection survives without its own stream, counted from the `initialize` response or
+   * a disconnect; 0 expires it immediately. It stays open while any of its sessions has a stream or can still resume
+   * one. Default: 60,000.
    */
   connectionGraceMs?: number | undefined
   /**
-   * How long an agent and its turns keep running with none of its owner's clients connected. Default: 600,000 ms.
-   * Applies only if `authorize` returned an owner and the client declared neither `fs` nor `terminal`. Other agents
-   * stop with their last connection.
+   * How many milliseconds an agent and its turns keep running with none of its owner's clients connected; 0 closes it
+   * immediately. Default: 600,000.
+   *
+   * Applies only if `authorize` returned an owner and the client declared neither `fs`, `terminal` nor protocol version
+   * 2. Other agents stop with their last connection.
    */
   agentGraceMs?: number | undefined
   /**
-   * How long an agent may stay completely silent after a client has canceled a turn or a request, default 10,000 ms; 0 or `Infinity`
-   * = no limit. It is pinged halfway. After that it counts as frozen and is closed, with all its turns and connections. The next
-   * connection starts a new agent.
+   * How many milliseconds an agent may stay silent after a client has canceled a turn or a request; 0 or `Infinity`
+   * disables the timeout. The agent is pinged halfway. After that it counts as frozen and is closed, with all its turns
+   * and connections. The next connection starts a new agent. Default: 10,000.
    */
   cancelTimeoutMs?: number | undefined
-  /** Messages that each stream keeps for replay, default 8000. */
+  /**
+   * The number of messages that each stream retains for replay. A client that missed more receives
+   * `_resumable_bus/state_resync_required`. Default: 8000.
+   */
   ringSize?: number | undefined
+  /** Bounds connections, agents and memory. Each limit that is omitted keeps its default. */
   limits?: AcpLimits | undefined
-  /** An idle stream gets a comment this often, default 8000 ms; 0 = never. */
+  /**
+   * Milliseconds between heartbeats on an idle stream or WebSocket, by which clients detect a dead connection; 0
+   * disables them. Default: 8000.
+   */
   heartbeatMs?: number | undefined
   /**
-   * Ends each event stream within so many milliseconds, at a random point from 75% to 90% of them. The client continues with a
-   * new request. Does not apply to WebSockets, or to a request without `Last-Event-ID`, whose client may be unable to resume.
-   * Default: 0, no limit.
+   * Ends each event stream within this many milliseconds, at a random point from 75% to 90% of them; 0 means no limit.
+   * The client resumes with a new request. Does not apply to WebSockets, or to a request without `Last-Event-ID`, whose
+   * client may be unable to resume. Default: 0.
    */
   maxDurationMs?: number | undefined
   /**
-   * How long the user may take to answer `session/request_permission`, whether connected or not. After that the agent is told
-   * that the permission is canceled. Default `Infinity`: as long as the session lives.
+   * How many milliseconds clients have to respond to `session/request_permission`, whether connected or not; 0 disables
+   * the timeout. After that, the agent receives the outcome `cancelled`. Default: `Infinity`.
    */
   permissionTimeoutMs?: number | undefined
   /** Receives diagnostics for logs and metrics. Exceptions are ignored. */

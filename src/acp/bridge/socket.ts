@@ -6,6 +6,7 @@ import type { BridgeSettings } from './options.ts'
 
 /** A server-side WebSocket, native or from the `ws` package. */
 export interface ServerWebSocket extends Omit<WebSocketLike, 'addEventListener'> {
+  /** Registers a listener. The bridge reads `data` of a `message` event and `code` of a `close` event. */
   // biome-ignore lint/suspicious/noExplicitAny: the events of the platforms and of `ws` share no type.
   addEventListener(type: 'open' | 'message' | 'close' | 'error', listener: (event?: any) => void): void
 }

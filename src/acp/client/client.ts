@@ -47,7 +47,7 @@ import { ClientSessions } from './sessions.ts'
 const STABLE_CONNECTION_MS = 10_000
 const MAX_LOST = 4
 
-/** The two message streams of a client, and its sessions. */
+/** A connection to an ACP server. Pass it to `client().connect()` of `@agentclientprotocol/sdk`. */
 export interface AcpClientStream extends MessageStream {
   /**
    * IDs of the sessions that were used and not closed, most recent last, excluding any that failed to load. With the

@@ -18,6 +18,7 @@ export class AcpClientError extends Error implements CodedError {
   /** The last response body, truncated to 65,536 characters. */
   readonly body: string
 
+  /** The clients create these errors. `status` and `body` are taken from `cause` if it is an `SseHttpError`. */
   constructor(code: AcpClientError['code'], message: string, cause?: unknown) {
     super(message, { cause })
     this.name = 'AcpClientError'

@@ -43,7 +43,20 @@ const HTTP_OPTIONS: OptionNames<AcpHttpStreamOptions> = {
  *
  * Closing or aborting either side, or aborting `signal`, closes the connection (DELETE) and all its streams.
  *
- * @throws TypeError or RangeError for an invalid option.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { client, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
+ * import { createAcpHttpStream } from 'resumable-bus/acp'
+ *
+ * const stream = createAcpHttpStream('https://example.com/acp', { headers: { authorization: 'Bearer token' } })
+ * const app = client().onNotification('session/update', ({ params }) => console.log(params.update))
+ * const { agent } = app.connect(stream)
+ *
+ * await agent.request('initialize', { protocolVersion: PROTOCOL_VERSION, clientCapabilities: {} })
+ * const { sessionId } = await agent.request('session/new', { cwd: '/project', mcpServers: [] })
+ * await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text: 'Hello' }] })
+ * ```
  */
 export function createAcpHttpStream(url: string | URL, options: AcpHttpStreamOptions = {}): AcpClientStream {
   warnOfMisspelledOptions(options, HTTP_OPTIONS)

@@ -6,7 +6,7 @@ import { option } from '../../util/check.ts'
 import { CookieJar } from './cookies.ts'
 import type { PageStorage } from './saved-state.ts'
 
-/** Options shared with `connectSse` have the same meaning. */
+/** The options of `createAcpHttpStream`. Those shared with `connectSse` have the same meaning. */
 export interface AcpHttpStreamOptions
   extends Pick<
     SseOptions,
@@ -22,14 +22,19 @@ export interface AcpHttpStreamOptions
   > {
   /** Request headers, or a sync or async function called before each request. */
   headers?: SseOptions['headers']
-  /** The first delay after a failure of a stream or a POST; default 1000 ms, 0 = always immediately. */
+  /**
+   * The base retry delay of a stream or a POST in milliseconds, which doubles with each consecutive failure; 0 retries
+   * immediately. Default: 1000.
+   */
   retryMs?: number | undefined
   /**
    * Maximum characters per message. Default: 33,554,432. A larger message is skipped and reported by
    * `_resumable_bus/state_resync_required` with the reason `too_large`. If it was a response, its request fails.
    */
   maxBufferSize?: number | undefined
-  /** Called for each message that cannot be read and is skipped. */
+  /**
+   * Called for each unreadable message, which is skipped. Fatal errors fail the stream instead. Exceptions are ignored.
+   */
   onError?: ((error: Error) => void) | undefined
   /**
    * Storage for the connection and session IDs, such as `sessionStorage`. After a reload, the page reconnects to the

@@ -1,8 +1,10 @@
 import { callSafely } from '../../client/internal.ts'
 
-/** The part of `sessionStorage` and `localStorage` that a client uses. */
+/** The part of `sessionStorage` and `localStorage` that a client uses. Exceptions are ignored. */
 export interface PageStorage {
+  /** Returns the stored value synchronously, if there is one. Called once, when the client is created. */
   getItem(key: string): string | null | undefined
+  /** Stores the connection ID and up to 100 session IDs as JSON, under a key that contains the URL. */
   setItem(key: string, value: string): unknown
 }
 

@@ -9,7 +9,7 @@ import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
 import type { WebSocketConstructor } from './socket.ts'
 import { SocketWire } from './socket-connection.ts'
 
-/** Options shared with `createAcpHttpStream` have the same meaning. */
+/** The options of `createAcpWebSocketStream`. Those shared with `createAcpHttpStream` have the same meaning. */
 export interface AcpWebSocketStreamOptions
   extends Pick<
     AcpHttpStreamOptions,
@@ -24,7 +24,10 @@ export interface AcpWebSocketStreamOptions
     | 'onError'
     | 'state'
   > {
-  /** Default: the global `WebSocket`. Before Node 22, pass the class from the `ws` package. */
+  /**
+   * The class that opens the sockets. Before Node 22, pass the one from the `ws` package. Default: the global
+   * `WebSocket`.
+   */
   WebSocket?: WebSocketConstructor | undefined
   /**
    * Handshake headers, or a function called before each handshake. Browsers cannot set them; authenticate with a cookie
@@ -61,7 +64,18 @@ const SOCKET_OPTIONS: OptionNames<AcpWebSocketStreamOptions> = {
  *
  * Closing or aborting either side, or aborting `signal`, closes the connection.
  *
- * @throws TypeError or RangeError for an invalid option.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { client, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
+ * import { createAcpWebSocketStream } from 'resumable-bus/acp'
+ * import { WebSocket } from 'ws'
+ *
+ * // Browsers and Node 22 need no `WebSocket` option.
+ * const stream = createAcpWebSocketStream('wss://example.com/acp', { WebSocket })
+ * const { agent } = client().connect(stream)
+ * await agent.request('initialize', { protocolVersion: PROTOCOL_VERSION, clientCapabilities: {} })
+ * ```
  */
 export function createAcpWebSocketStream(
   url: string | URL,

@@ -15,13 +15,18 @@ import type { BridgeFrame } from '../socket-wire.ts'
 
 /** The platform's `WebSocket`, or the one of the `ws` package. */
 export interface ClientWebSocket {
+  /** Sends one JSON-RPC message as a text frame. */
   send(data: string): void
+  /** Starts the closing handshake. The client ends its connection with code 1000. */
   close(code?: number, reason?: string): void
+  /** Registers a listener. The client reads `data` of a `message` event, and `code` and `reason` of a `close` event. */
   // biome-ignore lint/suspicious/noExplicitAny: the events of the platforms and of `ws` share no type.
   addEventListener(type: 'open' | 'message' | 'close' | 'error', listener: (event: any) => void): void
 }
 
+/** A WebSocket class, such as the global one or that of the `ws` package. */
 export interface WebSocketConstructor {
+  /** Opens a socket. `options` is `{ headers }`, and is passed only if there are headers to send. */
   // biome-ignore lint/suspicious/noExplicitAny: the platforms and `ws` take different options.
   new (url: string, options?: any): ClientWebSocket
 }

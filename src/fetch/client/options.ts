@@ -3,27 +3,35 @@ import { wrongType } from '../../util/check.ts'
 import { outOfRange } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 
+/** The options of `resumingFetch`. They apply to every request of the `fetch` that it returns. */
 export interface ResumingFetchOptions {
   /** Sends the requests. Default: the global `fetch`, looked up for each request. */
   fetch?: typeof fetch | undefined
   /**
-   * What an abort, or `cancel()` of the body, does to the run on the server: `'stop'` (default) stops it, `'detach'` lets it
-   * finish. Use `'detach'` with libraries that abort on unmount, and call `stop()` from the Stop button.
+   * What an abort, or `cancel()` of the body, does to the run on the server: `'stop'` stops it, and `'detach'` lets it
+   * finish. Use `'detach'` with libraries that abort on unmount, and call `stop()` from the Stop button. This is not a
+   * callback. Default: `'stop'`.
    */
   onAbort?: 'stop' | 'detach' | undefined
   /**
-   * Treats a URL as resumable before its first response, so that even the first request can be retried and stopped; default
-   * false. A route that is not wrapped in `resumable` may then run twice.
+   * Treats a URL as resumable before its first response, so that even the first request can be retried and stopped. A
+   * route that is not wrapped in `resumable` may then run twice. Default: `false`.
    */
   assumeResumable?: boolean | undefined
-  /** How long attempts may fail in a row until the call or its body fails with the last error; default 120,000 ms. */
+  /**
+   * How many milliseconds to retry consecutive failures before the call or its body fails with the last error. The
+   * current attempt finishes first. 0 allows a single retry, and `Infinity` never gives up. Default: 120,000.
+   */
   giveUpMs?: number | undefined
   /**
-   * How long to wait for the response headers of a resumable URL before trying another connection; default 10,000 ms,
-   * 0 = no limit. It does not limit how long a handler may take.
+   * How many milliseconds to wait for the response headers of a resumable URL before trying another connection; 0
+   * disables the timeout. It does not limit how long a handler may take. Default: 10,000.
    */
   connectTimeoutMs?: number | undefined
-  /** How long a resume is retried after a proxy's 404, as during a deploy; default 10,000 ms, 0 = never. */
+  /**
+   * How many milliseconds a resume is retried after a proxy's 404, as during a deploy; 0 makes every 404 final.
+   * Default: 10,000.
+   */
   notFoundGraceMs?: number | undefined
 }
 

@@ -6,9 +6,9 @@ import { methodOf, RunRequests } from './requests.ts'
 /** A `fetch` whose responses survive disconnects. */
 export type ResumingFetch = typeof fetch & {
   /**
-   * Stops all runs that this function is reading or waiting for, including those aborted in the same event handler. Their calls or
-   * bodies fail with an `AbortError`. Resolves when each stop has been attempted once, and never rejects; a stop that did not
-   * arrive is retried in the background. Does not need `this`.
+   * Stops all runs that this function is reading or waiting for, including those aborted in the same event handler.
+   * Their calls or bodies fail with an `AbortError` whose `code` is `run_stopped`. Resolves when each stop has been
+   * attempted once, and never rejects; a stop that did not arrive is retried in the background. Can be called unbound.
    */
   readonly stop: () => Promise<void>
 }
@@ -22,9 +22,17 @@ const MAX_ENDPOINTS = 1000
  * Each POST gets an `Idempotency-Key` unless it has one. Its response resumes after the last byte when the connection breaks or
  * is silent for 15 seconds. If it cannot, the call or the body fails with an error that has the HTTP `status` and a `code`: the
  * server's, or `http_error` if something else refused the resume, as with 401. A response that does not come from
- * `resumable` is returned unchanged.
+ * `resumable` is returned unchanged, and methods other than GET and POST are passed through.
  *
- * @throws TypeError or RangeError for an invalid option.
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { resumingFetch } from 'resumable-bus/fetch'
+ *
+ * const send = resumingFetch()
+ * const response = await send('/api/chat', { method: 'POST', body: JSON.stringify({ prompt: 'Hello' }), signal })
+ * console.log(await response.text()) // complete, even if the connection drops on the way
+ * ```
  */
 export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch {
   const globalFetch = new GlobalFetch()
