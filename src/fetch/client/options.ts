@@ -55,14 +55,12 @@ export interface Settings {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkOptions(options: ResumingFetchOptions, defaultFetch: typeof fetch): Settings {
-  const { fetch, onAbort, assumeResumable, giveUpMs, connectTimeoutMs, notFoundGraceMs } = readOptions(
-    options,
-    RULES,
-  )
+  const checked = readOptions(options, RULES)
+  const { onAbort, assumeResumable, giveUpMs, connectTimeoutMs, notFoundGraceMs } = checked
   if (typeof giveUpMs !== 'number') throw wrongType('giveUpMs', 'a number', giveUpMs)
   if (!(giveUpMs >= 0)) throw outOfRange('giveUpMs must be 0 or more')
   return {
-    fetch: fetch ?? defaultFetch,
+    fetch: checked.fetch ?? defaultFetch,
     onAbort,
     assumeResumable,
     connectTimeoutMs: connectTimeoutMs || Infinity,
