@@ -5,10 +5,11 @@ import type { AddressInfo } from 'node:net'
 import { type AgentApp, type ClientContext, client } from '@agentclientprotocol/sdk'
 import { createNodeWebSocketUpgradeHandler } from '@agentclientprotocol/sdk/experimental/node'
 import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import { type AcpWebSocketStreamOptions, createAcpWebSocketStream } from '../../src/acp/index.ts'
 import { type Message, scriptedAgent } from '../support/acp-agent.ts'
+import { freePort } from '../support/free-port.ts'
 import { until } from '../support/until.ts'
 
 const INITIALIZE = { protocolVersion: 1, clientCapabilities: {} }
@@ -124,8 +125,8 @@ describe('a WebSocket that cannot be opened', () => {
   })
 
   it('fails both ends where nobody listens', async () => {
-    const [written] = await initialize('ws://127.0.0.1:1/')
-    expect(written).toMatchObject({ reason: { cause: { code: 'ECONNREFUSED' } } })
+    const reason = { code: 'connection_lost', cause: { code: 'ECONNREFUSED' } }
+    expect(await initialize(`ws://127.0.0.1:${await freePort()}/`)).toMatchObject([{ reason }, { reason }])
   })
 
   it('fails both ends where the server does not answer within `connectTimeoutMs`', async () => {
@@ -133,8 +134,8 @@ describe('a WebSocket that cannot be opened', () => {
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
     onTestFinished(() => void server.close())
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
-    const [written] = await initialize(url, { connectTimeoutMs: 20 })
-    expect(written).toMatchObject({ reason: { message: 'the server did not respond in time' } })
+    const reason = { code: 'connection_timeout', message: 'the server did not respond in time' }
+    expect(await initialize(url, { connectTimeoutMs: 20 })).toMatchObject([{ reason }, { reason }])
   })
 })
 
@@ -149,8 +150,10 @@ describe('createAcpWebSocketStream', () => {
   })
 
   it('sends no message before `initialize`', async () => {
-    const stream = createAcpWebSocketStream('http://127.0.0.1:1', { WebSocket })
+    const Socket = vi.fn()
+    const stream = createAcpWebSocketStream('http://host/acp', { WebSocket: Socket })
     const written = stream.writable.getWriter().write({ jsonrpc: '2.0', id: 1, method: 'session/new' })
     await expect(written).rejects.toThrow('initialize must come first')
+    expect(Socket).not.toHaveBeenCalled()
   })
 })

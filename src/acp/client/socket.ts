@@ -125,7 +125,11 @@ export class ClientSocket {
    * the reason of the end.
    */
   async untilSettled<T>(promise: Promise<T>, limitMs: number, signal: AbortSignal): Promise<T> {
-    const stopTimer = after(limitMs, () => this.cut('the server did not respond in time'), 'awaited')
+    const stopTimer = after(
+      limitMs,
+      () => this.cut('the server did not respond in time', 'connection_timeout'),
+      'awaited',
+    )
     const forgetSignal = onAbort(signal, () => this.cut('the stream is closed'))
     const failed = this.ended.then(({ error }) => {
       throw error
@@ -168,14 +172,18 @@ export class ClientSocket {
   /** Says goodbye after what was sent. Resolves when the other end has answered, or after `limitMs`. */
   async close(limitMs: number): Promise<void> {
     this.#socket.close(NORMAL_CLOSURE)
-    const stopTimer = after(limitMs, () => this.cut('the server did not respond in time'), 'awaited')
+    const stopTimer = after(
+      limitMs,
+      () => this.cut('the server did not respond in time', 'connection_timeout'),
+      'awaited',
+    )
     await this.ended
     stopTimer()
   }
 
   /** Ends the socket at once, without an answer of the other end. */
-  cut(reason: string): void {
-    this.#end({ isClean: false, error: createError('connection_lost', reason) })
+  cut(reason: string, code: 'connection_lost' | 'connection_timeout' = 'connection_lost'): void {
+    this.#end({ isClean: false, error: createError(code, reason) })
     const { terminate } = this.#socket as { terminate?: () => void }
     // `close` of `ws` would wait half a minute for a server that is gone.
     if (terminate) terminate.call(this.#socket)
@@ -192,7 +200,7 @@ export class ClientSocket {
     if (this.#isOver) return
     this.#stopTimer = after(limitMs - (Date.now() - this.#lastFrameAt), () => {
       this.wentSilent = Date.now() - this.#lastFrameAt >= limitMs
-      if (this.wentSilent) this.cut('the server stopped sending heartbeats')
+      if (this.wentSilent) this.cut('the server stopped sending heartbeats', 'connection_timeout')
       else this.#cutAfterSilenceOf(limitMs)
     })
   }
