@@ -94,6 +94,7 @@ describe('an agent that says more than its client takes', () => {
 
 describe('a client that is slow', () => {
   it('holds up no other client of the same agent', async () => {
+    const hurry = fakeTime()
     const found = scene({ authorize: () => 'ada' })
     const line = await found.initialize()
     const { session } = await line.begin()
@@ -103,8 +104,10 @@ describe('a client that is slow', () => {
     const other = await (await found.initialize()).begin()
     for (const text of numbers(10_000)) line.agent.chunk(session, text)
     line.agent.chunk(other.session, 'quick')
+    await hurry(1000)
     await other.stream.until(({ chunks }) => chunks.length > 0)
     expect(slow.chunks.at(-1)).not.toBe('9999')
+    await hurry(1000)
   })
 })
 

@@ -60,10 +60,9 @@ describe('the answer that opens a session', () => {
     ['the official client over WebSocket', 'session/load', 300, officialSocket],
   ] as const
 
-  it.each(cases)(
-    'comes after the whole history to %s: %s, %i ms away',
-    { timeout: 20_000 },
-    async (_, method, delayMs, create) => {
+  // At the same time, since each case mostly waits.
+  it('comes after the whole history to every client, near or far', { timeout: 20_000 }, async () => {
+    const check = async ([name, method, delayMs, create]: (typeof cases)[number]) => {
       const { bridge } = scene({}, () => remembering(method))
       const server = await serve(toNodeHandler(bridge.handleRequest), { readsBody: true })
       const sockets = new WebSocketServer({ noServer: true })
@@ -77,11 +76,13 @@ describe('the answer that opens a session', () => {
         stallMs: 0,
       } as const
       const proxy = await chaosProxy(server.port, () => ({ ...far, delayMs }))
-      expect(await within(read(create(`${proxy.url}acp`), method), 'the answer', 15_000)).toEqual(
+      const label = `${name}: ${method}, ${delayMs} ms away`
+      expect(await within(read(create(`${proxy.url}acp`), method), label, 15_000), label).toEqual(
         method === 'session/load' ? ['_resumable_bus/history', ...words] : words,
       )
-    },
-  )
+    }
+    await Promise.all(cases.map(check))
+  })
 })
 
 describe.each(WIRES)('the history that a client asks for again, over %s', (_, connect) => {

@@ -72,13 +72,17 @@ describe.each<[string, Open]>([
     await until(() => delays.includes(77_000))
   })
 
-  it.each([
-    [401, 'unauthorized'],
-    [403, 'forbidden'],
-    [404, 'not_found'],
-  ])('fails on a final %d, even if its body never ends', async (status, code) => {
-    const { user } = await outage(open, `${status} No`, { notFoundGraceMs: 0 })
-    await until(() => user.outcome() !== undefined)
-    expect(user.outcome()).toMatchObject({ status, code })
+  // At the same time, since each waits a second for the body.
+  it('fails on a final 401, 403 or 404, even if its body never ends', async () => {
+    const failureOn = async (status: number) => {
+      const { user } = await outage(open, `${status} No`, { notFoundGraceMs: 0 })
+      await until(() => user.outcome() !== undefined, `the failure on ${status}`)
+      return user.outcome()
+    }
+    expect(await Promise.all([401, 403, 404].map(failureOn))).toMatchObject([
+      { status: 401, code: 'unauthorized' },
+      { status: 403, code: 'forbidden' },
+      { status: 404, code: 'not_found' },
+    ])
   })
 })

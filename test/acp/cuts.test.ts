@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { network, WHOLE } from '../support/acp-turn.ts'
 import { type Draw, drawFate, drawFrom, type Fate } from '../support/chaos-plan.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
+import { inBatches } from './in-batches.ts'
 
 /** About the size of a whole turn in bytes. */
 const BODY = 90_000
@@ -28,21 +29,23 @@ describe('a turn through a network that cuts', () => {
   it('brings each chunk once and in order, the permission once, the answer once and last', {
     timeout: PROPERTY_TIMEOUT,
   }, async () => {
-    const through = await network()
-    for (const seed of seeds) {
+    let cuts = 0
+    await inBatches(seeds, async (seed) => {
+      const through = await network()
       const { read, runs, answers } = await through.turn(cutting(drawFrom(seed)))
       expect(read, `seed ${seed}`).toEqual(WHOLE)
       expect([runs, answers], `seed ${seed}`).toEqual([1, 1])
-    }
-    expect(through.cuts).toBeGreaterThan(numRuns)
+      cuts += through.cuts
+    })
+    expect(cuts).toBeGreaterThan(numRuns)
   })
 
   it('brings one notification for each gap if the ring is too small, then the rest, the answer last', {
     timeout: PROPERTY_TIMEOUT,
   }, async () => {
-    const through = await network({ ringSize: 32 })
     let gaps = 0
-    for (const seed of seeds) {
+    await inBatches(seeds, async (seed) => {
+      const through = await network({ ringSize: 32 })
       const { read, runs, answers } = await through.turn(cutting(drawFrom(seed)))
       const resyncs = read.filter((one) => one.startsWith('_resumable_bus/state_resync_required'))
       expect([runs, answers], `seed ${seed}`).toEqual([1, 1])
@@ -51,7 +54,7 @@ describe('a turn through a network that cuts', () => {
       const expected = withGaps(read)
       expect(read, `seed ${seed}`).toEqual(expected)
       gaps += resyncs.length
-    }
+    })
     expect(gaps).toBeGreaterThan(0)
   })
 })

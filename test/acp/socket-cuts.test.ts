@@ -8,6 +8,7 @@ import { type Draw, drawFate, drawFrom, type Fate } from '../support/chaos-plan.
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { settle, until } from '../support/until.ts'
+import { inBatches } from './in-batches.ts'
 
 /** How many updates the agent sends, and how many notes and requests the client. */
 const UPDATES = 300
@@ -89,7 +90,7 @@ const { numRuns } = runs(25)
 describe('a WebSocket through a network that cuts', () => {
   it('brings each message once and in order, in both directions', { timeout: PROPERTY_TIMEOUT }, async () => {
     let cuts = 0
-    for (const seed of numbers(numRuns)) {
+    await inBatches(numbers(numRuns), async (seed) => {
       let agent!: TalkingAgent
       const { port } = await socketScene({ heartbeatMs: 20 }, () => {
         agent = new TalkingAgent()
@@ -138,7 +139,7 @@ describe('a WebSocket through a network that cuts', () => {
       expect(agent.answers, `seed ${seed}`).toEqual(questions.map(({ id }) => id))
       await client.close()
       cuts += proxy.cuts
-    }
+    })
     expect(cuts).toBeGreaterThan(numRuns)
   })
 })
