@@ -80,7 +80,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
     'an agent that %s is not frozen',
     async (what) => {
       const clock = fakeClock()
-      const { page, agent } = deploy(connect, { cancelTimeoutMs: 100 }, ({ id, method }, agent) => {
+      const { page, agent, server } = deploy(connect, { cancelTimeoutMs: 100 }, ({ id, method }, agent) => {
         if (what === 'responds to pings' && method === '_resumable_bus/ping')
           agent.say({ id, error: { code: -32601 } })
         return false
@@ -93,6 +93,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
       if (what === 'waits for the user') agent().ask('s', 'q')
       await clock.pass(1000)
       expect(await user.ask('session/list')).toHaveProperty('result')
+      expect(server.agents.map(({ closed }) => closed)).toEqual([false])
     },
   )
 })

@@ -206,6 +206,8 @@ describe.each(WIRES)('over %s', (_, connect) => {
       agent.say({ id: (await agent.hears('initialize')).id, error })
       await said
       expect(await user.reads(isAnswer('i'))).toEqual({ jsonrpc: '2.0', id: 'i', error })
+      await settle()
+      expect(user.read).toHaveLength(1)
     })
   })
 

@@ -3,6 +3,7 @@ import { createAcpHttpStream } from '../../src/acp/index.ts'
 import type { Message } from '../support/acp-agent.ts'
 import { Reader, scene } from '../support/acp-bridge.ts'
 import {
+  type Client,
   clientOf,
   cuttable,
   type Fate,
@@ -35,6 +36,17 @@ function answersCut(times: number): Fate {
     const response = await handle()
     return method === 'POST' && cuts-- > 0 ? reset() : response
   }
+}
+
+/** Responds to each GET of a session in place of the bridge. Returns the bodies, for the test to write. */
+function writeSessionStreams(client: Client): ReadableStreamDefaultController<Uint8Array>[] {
+  const bodies: ReadableStreamDefaultController<Uint8Array>[] = []
+  client.fate = async ({ method, headers }, handle) => {
+    if (method !== 'GET' || !headers.has('acp-session-id')) return handle()
+    const body = new ReadableStream<Uint8Array>({ start: (controller) => void bodies.push(controller) })
+    return new Response(body, { headers: { 'content-type': 'text/event-stream' } })
+  }
+  return bodies
 }
 
 describe('the client stream', () => {
@@ -135,12 +147,7 @@ describe('the client stream', () => {
     ['has ids', 'epoch:0', 0],
   ])('announces a gap behind a cut where the server %s', async (_, id, gaps) => {
     const client = clientOf(scene())
-    const bodies: ReadableStreamDefaultController<Uint8Array>[] = []
-    client.fate = async ({ method, headers }, handle) => {
-      if (method !== 'GET' || !headers.has('acp-session-id')) return handle()
-      const body = new ReadableStream<Uint8Array>({ start: (controller) => void bodies.push(controller) })
-      return new Response(body, { headers: { 'content-type': 'text/event-stream' } })
-    }
+    const bodies = writeSessionStreams(client)
     const say = (text: string) => bodies.at(-1)?.enqueue(new TextEncoder().encode(`${text}\n\n`))
     const session = await client.begin()
     await client.say(prompt(session))
@@ -169,7 +176,7 @@ describe('the client stream', () => {
     expect(found.agents[0]?.of('session/prompt')).toHaveLength(1)
   })
 
-  it('answers a request that is made from inside a handler, though its reader waits for that', async () => {
+  it('gets the response to a request while a request of the agent is pending', async () => {
     const { agent, client, session } = await asked()
     // Inside the handler of the permission, before it is answered:
     await client.say({ id: 9, method: 'session/set_mode', params: { sessionId: session, modeId: 'x' } })
@@ -196,20 +203,19 @@ describe('the client stream', () => {
   })
 
   it('drops an answer that comes twice, and a question that it has not answered yet', async () => {
-    const found = scene()
-    const client = clientOf(found)
-    const session = await client.begin()
-    const [agent] = found.agents
-    await client.say(prompt(session))
-    agent?.ask(session, 'p')
-    agent?.ask(session, 'p')
-    agent?.answer({ id: 1 }, {})
-    agent?.answer({ id: 1 }, {})
-    agent?.chunk(session, 'end')
-    await client.reads(isChunk)
-    await client.reads(isAnswer(1))
-    expect(client.read.filter(isAnswer(1))).toHaveLength(1)
-    expect(client.read.filter(({ method }) => method === 'session/request_permission')).toHaveLength(1)
+    const client = clientOf(scene())
+    // The bridge would drop an agent's duplicates itself.
+    const bodies = writeSessionStreams(client)
+    const sessionId = await client.begin()
+    await client.say(prompt(sessionId))
+    const request = { jsonrpc: '2.0', id: 'p', method: 'session/request_permission', params: { sessionId } }
+    const response = { jsonrpc: '2.0', id: 1, result: {} }
+    const messages = [request, request, response, response, { method: '_end' }]
+    bodies[0]?.enqueue(
+      new TextEncoder().encode(messages.map((one) => `data: ${JSON.stringify(one)}\n\n`).join('')),
+    )
+    await client.reads(({ method }) => method === '_end')
+    expect(client.read.slice(2).map(({ id, method }) => id ?? method)).toEqual(['p', 1, '_end'])
   })
 
   it.each([
@@ -457,6 +463,7 @@ describe('the client stream', () => {
     await client.say({ id: 3, method: 'session/close', params: { sessionId: session } })
     agent?.answer({ id: 3 })
     await client.reads(isAnswer(3))
+    await until(() => found.bridge.stats().streams === 1)
     await settle(20)
     expect(client.sent.filter((one) => one.startsWith(`GET ${session}`))).toHaveLength(1)
     expect(client.outcome()).toBeUndefined()

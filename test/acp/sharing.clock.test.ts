@@ -532,8 +532,15 @@ describe('transcripts that are too much for `maxTotalTranscriptBytes`', () => {
     expect(third.text).toBe('history[go] new')
   })
 
-  it('are announced as missing while a turn runs, and by an agent that cannot load sessions', async () => {
-    const { agent, old, next } = await crowded(() => new HandAgent())
+  it.each([
+    ['while a turn runs', true],
+    ['by an agent that cannot load sessions', false],
+  ])('are announced as missing %s', async (_, isRunning) => {
+    const { agent, old, next } = await crowded(isRunning ? remembering : () => new HandAgent())
+    if (isRunning) {
+      await old.send('session/prompt', { prompt: [] })
+      await agent.hears('session/prompt')
+    }
     agent.chunk(old.session, 'the rest')
     await next.load(old.session)
     await until(() => next.text.length > 0)
@@ -674,12 +681,15 @@ describe('a new session', () => {
 
 describe('a question', () => {
   it('is answered by the first page that has a result. The others are told', async () => {
-    const { agent, first, second } = await together()
+    const { found, agent, first, second } = await together()
+    const silent = await Tab.open(found, ADA)
+    await silent.load(first.session)
     agent.ask(first.session, 'q')
-    await until(() => first.questions.length === 1 && second.questions.length === 1)
+    await until(() => [first, second, silent].every(({ questions }) => questions.length === 1))
     await second.reply('q')
     await first.reply('q', 'yes')
     expect((await agent.hears('q')).result).toEqual({ outcome: { outcome: 'selected', optionId: 'yes' } })
+    await until(() => silent.questions.length === 0)
     await second.reply('q', 'late')
     await settle()
     expect(agent.of('q')).toHaveLength(1)

@@ -89,7 +89,7 @@ describe('a question of the agent', () => {
   })
 })
 
-describe('a connection that the bridge has forgotten', () => {
+describe('a resumable connection', () => {
   it('cannot be resumed by another owner, nor without its whole id', async () => {
     const authorize = (request: Request) => request.headers.get('user') ?? false
     const { url } = await socketScene({ authorize })

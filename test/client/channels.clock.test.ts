@@ -55,10 +55,23 @@ describe('channels', () => {
     '\0',
     '🙂'.repeat(512),
   ])('take any text as a name, and the response does not repeat it: %j', async (name) => {
-    site.say(name, 1)
-    const reader = new Recording(connectBus(site.connect().channel(name), { lastEventId: 0 }))
-    await pass(0)
-    expect(reader.data).toEqual([1])
+    async function responseFor(channel: string): Promise<string> {
+      const bus = new EventBus({ epoch: 'e' })
+      bus.publish({ type: 'said', data: 1 })
+      bus.end()
+      site.resolve = (asked) => asked === channel && { bus }
+      let text = ''
+      const fetch = faultyFetch(async (request) => {
+        const response = await site.handle(request)
+        text = await response.text()
+        return new Response(text, response)
+      })
+      const reader = new Recording(connectBus(site.connect({ fetch }).channel(channel), { lastEventId: 0 }))
+      await pass(0)
+      expect(reader.data).toEqual([1])
+      return text
+    }
+    expect(await responseFor(name)).toBe(await responseFor('plain'))
   })
 
   test('join and leave in batches, unnoticed by the others', async () => {

@@ -172,13 +172,14 @@ test('many streams on one signal leave no listener and no warning', async () => 
   const warned = (warning: unknown) => warnings.push(warning)
   process.on('warning', warned)
   const { signal } = new AbortController()
-  for (let round = 0; round < 50; round++) {
-    const server = fakeServer()
-    const stream = connectSse('http://test/', { fetch: server.fetch, signal })
-    ;(await server.latest()).answer('data: a\n\n')
-    for await (const _ of stream) break
-  }
+  const streams = Array.from({ length: 50 }, () =>
+    connectSse('http://test/', { fetch: fakeServer().fetch, signal }),
+  )
+  // Node warns on the next tick.
+  await new Promise((resolve) => process.nextTick(resolve))
   process.off('warning', warned)
+  expect(abortListeners(signal)).toBe(1)
+  for (const stream of streams) stream.close()
   expect([abortListeners(signal), warnings]).toEqual([0, []])
 })
 

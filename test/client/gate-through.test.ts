@@ -253,9 +253,12 @@ describe('an onResync that rejects', () => {
   it('is thrown by the next read where none waits, after what is ready', async () => {
     const { onResync, fail } = loads()
     const gate = createResyncGate({ onResync })
-    const stream = gate.through(new Feed().push(resync(), COMPLETE))
-    expect((await stream.next()).done).toBe(false)
+    const stream = gate.through(new Feed().push(resync(), event(5), COMPLETE))
+    await stream.next()
+    expect((await stream.next()).value).toBe(COMPLETE)
     await fail(0)
+    gate.resynced(4)
+    expect((await stream.next()).value?.id).toBe(5)
     await expect(stream.next()).rejects.toThrow('load')
   })
 

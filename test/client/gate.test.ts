@@ -139,7 +139,8 @@ describe('resynced', () => {
     (cursor) => {
       const gate = createResyncGate()
       pushAll(gate, [resync(), event(5)])
-      expect(() => gate.resynced(cursor)).toThrow(new RangeError('cursor must be <id> or <epoch>:<id>'))
+      expect(() => gate.resynced(cursor)).toThrow(RangeError)
+      expect(() => gate.resynced(cursor)).toThrow('cursor must be <id> or <epoch>:<id>')
       expect(brief(gate.resynced(4))).toEqual([5])
     },
   )

@@ -1,13 +1,16 @@
 /** The client against a real server, over the platform's own fetch. */
 
-import { createServer } from 'node:net'
+import { createServer } from 'node:http'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { connectBus, connectSse, type SseOptions, type SseRetry } from '../../src/client/index.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
 import { serveSse } from '../../src/node/index.ts'
 import { abortListeners, activeTimers, busWith, publish } from '../support/bus.ts'
+import { fakeServer } from '../support/client-server.ts'
 import { complete, DONE, notationOf, range, resync } from '../support/frames.ts'
+import { freePort } from '../support/free-port.ts'
 import { serve, spyOnWrites, type TestServer } from '../support/http-server.ts'
+import { flush } from '../support/reading.ts'
 import { settle, until, within } from '../support/until.ts'
 
 type ServerOptions = NonNullable<Parameters<typeof serveSse>[3]>
@@ -48,8 +51,7 @@ describe('a client of a bus', () => {
     const server = await busServer(bus)
     const stream = connect(server)
     const first = take(stream, 2)
-    await until(() => bus.subscriberCount === 1)
-    await settle()
+    await until(() => stream.cursor !== undefined)
     cutAll(server)
     publish(bus, 2)
     expect(await first).toEqual([6, 7])
@@ -142,15 +144,12 @@ describe('a client of a bus', () => {
     const full = bus.subscribe()
     const server = await busServer(bus, { onLimit: 'status' })
     const retries: SseRetry[] = []
-    const stream = connect(server, {
-      lastEventId: 0,
-      onRetry: (retry) => {
-        retries.push(retry)
-        full.return()
-        stream.close()
-      },
-    })
-    expect(await take(stream, 1)).toEqual([DONE])
+    const stream = connect(server, { lastEventId: 0, onRetry: (retry) => retries.push(retry) })
+    await until(() => retries.length > 0)
+    await full.return()
+    // Skips the delay.
+    stream.reconnect()
+    expect(await take(stream, 2)).toEqual([1, complete(1, 1)])
     expect(retries).toMatchObject([{ error: { status: 503 } }])
     expect(retries[0]?.delayMs).toBeGreaterThanOrEqual(3000)
   })
@@ -240,45 +239,42 @@ describe('every way to leave', () => {
   })
 })
 
-test('what is waited for keeps the process alive: the head, the next byte, the next try', async () => {
-  const server = await serve(async (_, res) => {
-    res.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
-    await new Promise<void>((resolve) => res.once('close', resolve))
-  })
-  const refs: number[] = []
-  const wrapped: SseOptions['fetch'] = (url, init) => {
-    refs.push(activeTimers())
-    return fetch(url, init)
-  }
-  const timers = activeTimers()
-  let isLost = false
-  const stream = connectSse(server.url(), {
-    fetch: wrapped,
-    idleTimeoutMs: 20,
-    retryMs: 60_000,
-    maxRetryMs: Infinity,
-    onRetry: () => {
-      isLost = true
-    },
-  })
-  onTestFinished(() => stream.close())
-  void stream.next()
-  await until(() => isLost, 'the connection to be lost')
-  await settle()
-  const waiting = activeTimers()
-  // Held against what is left without it: timers of others may have ended in the meantime.
-  stream.close()
-  expect([(refs[0] as number) > timers, waiting > activeTimers()]).toEqual([true, true])
-})
+test.each(['the head', 'the next byte', 'the next try'])(
+  'waiting for %s keeps the process alive',
+  async (what) => {
+    const server = fakeServer()
+    const stream = connectSse('http://test/', { fetch: server.fetch, idleTimeoutMs: 60_000 })
+    void stream.next()
+    const exchange = await server.latest()
+    if (what === 'the next byte') exchange.answer()
+    if (what === 'the next try') exchange.fail()
+    await flush()
+    const waiting = activeTimers()
+    stream.close()
+    expect(waiting - activeTimers()).toBe(1)
+  },
+)
 
 describe('a server that is in trouble', () => {
   test('is tried again until it listens', async () => {
-    const reserved = createServer()
-    await new Promise<void>((resolve) => reserved.listen(0, '127.0.0.1', resolve))
-    const { port } = reserved.address() as { port: number }
-    await new Promise((resolve) => reserved.close(resolve))
+    const port = await freePort()
     const errors: unknown[] = []
-    const stream = connectSse(`http://127.0.0.1:${port}/`, {
+    const stream = connectBus(`http://127.0.0.1:${port}/`, {
+      lastEventId: 0,
+      retryMs: 1,
+      maxRetryMs: 1,
+      onRetry: ({ error }) => errors.push(error),
+    })
+    onTestFinished(() => stream.close())
+    await until(() => errors.length >= 3)
+    const server = createServer((req, res) => serveSse(busWith(1), req, res)).listen(port, '127.0.0.1')
+    onTestFinished(() => void server.close())
+    expect(await take(stream, 1)).toEqual([1])
+  })
+
+  test('is given up after maxRetries if it never listens', async () => {
+    const errors: unknown[] = []
+    const stream = connectSse(`http://127.0.0.1:${await freePort()}/`, {
       retryMs: 0,
       maxRetries: 3,
       onRetry: ({ error }) => errors.push(error),

@@ -155,6 +155,7 @@ describe('longPolling', () => {
     const reader = site.read({ lastEventId: 0, longPolling: true })
     await pass(1000)
     expect(reader.shown).toEqual([...range(1, 100), 'replay_complete'])
+    expect(sizes.length).toBeGreaterThan(1)
     expect(Math.max(...sizes)).toBeLessThan(1.1 * 2 ** 20)
   })
 
@@ -164,7 +165,7 @@ describe('longPolling', () => {
     site.read(options)
     await pass(60_000)
     expect(site.requests.length).toBeGreaterThan(1)
-    expect(site.isPolled).toBe(false)
+    expect(site.requests.filter(({ headers }) => headers.has('sse-poll'))).toEqual([])
   })
 
   test.each<Partial<Site>>([{ ignoresPolls: true }, { options: { cursor: false } }])(

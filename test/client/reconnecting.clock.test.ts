@@ -39,7 +39,7 @@ describe('the delay', () => {
     for (let failure = 0; failure < 50; failure++) {
       ;(await server.latest()).fail()
       const { ms } = await untilNext()
-      expect(ms).toBeGreaterThanOrEqual(failure === 0 ? 1000 : 1000)
+      expect(ms).toBeGreaterThanOrEqual(1000)
       expect(ms).toBeLessThanOrEqual(1200)
     }
     stream.close()

@@ -331,7 +331,10 @@ describe('the cursor of a stream', () => {
       await stream.next()
       stream.close()
       expect(stream.cursor).toBe(id)
-      connectSse('http://test/', { fetch: server.fetch, lastEventId: stream.cursor }).close()
+      const next = connectSse('http://test/', { fetch: server.fetch, lastEventId: stream.cursor })
+      const sent = Buffer.from((await server.latest()).lastEventId ?? '', 'latin1').toString()
+      expect([next.cursor, decodeURIComponent(sent)]).toEqual([id, id])
+      next.close()
     },
   )
 })

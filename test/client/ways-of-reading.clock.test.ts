@@ -95,6 +95,7 @@ describe.each(WAYS)('$name', (way) => {
     site.publish(1, 'deployed')
     await pass(1200)
     expect([reader.data, reader.outcome]).toEqual([['deployed'], undefined])
+    expect(site.retries).not.toEqual([])
     expect(site.retries.map(({ attempt }) => attempt)).toEqual(range(1, site.retries.length))
     expect(Math.max(...site.retries.map(({ delayMs }) => delayMs))).toBeLessThan(1000)
   })
