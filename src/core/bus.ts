@@ -32,7 +32,7 @@ import {
   checkSubscribeOptions,
   type EventBusOptions,
 } from './options.ts'
-import { Replay, resyncFor, startCursor } from './replay.ts'
+import { RingReplay, resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
 import { BusSubscription, type RetainedEvents } from './subscription.ts'
 
@@ -199,7 +199,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     cursor: number,
     { filter }: CheckedSubscribeOptions,
     resync: StateResyncRequired | undefined,
-  ): Replay {
-    return new Replay(this.#ring.view(), cursor, this.lastEventId, resync, filter && subscriber)
+  ): RingReplay {
+    return new RingReplay(this.#ring.view(), cursor, this.lastEventId, resync, filter && subscriber)
   }
 }

@@ -1,9 +1,6 @@
 /*
- * A replay in memory: what a resumed subscriber reads before its live events. One `state_resync_required` where events are
- * gone, the retained events after the cursor, then `replay_complete`.
- *
- * Events are taken from the ring as the subscriber reads. However slowly that is, the replay is complete: the ring keeps what
- * a reader may still ask for.
+ * A replay: what a resumed subscriber reads before its live events. One `state_resync_required` where events are gone, the
+ * retained events after the cursor, then `replay_complete`.
  */
 
 import {
@@ -64,16 +61,74 @@ export function replayComplete(replayedCount: number, lastReplayedEventId: numbe
   )
 }
 
-/** An iterator written by hand: a generator takes 600 bytes more for each subscriber, and twice the time for each event. */
-export class Replay implements ReplayRun {
+/**
+ * The order of a replay's frames, for every backend. A subclass supplies the events.
+ *
+ * It is a hand-written iterator: a generator takes 600 bytes more for each subscriber, and twice the time for each event.
+ */
+export abstract class Replay implements ReplayRun {
   position: number
   done = false
-  resync: StateResyncRequired | undefined
-  #ring: RingView | undefined
-  readonly #head: number
+  /** Read before the next event. */
+  protected unreadResync: StateResyncRequired | undefined
   readonly #subscriber: FilteringSubscriber | undefined
   #replayedCount = 0
   #lastReplayedEventId = 0
+
+  constructor(cursor: number, subscriber: FilteringSubscriber | undefined) {
+    this.position = cursor
+    this.#subscriber = subscriber
+  }
+
+  abstract next(): IteratorResult<Frame, undefined>
+
+  [Symbol.iterator](): this {
+    return this
+  }
+
+  /** Returns the event with this ID, or undefined if it has to be loaded first. */
+  protected abstract takeEvent(id: number): BusEvent | undefined
+
+  /** Sets `done` and releases the events, since the subscription holds on to its replay. */
+  protected abstract finish(): void
+
+  /** The next frame of a replay that ends with the event `head`. Undefined if it is done, or `takeEvent` returned nothing. */
+  protected nextFrame(head: number): Frame | undefined {
+    while (!this.done) {
+      const resync = this.unreadResync
+      if (resync) {
+        this.unreadResync = undefined
+        this.position = resync.data.earliestAvailableId - 1
+        return resync
+      }
+      if (this.position >= head) {
+        this.finish()
+        return replayComplete(this.#replayedCount, this.#lastReplayedEventId)
+      }
+      const event = this.takeEvent(this.position + 1)
+      if (!event) break
+      const loss = lossOf(event)
+      if (loss) {
+        this.position = event.id
+        return loss
+      }
+      const passed = this.#subscriber === undefined || this.#subscriber.passes(event)
+      // The filter is user code, and may have ended the subscription. Then this event was not delivered.
+      if (this.done) break
+      this.position = event.id
+      if (!passed) continue
+      this.#replayedCount++
+      this.#lastReplayedEventId = event.id
+      return event
+    }
+    return undefined
+  }
+}
+
+/** A replay from memory. It is complete however slowly it is read, since its view of the ring does not change. */
+export class RingReplay extends Replay {
+  #ring: RingView | undefined
+  readonly #head: number
 
   /** Replays the events after `cursor` up to `head`, led by `resync` where there is one. */
   constructor(
@@ -83,45 +138,27 @@ export class Replay implements ReplayRun {
     resync: StateResyncRequired | undefined,
     subscriber: FilteringSubscriber | undefined,
   ) {
+    super(cursor, subscriber)
     this.#ring = ring
-    this.position = cursor
     this.#head = head
-    this.resync = resync
-    this.#subscriber = subscriber
+    this.unreadResync = resync
+  }
+
+  get resync(): StateResyncRequired | undefined {
+    return this.unreadResync
   }
 
   next(): IteratorResult<Frame, undefined> {
-    const resync = this.resync
-    if (resync) {
-      this.resync = undefined
-      this.position = resync.data.earliestAvailableId - 1
-      return { value: resync, done: false }
-    }
-    while (!this.done && this.position < this.#head) {
-      const id = this.position + 1
-      const event = (this.#ring as RingView)(id)
-      const loss = lossOf(event)
-      if (loss) {
-        this.position = id
-        return { value: loss, done: false }
-      }
-      const passed = this.#subscriber === undefined || this.#subscriber.passes(event)
-      // The filter is user code, and may have ended the subscription: then this event was not handed out.
-      if (this.done) break
-      this.position = id
-      if (!passed) continue
-      this.#replayedCount++
-      this.#lastReplayedEventId = id
-      return { value: event, done: false }
-    }
-    if (this.done) return { value: undefined, done: true }
-    this.done = true
-    // The subscription keeps its replay, and must not keep the ring with it.
-    this.#ring = undefined
-    return { value: replayComplete(this.#replayedCount, this.#lastReplayedEventId), done: false }
+    const value = this.nextFrame(this.#head)
+    return value ? { value, done: false } : { value, done: true }
   }
 
-  [Symbol.iterator](): this {
-    return this
+  protected takeEvent(id: number): BusEvent {
+    return (this.#ring as RingView)(id)
+  }
+
+  protected finish(): void {
+    this.done = true
+    this.#ring = undefined
   }
 }

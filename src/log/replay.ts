@@ -9,8 +9,7 @@
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { WAITING } from '../core/queue.ts'
-import { type RetainedRange, replayComplete, resyncFor } from '../core/replay.ts'
-import type { ReplayRun } from '../core/subscription.ts'
+import { Replay, type RetainedRange, resyncFor } from '../core/replay.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { checkPage, readEntry } from './entries.ts'
 import type { WindowView } from './event-window.ts'
@@ -24,9 +23,7 @@ const NOT_YET = { value: WAITING, done: false } as unknown as ReplayResult
 const DONE: ReplayResult = { value: undefined, done: true }
 const NO_EVENTS = {} as WindowView
 
-export class LogReplay implements ReplayRun {
-  done = false
-  position: number
+export class LogReplay extends Replay {
   readonly #tail: LogTail
   readonly #subscription: LogSubscription
   readonly #options: CheckedSubscribeOptions
@@ -34,8 +31,6 @@ export class LogReplay implements ReplayRun {
   /** The events in memory. The replay ends with the last of them. */
   #view: WindowView
   #hasBegun = false
-  /** To be read before the next event. */
-  #resync: StateResyncRequired | undefined
   /** Events from the log that are read next. None is missing between them. */
   #page: BusEvent[] = []
   #isWaiting = false
@@ -44,8 +39,6 @@ export class LogReplay implements ReplayRun {
   #pending: AbortController | undefined
   /** A fatal error of the driver, which the next read rejects with. */
   #error: unknown
-  #replayedCount = 0
-  #lastReplayedEventId = 0
 
   /** `announce` is called with each gap that the replay finds. */
   constructor(
@@ -55,18 +48,18 @@ export class LogReplay implements ReplayRun {
     cursor: number,
     announce: (resync: StateResyncRequired) => void,
   ) {
+    super(cursor, options.filter && subscription)
     this.#tail = tail
     this.#subscription = subscription
     this.#options = options
     this.#announce = announce
     this.#view = tail.window.view()
-    this.position = cursor
   }
 
   /** Begins after `cursor`, or after the events that `resync` announces as gone. */
   begin(cursor: number, resync: StateResyncRequired | undefined): void {
     this.position = cursor
-    this.#resync = resync
+    this.unreadResync = resync
     this.#hasBegun = true
     this.#wake()
   }
@@ -104,48 +97,29 @@ export class LogReplay implements ReplayRun {
       this.#subscription.close({ drain: false })
       throw this.#error
     }
-    while (!this.done && this.#hasBegun) {
-      const resync = this.#resync
-      if (resync) {
-        this.#resync = undefined
-        this.position = resync.data.earliestAvailableId - 1
-        return { value: resync, done: false }
-      }
-      if (this.position >= this.#view.head) {
-        this.#finish()
-        return { value: replayComplete(this.#replayedCount, this.#lastReplayedEventId), done: false }
-      }
-      const event = this.#takeEvent()
-      if (event === undefined) {
-        void this.#loadPage()
-        break
-      }
-      if (this.#passes(event)) return { value: event, done: false }
+    if (this.#hasBegun) {
+      const value = this.nextFrame(this.#view.head)
+      if (value) return { value, done: false }
+      if (!this.done) void this.#loadPage()
     }
     return this.done ? DONE : this.#wait()
   }
 
   /** Ends the replay. Nothing more will be read. */
   return(): ReplayResult {
-    this.#finish()
+    this.finish()
     this.#wake()
     return DONE
   }
 
-  [Symbol.iterator](): this {
-    return this
-  }
-
-  #finish(): void {
+  protected finish(): void {
     this.done = true
-    // The subscription keeps its replay, and must not keep the events with it.
     this.#view = NO_EVENTS
     this.#page = []
     this.#pending?.abort()
   }
 
-  #takeEvent(): BusEvent | undefined {
-    const id = this.position + 1
+  protected takeEvent(id: number): BusEvent | undefined {
     return id < this.#view.earliestId ? this.#page.shift() : this.#view.event(id)
   }
 
@@ -180,13 +154,13 @@ export class LogReplay implements ReplayRun {
     }
     const nextId = events[0]?.id ?? view.earliestId
     if (nextId > this.position + 1) {
-      this.#resync = controlFrame('state_resync_required', {
+      this.unreadResync = controlFrame('state_resync_required', {
         reason: 'ring_evicted',
         lastDeliveredId: this.position,
         earliestAvailableId: nextId,
         epoch: view.epoch,
       })
-      this.#announce(this.#resync)
+      this.#announce(this.unreadResync)
     }
     // Events after a further gap are read again, after that gap was announced.
     this.#page = events.filter(({ id }, at) => id === nextId + at)
@@ -215,17 +189,6 @@ export class LogReplay implements ReplayRun {
     } finally {
       this.#pending = undefined
     }
-  }
-
-  #passes(event: BusEvent): boolean {
-    const passed = !this.#options.filter || this.#subscription.passes(event)
-    // The filter is user code, and may have ended the subscription. Then this event was not handed out.
-    if (this.done) return false
-    this.position = event.id
-    if (!passed) return false
-    this.#replayedCount++
-    this.#lastReplayedEventId = event.id
-    return true
   }
 
   /** Lets reads wait until `#wake`. */
