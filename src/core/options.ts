@@ -1,9 +1,10 @@
 /* The options of a bus and of its subscribers, checked, with every default filled in. */
 
 import { bindContext, captureContext } from '../util/async-context.ts'
-import { check, checkSignal, drains, option, wrongType } from '../util/check.ts'
+import { check, checkSignal, option, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { Filter } from './filter-index.ts'
@@ -33,17 +34,18 @@ export interface EventBusOptions {
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }
 
-const BUS_OPTIONS: OptionNames<EventBusOptions> = {
-  ringSize: true,
-  maxRingBytes: true,
-  maxSubscribers: true,
-  maxQueued: true,
-  maxQueuedBytes: true,
-  onDiagnostic: true,
-  epoch: true,
-  startAfterId: true,
-}
+const BUS_RULES = {
+  ringSize: { type: 'number', default: 8000, min: 0 },
+  maxRingBytes: { type: 'number', default: Infinity },
+  maxSubscribers: { type: 'number', default: 4096 },
+  maxQueued: { type: 'number', default: 256 },
+  maxQueuedBytes: { type: 'number', default: Infinity },
+  onDiagnostic: { type: 'function' },
+  epoch: { type: 'string' },
+  startAfterId: { type: 'number', default: 0, min: 0, max: Number.MAX_SAFE_INTEGER },
+} as const satisfies OptionRules<EventBusOptions>
 
+/** Not a rule table: with `readOptions`, `subscribe` takes about three times as long. */
 const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
   lastEventId: true,
   epoch: true,
@@ -58,7 +60,7 @@ const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
   onEphemeral: true,
 }
 
-const CLOSE_OPTIONS: OptionNames<CloseOptions> = { drain: true }
+const CLOSE_RULES = { drain: { type: 'boolean', default: true } } as const satisfies OptionRules<CloseOptions>
 
 /** The settings of a bus for its subscribers. The options of a subscriber may replace all but `measured`. */
 export interface SubscriberDefaults {
@@ -83,21 +85,19 @@ export function checkStoredBusOptions(options: object) {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkBusOptions(options: EventBusOptions) {
-  warnOfMisspelledOptions(options, BUS_OPTIONS)
-  const epoch = option(options, 'epoch', 'string') ?? freshEpoch()
+  const checked = readOptions(options, BUS_RULES)
+  const { epoch = freshEpoch(), maxRingBytes, maxQueuedBytes } = checked
   if (!VALID_EPOCH.test(epoch)) throw outOfRange(`epoch must match ${VALID_EPOCH}`)
-  const maxRingBytes = option(options, 'maxRingBytes', 'number', Infinity)
-  const maxQueuedBytes = option(options, 'maxQueuedBytes', 'number', Infinity)
   return {
     epoch,
-    ringSize: Math.min(option(options, 'ringSize', 'number', 8000, 0), MAX_RING_SIZE),
+    ringSize: Math.min(checked.ringSize, MAX_RING_SIZE),
     maxRingBytes,
-    maxSubscribers: option(options, 'maxSubscribers', 'number', 4096),
-    maxQueued: option(options, 'maxQueued', 'number', 256),
+    maxSubscribers: checked.maxSubscribers,
+    maxQueued: checked.maxQueued,
     maxQueuedBytes,
     measured: Math.min(maxRingBytes, maxQueuedBytes) < Infinity,
-    startAfterId: option(options, 'startAfterId', 'number', 0, 0, Number.MAX_SAFE_INTEGER),
-    onDiagnostic: bindContext(option(options, 'onDiagnostic', 'function')),
+    startAfterId: checked.startAfterId,
+    onDiagnostic: bindContext(checked.onDiagnostic),
   }
 }
 
@@ -135,8 +135,7 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
 
 /** Returns the option `drain`. Throws `TypeError`. */
 export function checkCloseOptions(options: CloseOptions): boolean {
-  warnOfMisspelledOptions(options, CLOSE_OPTIONS)
-  return drains(options)
+  return readOptions(options, CLOSE_RULES).drain
 }
 
 function countOf(from: NonNullable<SubscribeOptions['from']>, lastEventId: number | undefined): number {

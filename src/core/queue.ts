@@ -19,6 +19,7 @@ export interface BoundedAsyncQueueOptions {
   maxBytes?: number | undefined
 }
 
+/** Not a rule table: every `subscribe` creates a queue, and `readOptions` would make it half again as slow. */
 const QUEUE_OPTIONS: OptionNames<BoundedAsyncQueueOptions> = { maxSize: true, maxBytes: true }
 
 // These sentinels are objects, typed as symbols so that comparisons narrow. V8 compares an event with an object by pointer, but

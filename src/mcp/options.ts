@@ -2,9 +2,9 @@
 
 import { EventBus } from '../core/bus.ts'
 import type { BusLike } from '../index.ts'
-import { check, option, wrongType } from '../util/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { AgingBus } from './aging-bus.ts'
 import { BusEventStore, type EventStore } from './store.ts'
 
@@ -36,13 +36,13 @@ export interface BusStoreOptions {
   ttlMs?: undefined
 }
 
-const STORE_OPTIONS: OptionNames<MemoryStoreOptions> = {
-  ringSize: true,
-  maxBytes: true,
-  ttlMs: true,
-  namespace: true,
-  bus: true,
-}
+const STORE_RULES = {
+  ringSize: { type: 'number', default: 8000, min: 0 },
+  maxBytes: { type: 'number', default: 16_777_216 },
+  ttlMs: { type: 'number', default: 0, min: 0 },
+  namespace: { type: 'string' },
+  bus: { type: 'object' },
+} as const satisfies OptionRules<MemoryStoreOptions>
 
 /** Options that only a store in memory has. */
 const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
@@ -57,31 +57,22 @@ const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
  * `bus` without `namespace`.
  */
 export function createEventStore(options: MemoryStoreOptions | BusStoreOptions = {}): EventStore {
-  warnOfMisspelledOptions(options, STORE_OPTIONS)
-  const namespace = option(options, 'namespace', 'string')
-  if (namespace === '') throw outOfRange('namespace must not be empty')
-  if (options.bus === undefined) {
-    const bus = memoryBus(options)
-    // The epoch is as random as a namespace has to be.
-    return new BusEventStore(bus, namespace ?? bus.epoch)
+  if (check('options', options, 'object').bus !== undefined) {
+    for (const name of MEMORY_OPTIONS) {
+      if (options[name] !== undefined) throw wrongType(name, 'omitted when bus is set', options[name])
+    }
   }
-  const bus = check('bus', options.bus, 'object')
+  const { bus, namespace, ringSize, maxBytes, ttlMs } = readOptions(options, STORE_RULES)
+  if (namespace === '') throw outOfRange('namespace must not be empty')
+  if (bus === undefined) {
+    // Each subscriber is a replay in progress, and only the transport starts one.
+    const settings = { maxSubscribers: Infinity, ringSize, maxRingBytes: maxBytes }
+    const ownBus = ttlMs > 0 && ttlMs < Infinity ? new AgingBus(settings, ttlMs) : new EventBus(settings)
+    // The epoch is as random as a namespace has to be.
+    return new BusEventStore(ownBus, namespace ?? ownBus.epoch)
+  }
   if (typeof bus.subscribe !== 'function' || typeof bus.publish !== 'function') {
     throw wrongType('bus', 'a bus', bus)
   }
-  for (const name of MEMORY_OPTIONS) {
-    if (options[name] !== undefined) throw wrongType(name, 'omitted when bus is set', options[name])
-  }
-  return new BusEventStore(bus, check('namespace', options.namespace, 'string'))
-}
-
-function memoryBus(options: MemoryStoreOptions): EventBus | AgingBus {
-  const settings = {
-    // Each subscriber is a replay under way, and only the transport begins one.
-    maxSubscribers: Infinity,
-    ringSize: option(options, 'ringSize', 'number', 8000, 0),
-    maxRingBytes: option(options, 'maxBytes', 'number', 16_777_216),
-  }
-  const ttlMs = option(options, 'ttlMs', 'number', 0, 0)
-  return ttlMs > 0 && ttlMs < Infinity ? new AgingBus(settings, ttlMs) : new EventBus(settings)
+  return new BusEventStore(bus, check('namespace', options.namespace as string, 'string'))
 }

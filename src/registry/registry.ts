@@ -16,10 +16,10 @@ import { EventBus } from '../core/bus.ts'
 import { hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../core/bus-like.ts'
 import { checkCloseOptions } from '../core/options.ts'
-import { check, checkBus, option } from '../util/check.ts'
+import { check, checkBus } from '../util/check.ts'
 import { asyncDispose, dispose } from '../util/dispose.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { after, now } from '../util/timer.ts'
 import { HistoryBudget } from './history-budget.ts'
 import { type BusRegistryStats, StatsCollector } from './stats.ts'
@@ -44,12 +44,12 @@ export interface BusRegistryOptions<Made> {
   maxTotalBytes?: number | undefined
 }
 
-const REGISTRY_OPTIONS: OptionNames<BusRegistryOptions<unknown>> = {
-  create: true,
-  idleMs: true,
-  maxBuses: true,
-  maxTotalBytes: true,
-}
+const REGISTRY_RULES = {
+  create: { type: 'function' },
+  idleMs: { type: 'number', default: 300_000, min: 0 },
+  maxBuses: { type: 'number', default: 10_000 },
+  maxTotalBytes: { type: 'number', default: Infinity },
+} as const satisfies OptionRules<BusRegistryOptions<unknown>>
 
 /** The listeners that the registry adds to a bus hold this, so it lives exactly as long as its bus. */
 interface NamedBus<Made> {
@@ -88,11 +88,10 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
 
   /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: BusRegistryOptions<Made> = {}) {
-    warnOfMisspelledOptions(options, REGISTRY_OPTIONS)
-    this.#create = option(options, 'create', 'function', () => new EventBus() as BusLike as Made)
-    this.#idleMs = option(options, 'idleMs', 'number', 300_000, 0) || Infinity
-    this.#maxBuses = option(options, 'maxBuses', 'number', 10_000)
-    const maxTotalBytes = option(options, 'maxTotalBytes', 'number', Infinity)
+    const { create, idleMs, maxBuses, maxTotalBytes } = readOptions(options, REGISTRY_RULES)
+    this.#create = create ?? (() => new EventBus() as BusLike as Made)
+    this.#idleMs = idleMs || Infinity
+    this.#maxBuses = maxBuses
     this.#budget = maxTotalBytes < Infinity ? new HistoryBudget(maxTotalBytes) : undefined
   }
 

@@ -6,40 +6,42 @@
 
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, Subscription } from '../index.ts'
-import { check, checkBus, option } from '../util/check.ts'
+import { checkBus } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { stoppedError } from './errors.ts'
 import { listen, onEnd } from './listen.ts'
 import { parseEventPattern, patternFilter } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
 import type { PatternSegment } from './pattern.ts'
-import { type Reply, Waiter, type WaiterOptions } from './waiter.ts'
+import { type Reply, Waiter } from './waiter.ts'
 
-export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string = string>
-  extends WaiterOptions {
+export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string = string> {
   /** A pattern for `system`. If omitted, the system is not checked. */
   readonly system?: string | undefined
   /** A pattern. */
   readonly type: Type
+  readonly path?: string | undefined
   /**
    * Also finds a reply among the events that the bus retains after this ID; 0 = all of them. An ID above the bus's last one
    * is from another epoch, and also means all. Default: only events that are published from now on.
    */
   readonly since?: number | undefined
   readonly where?: ((event: Matched<EventIn<Bus>, Type>) => boolean) | undefined
+  readonly timeoutMs?: number | undefined
+  readonly signal?: AbortSignal | undefined
 }
 
-const AWAIT_OPTIONS: OptionNames<AwaitOptions> = {
-  system: true,
-  type: true,
-  path: true,
-  since: true,
-  where: true,
-  timeoutMs: true,
-  signal: true,
-}
+const AWAIT_RULES = {
+  system: { type: 'string' },
+  type: { type: 'string', required: true },
+  path: { type: 'string' },
+  since: { type: 'number', min: 0, max: Number.MAX_SAFE_INTEGER },
+  where: { type: 'function' },
+  timeoutMs: { type: 'number', default: 30_000, min: 0 },
+  signal: { type: 'AbortSignal' },
+} as const satisfies OptionRules<AwaitOptions>
 
 /** A wait in progress. */
 export interface ReplyWaiter<Event extends BusEvent = BusEvent> {
@@ -77,12 +79,11 @@ export class AwaitService<Bus extends BusLike = BusLike> {
   prepare<const Type extends string>(
     options: AwaitOptions<Bus, Type>,
   ): ReplyWaiter<Matched<EventIn<Bus>, Type>> {
-    warnOfMisspelledOptions(options, AWAIT_OPTIONS)
-    const { system, type } = check('options', options, 'object')
-    const since = option(options, 'since', 'number', undefined, 0, Number.MAX_SAFE_INTEGER)
-    const pattern = parseEventPattern({ system, type: check('type', type, 'string') })
+    const checked = readOptions(options as AwaitOptions<Bus>, AWAIT_RULES)
+    const { system, type, since } = checked
+    const pattern = parseEventPattern({ system, type })
     if (this.#isStopped) throw stoppedError('the service')
-    const waiter = new Waiter(this.#bus, options)
+    const waiter = new Waiter(this.#bus, checked)
     // Its signal had aborted.
     if (waiter.hasEnded) return waiter
     const join = () => this.#groupFor(JSON.stringify([system, type]), pattern).add(waiter)

@@ -2,9 +2,9 @@
 
 import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusEvent, BusLike, Subscription } from '../index.ts'
-import { check, checkBus, option, wrongType } from '../util/check.ts'
+import { check, checkBus, wrongType } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { listen, onEnd } from './listen.ts'
 import { type EventPattern, parseEventPattern } from './match-events.ts'
 import type { PatternSegment } from './pattern.ts'
@@ -42,7 +42,7 @@ export interface BridgeOptions {
   readonly label?: string | undefined
 }
 
-const BRIDGE_OPTIONS: OptionNames<BridgeOptions> = { label: true }
+const BRIDGE_RULES = { label: { type: 'string' } } as const satisfies OptionRules<BridgeOptions>
 
 export interface PortBridge {
   /** Whether forwarding has stopped because the bridge, port or bus has ended. */
@@ -72,8 +72,7 @@ export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions 
   if (typeof postMessage !== 'function' || typeof (addEventListener ?? on) !== 'function') {
     throw wrongType('port', 'a MessagePort', port)
   }
-  warnOfMisspelledOptions(options, BRIDGE_OPTIONS)
-  return new Bridge(bus, port, option(options, 'label', 'string'))
+  return new Bridge(bus, port, readOptions(options, BRIDGE_RULES).label)
 }
 
 class Bridge implements PortBridge {

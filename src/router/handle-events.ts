@@ -10,11 +10,11 @@ import { hooksOf } from '../core/bus-hooks.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, StateResyncRequired } from '../index.ts'
 import { captureContext } from '../util/async-context.ts'
-import { check, checkBus, option } from '../util/check.ts'
+import { check, checkBus } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { createError } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { runSoon } from '../util/run-soon.ts'
 import {
   FIRST_TICKET,
@@ -71,18 +71,19 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
   readonly onGap?: ((gap: Gap) => unknown) | undefined
 }
 
-const HANDLE_OPTIONS: OptionNames<HandleEventsOptions> = {
-  system: true,
-  type: true,
-  path: true,
-  lastEventId: true,
-  epoch: true,
-  signal: true,
-  concurrency: true,
-  label: true,
-  onError: true,
-  onGap: true,
-}
+/** `parseEventPattern` and the bus check the options that have no type here. */
+const HANDLE_RULES = {
+  system: {},
+  type: {},
+  path: {},
+  lastEventId: {},
+  epoch: {},
+  signal: {},
+  label: {},
+  concurrency: { type: 'number', default: 1 },
+  onError: { type: 'function' },
+  onGap: { type: 'function' },
+} as const satisfies OptionRules<HandleEventsOptions>
 
 export type Handler<Event> = (event: Event, context: HandlerContext) => unknown
 
@@ -127,7 +128,6 @@ export function handleEvents<Bus extends BusLike, const Type extends string = st
   handler: Handler<Matched<EventIn<Bus>, Type>>,
 ): HandlerSubscription {
   checkBus(bus)
-  warnOfMisspelledOptions(options, HANDLE_OPTIONS)
   const { system, type, path } = check('options', options, 'object')
   const subscriber = new Subscriber(bus, { system, type, path }, options, handler, new HandlerGroup())
   const close = () => subscriber.close()
@@ -194,14 +194,17 @@ export class Subscriber implements GroupMember {
     handler: Handler<never>,
     group: HandlerGroup,
   ) {
+    const { lastEventId, epoch, label, signal, concurrency, onError, onGap } = readOptions(
+      options,
+      HANDLE_RULES,
+    )
     this.#bus = bus
     this.#pattern = pattern
     this.#handler = check('handler', handler, 'function')
-    this.#concurrency = option(options, 'concurrency', 'number', 1)
-    this.#onError = option(options, 'onError', 'function')
-    this.#onGap = option(options, 'onGap', 'function')
+    this.#concurrency = concurrency
+    this.#onError = onError
+    this.#onGap = onGap
     this.#group = group
-    const { lastEventId, epoch, label, signal } = options
     const patterns =
       typeof pattern === 'string' ? { type: pattern } : check('pattern', pattern, 'string or object')
     const filter = patternFilter(parseEventPattern(patterns))

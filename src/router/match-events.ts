@@ -2,7 +2,7 @@
 
 import type { BusEvent, Filter, FilterIndex } from '../index.ts'
 import { check } from '../util/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { matchSegments, type PatternSegment, parsePattern, SEPARATOR, splitInput } from './pattern.ts'
 import { PatternTree } from './pattern-tree.ts'
 
@@ -13,7 +13,11 @@ export interface EventPattern<Type extends string = string> {
   readonly path?: string | undefined
 }
 
-const PATTERN_FIELDS: OptionNames<EventPattern> = { system: true, type: true, path: true }
+const PATTERN_RULES = {
+  system: { type: 'string' },
+  type: { type: 'string' },
+  path: { type: 'string' },
+} as const satisfies OptionRules<EventPattern>
 
 interface PatternFilter extends Filter {
   readonly pattern: readonly PatternSegment[]
@@ -42,8 +46,7 @@ export function patternFilter(
 
 /** One pattern over all three fields. Throws `TypeError` naming the field. */
 export function parseEventPattern(patterns: EventPattern): PatternSegment[] {
-  warnOfMisspelledOptions(patterns, PATTERN_FIELDS)
-  const { system, type, path } = check('patterns', patterns, 'object')
+  const { system, type, path } = readOptions(check('patterns', patterns, 'object'), PATTERN_RULES)
   return [
     ...parsePattern('system', system),
     SEPARATOR,

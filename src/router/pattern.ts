@@ -35,7 +35,7 @@ export function compilePattern(pattern: string): CompiledPattern {
 /** Parses the pattern in the option `name`. One that is left out is `**`. */
 export function parsePattern(name: string, pattern: string | undefined): PatternSegment[] {
   if (pattern === undefined) return [ANY_SEGMENTS]
-  if (check(name, pattern, 'string') === '') throw invalidPattern(`${name} must not be empty`)
+  if (pattern === '') throw invalidPattern(`${name} must not be empty`)
   const segments: PatternSegment[] = []
   for (const text of pattern.split('.')) {
     const segment = parseSegment(name, text)

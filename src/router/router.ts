@@ -2,9 +2,9 @@
 
 import type { BusLike } from '../index.ts'
 import { bindContext } from '../util/async-context.ts'
-import { check, checkBus, checkSignal, option, wrongType } from '../util/check.ts'
+import { check, checkBus, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { stoppedError } from './errors.ts'
 import { type ErrorSource, Subscriber } from './handle-events.ts'
 import { type HandlerContext, HandlerGroup } from './handler-group.ts'
@@ -25,7 +25,9 @@ export interface RouteHandler<Event = never, Pattern extends RoutePattern = Rout
 }
 
 /** Only the optional ones: a handler is often an object with state of its own, such as `handled`. */
-const HANDLER_OPTIONS: OptionNames<Omit<RouteHandler, 'pattern' | 'handle'>> = { concurrency: true }
+const HANDLER_RULES = {
+  concurrency: { type: 'number' },
+} as const satisfies OptionRules<Omit<RouteHandler, 'pattern' | 'handle'>>
 
 /** A handler for a pattern, typed by the events that the bus has for it. */
 export type HandlerFor<Bus extends BusLike, Pattern extends RoutePattern> = RouteHandler<
@@ -50,13 +52,13 @@ export interface RouterOptions<Bus extends BusLike, Patterns extends readonly Ro
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
 }
 
-const ROUTER_OPTIONS: OptionNames<RouterOptions<BusLike, []>> = {
-  handlers: true,
-  concurrency: true,
-  label: true,
-  signal: true,
-  onError: true,
-}
+const ROUTER_RULES = {
+  handlers: {},
+  concurrency: { type: 'number' },
+  label: { type: 'string' },
+  signal: { type: 'AbortSignal' },
+  onError: { type: 'function' },
+} as const satisfies OptionRules<RouterOptions<BusLike, []>>
 
 /** The options that apply to every handler of a router. */
 type SharedOptions = Omit<RouterOptions<BusLike, []>, 'handlers'>
@@ -92,8 +94,8 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     if (this.#isStopped || this.#options.signal?.aborted) throw stoppedError('the router')
     const subscriber = this.#subscribers.get(check('handler', handler, 'object'))
     if (subscriber && this.#group.subscribers.has(subscriber)) return
-    warnOfMisspelledOptions(handler, HANDLER_OPTIONS)
-    const { pattern, handle, concurrency = this.#options.concurrency } = handler
+    const { concurrency = this.#options.concurrency } = readOptions(handler, HANDLER_RULES)
+    const { pattern, handle } = handler
     check('handle', handle, 'function')
     const options = { ...this.#options, concurrency }
     const call = (event: never, context: HandlerContext) => handler.handle(event, context)
@@ -136,17 +138,9 @@ export function startRouter<Bus extends BusLike, const Patterns extends readonly
   options: RouterOptions<Bus, Patterns>,
 ): EventRouter<Bus> {
   checkBus(bus)
-  warnOfMisspelledOptions(options, ROUTER_OPTIONS)
-  const { handlers, signal } = check('options', options, 'object')
+  const { handlers, concurrency, label, signal, onError } = readOptions(options, ROUTER_RULES)
   if (!Array.isArray(handlers)) throw wrongType('handlers', 'an array', handlers)
-  checkSignal(signal)
-  const shared = {
-    concurrency: option(options, 'concurrency', 'number'),
-    label: option(options, 'label', 'string'),
-    onError: bindContext(option(options, 'onError', 'function')),
-    signal,
-  }
-  const router = new EventRouter(bus, shared)
+  const router = new EventRouter(bus, { concurrency, label, signal, onError: bindContext(onError) })
   try {
     if (!signal?.aborted) for (const handler of handlers) router.add(handler)
   } catch (error) {

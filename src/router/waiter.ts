@@ -5,7 +5,6 @@
 
 import type { BusEvent, BusLike } from '../index.ts'
 import { bindContext } from '../util/async-context.ts'
-import { checkSignal, option } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
@@ -19,13 +18,11 @@ export interface Reply<Event extends BusEvent = BusEvent> {
   readonly error: Error | undefined
 }
 
-export interface WaiterOptions {
+/** The checked options of `prepare`. */
+interface WaiterOptions {
   readonly type: string
-  /** The exact path of the reply. If omitted, the path is not checked. */
   readonly path?: string | undefined
-  /** Milliseconds from `prepare` on, default 30,000; 0 or `Infinity` = no limit. */
-  readonly timeoutMs?: number | undefined
-  /** A predicate called for each matching event. An exception rejects only this wait. */
+  readonly timeoutMs: number
   readonly where?: ((event: never) => boolean) | undefined
   readonly signal?: AbortSignal | undefined
 }
@@ -45,13 +42,9 @@ export class Waiter {
   /** Callbacks for the end of the wait. Undefined after it. */
   #endCallbacks: (() => void)[] | undefined = []
 
-  /** Throws `TypeError` or `RangeError` naming a bad option. */
-  constructor(bus: BusLike, options: WaiterOptions) {
-    const { type, signal } = options
-    this.path = option(options, 'path', 'string')
-    this.#where = bindContext(option(options, 'where', 'function'))
-    const timeoutMs = option(options, 'timeoutMs', 'number', 30_000, 0)
-    checkSignal(signal)
+  constructor(bus: BusLike, { type, path, where, timeoutMs, signal }: WaiterOptions) {
+    this.path = path
+    this.#where = bindContext(where)
     this.#bus = bus
     this.#epoch = bus.epoch
     this.#head = bus.lastEventId

@@ -35,6 +35,7 @@ export interface SseFrameOptions {
   readonly event?: boolean | undefined
 }
 
+/** Not a rule table: the formatters run for every event, and throw a `TypeError` for a value out of range, too. */
 const FRAME_OPTIONS: OptionNames<SseFrameOptions> = { epoch: true, data: true, event: true }
 
 /** At least one field. */

@@ -1,9 +1,9 @@
 import { type Arbitrary, constantFrom, nat, record } from 'fast-check'
 import { EventBus } from '../core/bus.ts'
 import type { PublishInput } from '../core/event.ts'
-import { check, isThenable, option, wrongType } from '../util/check.ts'
+import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { type SseStreamOptions, sseResponse } from '../web/index.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
@@ -35,13 +35,14 @@ interface ConsumerScenario {
   readonly chunkBytes: number
 }
 
-const CONSUMER_OPTIONS: OptionNames<AnyConsumer> = {
-  events: true,
-  consume: true,
-  expected: true,
-  faults: true,
-  streamOptions: true,
-}
+const SUBJECT_RULES = {
+  events: {},
+  consume: { type: 'function', required: true },
+  expected: { type: 'function', required: true },
+  faults: {},
+  streamOptions: { type: 'function' },
+} as const satisfies OptionRules<AnyConsumer>
+
 const RETRY_BLOCK_BYTES = 'retry: 1\n\n'.length
 /** A consumer needs one request after its last fault, and may send one more to learn that the bus has ended. */
 const SPARE_REQUESTS = 5
@@ -56,14 +57,10 @@ export async function checkConsumer<Events extends readonly PublishInput[], Resu
   subject: ConsumerSubject<Events, Result>,
   parameters: CheckParameters = {},
 ): Promise<void> {
-  warnOfMisspelledOptions(check('subject', subject, 'object'), CONSUMER_OPTIONS)
-  const events = checkArbitrary('events', subject.events)
-  check('consume', subject.consume, 'function')
-  check('expected', subject.expected, 'function')
-  option(subject, 'streamOptions', 'function')
+  const { events, faults } = readOptions(check('subject', subject, 'object'), SUBJECT_RULES)
   const scenarios = record<ConsumerScenario>({
-    faults: checkArbitrary('faults', subject.faults ?? quickFaultPlans()),
-    events,
+    faults: checkArbitrary('faults', faults ?? quickFaultPlans()),
+    events: checkArbitrary('events', events),
     liveCount: nat(5),
     chunkBytes: constantFrom(Infinity, 1, 7, 64),
   })

@@ -4,7 +4,7 @@ import { EventBus } from '../core/bus.ts'
 import type { AnyEvents, BusEvent, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { EndpointClient } from './endpoint-client.ts'
 import { EndpointConnection } from './endpoint-connection.ts'
@@ -41,11 +41,12 @@ interface EndpointScenario {
   readonly events: readonly PublishInput[] | undefined
 }
 
-const ENDPOINT_PARAMETERS: OptionNames<Omit<EndpointParameters, keyof CheckParameters>> = {
-  events: true,
-  filter: true,
-  state: true,
-}
+const ENDPOINT_RULES = {
+  events: {},
+  filter: { type: 'function' },
+  state: { type: 'object' },
+} as const satisfies OptionRules<Omit<EndpointParameters, keyof CheckParameters>>
+
 /** How long a `read` step waits for an event that is due. Only the last step has to get it. */
 const READ_PATIENCE_MS = 10
 /** How long a new client waits for its first ID at the end. None may be due, and the route may keep its response open. */
@@ -64,8 +65,8 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
   parameters: EndpointParameters<NoInfer<Events>, State> = {},
 ): Promise<void> {
   check('createEndpoint', createEndpoint, 'function')
-  const expectations = checkExpectations(check('parameters', parameters, 'object'))
-  warnOfMisspelledOptions(parameters, ENDPOINT_PARAMETERS)
+  const { filter, state } = readOptions(check('parameters', parameters, 'object'), ENDPOINT_RULES)
+  const expectations = checkExpectations({ filter, state })
   const events = checkArbitrary<EndpointScenario['events']>(
     'events',
     parameters.events ?? constant(undefined),

@@ -1,10 +1,10 @@
 /* An in-process `fetch` whose connections fail on a plan. */
 
 import { utf8 } from '../core/encoding-cache.ts'
-import { check, option, wrongType } from '../util/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import { createError, outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { onAbort } from '../util/on-abort.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 
 /** After `afterBytes` of the body, it fails (`reset`), ends as if complete (`close`), or stays silent (`stall`). */
 interface BodyFault {
@@ -23,7 +23,9 @@ export interface FaultyFetchOptions {
 export type RequestHandler = (request: Request) => Response | Promise<Response>
 
 export const FAULT_KINDS: readonly Fault['kind'][] = ['reset', 'close', 'stall', 'status']
-const FAULTY_FETCH_OPTIONS: OptionNames<FaultyFetchOptions> = { chunkBytes: true }
+const FAULTY_FETCH_RULES = {
+  chunkBytes: { type: 'number', default: Infinity },
+} as const satisfies OptionRules<FaultyFetchOptions>
 
 /**
  * Returns a `fetch` that calls `handler` without a socket. The nth request gets the nth fault; `undefined` and later requests get
@@ -38,8 +40,7 @@ export function faultyFetch(
   options: FaultyFetchOptions = {},
 ): typeof fetch {
   check('handler', handler, 'function')
-  warnOfMisspelledOptions(options, FAULTY_FETCH_OPTIONS)
-  const chunkBytes = option(options, 'chunkBytes', 'number', Infinity)
+  const { chunkBytes } = readOptions(options, FAULTY_FETCH_RULES)
   if (!Array.isArray(faults)) throw wrongType('faults', 'an array', faults)
   const upcoming = faults.map(checkFault)
   return async (input, init) => {

@@ -1,9 +1,9 @@
 /* Checks what one consumer received against what was published. */
 
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
-import { check, isThenable, option, wrongType } from '../util/check.ts'
+import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { ConsumerPosition } from './position.ts'
 import { isEqualOverJson, show } from './values.ts'
 import { Violation } from './violation.ts'
@@ -35,7 +35,13 @@ export interface ReplayOptions<Event extends BusEvent = BusEvent, State = unknow
   after?: number | undefined
 }
 
-const REPLAY_OPTIONS: OptionNames<ReplayOptions> = { published: true, after: true, filter: true, state: true }
+const REPLAY_RULES = {
+  published: {},
+  after: { type: 'number', default: 0, min: 0, max: Number.MAX_SAFE_INTEGER },
+  filter: { type: 'function' },
+  state: { type: 'object' },
+} as const satisfies OptionRules<ReplayOptions>
+
 const FRAMES_AROUND = 3
 
 /**
@@ -49,20 +55,19 @@ export function assertReplayInvariants<Event extends BusEvent, State>(
   frames: readonly ReceivedFrame[],
   options: ReplayOptions<Event, State>,
 ): void {
-  warnOfMisspelledOptions(options, REPLAY_OPTIONS)
   checkFrames('frames', frames, (frame) => typeof frame?.type === 'string')
-  const after = option(options, 'after', 'number', 0, 0, Number.MAX_SAFE_INTEGER)
-  const audit = new ReplayAudit(sequencesOf(options.published), after, checkExpectations(options))
+  const { published, after, filter, state } = readOptions(options, REPLAY_RULES)
+  const audit = new ReplayAudit(sequencesOf(published), after, checkExpectations({ filter, state }))
   audit.add(frames)
   audit.finish()
 }
 
+/** Checks what a rule table cannot. */
 export function checkExpectations<Event extends BusEvent, State>(
-  options: StreamExpectations<Event, State>,
+  expectations: StreamExpectations<Event, State>,
 ): StreamExpectations {
-  const state = option(options, 'state', 'object')
-  if (state) check('state.reduce', state.reduce, 'function')
-  return { filter: option(options, 'filter', 'function'), state } as StreamExpectations
+  if (expectations.state) check('state.reduce', expectations.state.reduce, 'function')
+  return expectations as StreamExpectations
 }
 
 /** The events of one epoch, by ascending ID. */

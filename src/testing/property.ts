@@ -9,9 +9,8 @@ import {
   readConfigureGlobal,
 } from 'fast-check'
 import { afterTurn } from '../util/after-turn.ts'
-import { option } from '../util/check.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
 
@@ -25,11 +24,12 @@ export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter
 const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout, Date: RealDate } = globalThis
 
 /** The others belong to fast-check, and differ between its versions. */
-const COMMON_PARAMETERS: OptionNames<Pick<CheckParameters, 'numRuns' | 'seed' | 'timeout'>> = {
-  numRuns: true,
-  seed: true,
-  timeout: true,
-}
+const PARAMETER_RULES = {
+  numRuns: { type: 'number' },
+  seed: { type: 'number', min: -Infinity },
+  timeout: { type: 'number' },
+} as const satisfies OptionRules<Pick<CheckParameters, 'numRuns' | 'seed' | 'timeout'>>
+
 const MIN_SHRINK_TIMEOUT_MS = 50
 /** A longer timer would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1
@@ -129,14 +129,9 @@ export async function assertProperty<Scenario>(
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
     throw invalidArgument('parameters must be an object')
-  warnOfMisspelledOptions(parameters, COMMON_PARAMETERS)
-  const timeoutMs = Math.min(
-    option(parameters, 'timeout', 'number', readConfigureGlobal().timeout ?? 1500),
-    MAX_TIMER_MS,
-  )
-  option(parameters, 'numRuns', 'number')
-  const defaultSeed = readConfigureGlobal().seed ?? Math.floor(Math.random() * 2 ** 31)
-  const seed = option(parameters, 'seed', 'number', defaultSeed, -Infinity)
+  const checked = readOptions(parameters, PARAMETER_RULES)
+  const timeoutMs = Math.min(checked.timeout ?? readConfigureGlobal().timeout ?? 1500, MAX_TIMER_MS)
+  const seed = checked.seed ?? readConfigureGlobal().seed ?? Math.floor(Math.random() * 2 ** 31)
   let numRuns = 0
   let failure: { steps: string[]; error: unknown; scenario?: Scenario } | undefined
   let slowestMs = 0

@@ -11,9 +11,9 @@ import {
   oneof,
   record,
 } from 'fast-check'
-import { option, wrongType } from '../util/check.ts'
+import { wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
 
 export interface FaultPlanOptions {
@@ -25,28 +25,29 @@ export interface FaultPlanOptions {
   maxBytes?: number | undefined
 }
 
-const FAULT_PLAN_OPTIONS: OptionNames<FaultPlanOptions> = { kinds: true, maxFaults: true, maxBytes: true }
+const FAULT_PLAN_RULES = {
+  kinds: { type: 'object', default: FAULT_KINDS },
+  maxFaults: { type: 'number', default: 4, min: 0, max: 1000 },
+  maxBytes: { type: 'number', default: 600, min: 0, max: 2 ** 31 - 1 },
+} as const satisfies OptionRules<FaultPlanOptions>
+
 /** Plain objects print and compare better than fast-check's objects without a prototype. */
 const PLAIN = { noNullPrototype: true } as const
 
 /** Lists of faults for `faultyFetch`. Statuses are 502, 503 and 504. Throws `TypeError` or `RangeError` naming a bad option. */
 export function faultPlans(options: FaultPlanOptions = {}): Arbitrary<Fault[]> {
-  warnOfMisspelledOptions(options, FAULT_PLAN_OPTIONS)
-  const kinds = option(options, 'kinds', 'object', FAULT_KINDS)
+  const { kinds, maxFaults, maxBytes } = readOptions(options, FAULT_PLAN_RULES)
   if (!Array.isArray(kinds) || kinds.length === 0 || !kinds.every((kind) => FAULT_KINDS.includes(kind))) {
     throw outOfRange(`kinds must list one or more of ${FAULT_KINDS.join(', ')}`)
   }
-  const afterBytes = nat(option(options, 'maxBytes', 'number', 600, 0, 2 ** 31 - 1))
+  const afterBytes = nat(maxBytes)
   const faults = kinds.map(
     (kind: Fault['kind']): Arbitrary<Fault> =>
       kind === 'status'
         ? record({ kind: constant(kind), status: constantFrom(502, 503, 504) }, PLAIN)
         : record({ kind: constant(kind), afterBytes }, PLAIN),
   )
-  return array(oneof(...faults), {
-    maxLength: option(options, 'maxFaults', 'number', 4, 0, 1000),
-    size: 'max',
-  })
+  return array(oneof(...faults), { maxLength: maxFaults, size: 'max' })
 }
 
 /** Where a subscriber starts: after its last event, or as a new client does, or with a cursor that the bus cannot resume. */
