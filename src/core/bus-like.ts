@@ -11,26 +11,42 @@ import type {
   StateResyncRequired,
 } from './event.ts'
 
+/** Where a subscription starts, which events it receives, and what happens when it falls behind. */
 export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
-  /** Replays the events after this ID. Default: live events only. */
+  /**
+   * Replays the events after this ID, then `replay_complete`. Default: live events only. If some are no longer
+   * retained, `state_resync_required` comes first. 0 asks for every event from the first.
+   */
   lastEventId?: number | undefined
-  /** The epoch that `lastEventId` belongs to; ignored without one. */
+  /**
+   * The epoch that `lastEventId` belongs to; ignored without one. Default: the bus's epoch. If it differs, the
+   * subscriber gets `state_resync_required` and all retained events. Omitting it can hide the loss of events after a
+   * restart.
+   */
   epoch?: string | undefined
-  /** Replays all retained events, or the last n, without a resync frame. Cannot be combined with `lastEventId`. */
+  /**
+   * Replays all retained events, or the last n. Default: live events only. Unlike `lastEventId`, it does not report
+   * events that are no longer retained. Cannot be combined with `lastEventId`.
+   */
   from?: 'earliest' | { readonly last: number } | undefined
   /** Aborting unsubscribes immediately and discards unread frames. Any number of subscriptions can share a signal. */
   signal?: AbortSignal | undefined
   /** Maximum queued live events. Default: the bus's `maxQueued` (256 unless set). */
   maxQueued?: number | undefined
-  /** Maximum queued bytes. Default: the bus's `maxQueuedBytes`. Requires a bus with a byte limit. */
+  /**
+   * Maximum size of queued live events, in UTF-8 bytes of JSON. Default: the bus's `maxQueuedBytes`. Throws a
+   * `RangeError` unless the bus has `maxRingBytes` or `maxQueuedBytes`.
+   */
   maxQueuedBytes?: number | undefined
   /**
-   * What happens when the queue overflows.
+   * What happens when the queue overflows: a policy, not a callback. Default: `'end'`, whereas the HTTP client defaults
+   * to `'resume'`.
    *
-   * - `'end'` (default): the subscription ends with `client_evicted`.
+   * - `'end'`: the subscription ends with `client_evicted`, after the queued frames.
    * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events
    *   that are no longer retained.
-   * - `'end-at-gap'`, for adapters: like `'resume'`, but evicts the subscriber if there is a gap.
+   * - `'end-at-gap'` (deprecated, internal): like `'resume'`, but evicts the subscriber at a gap. Use `'resume'`, and
+   *   leave the loop at `state_resync_required`.
    */
   onEvicted?: 'end' | 'resume' | 'end-at-gap' | undefined
   /** Names the subscriber in diagnostics and in `stats()`. */
@@ -40,7 +56,10 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    * use no queue space. Must be synchronous: an exception or a promise is reported as `callback_error` and counts as false.
    */
   filter?: ((event: Event) => boolean) | undefined
-  /** `false` suppresses `slow_client_warning`. */
+  /**
+   * Whether the subscriber receives `slow_client_warning` when its queue is 75% full. Default: true. `false` also
+   * suppresses the diagnostic.
+   */
   warnings?: boolean | undefined
   /**
    * Receives the events of `publishEphemeral` that pass `filter`, which then also sees events without an `id`. It is called
@@ -52,23 +71,35 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
 
 /** A subscription read in batches. Exiting the loop unsubscribes. */
 export interface FrameBatches<F = Frame> extends AsyncIterableIterator<F[], undefined> {
+  /** Returns this object: all loops over it share one position. */
   [Symbol.asyncIterator](): FrameBatches<F>
+  /** Unsubscribes and discards unread frames. */
   [Symbol.asyncDispose](): Promise<void>
 }
 
 /** One subscriber's stream, active as soon as `subscribe` returns. Exiting any loop over it unsubscribes. */
 export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefined> {
+  /**
+   * Resolves with the next frame, or as done once the subscription is closed and drained. Overlapping calls resolve in
+   * order. On a shared log, rejects if the replay fails permanently.
+   */
   next(): Promise<IteratorResult<F, undefined>>
   /** Unsubscribes, discards queued frames and resolves immediately. */
   return(value?: unknown): Promise<IteratorResult<F, undefined>>
   /** Ends the subscription like `return`, and rejects with `error`. */
   throw(error?: unknown): Promise<IteratorResult<F, undefined>>
+  /** Returns this object: all loops over it share one position. */
   [Symbol.asyncIterator](): Subscription<F>
+  /** Unsubscribes and discards unread frames. */
   [Symbol.asyncDispose](): Promise<void>
   /** Reads the stream in non-empty batches of up to 256 available frames. */
   batches(): FrameBatches<F>
   /** Number of unread live events, excluding replayed events and control frames. */
   readonly queued: number
+  /**
+   * Size of the unread live events, in UTF-8 bytes of JSON. Always 0 unless the bus has `maxRingBytes` or
+   * `maxQueuedBytes`.
+   */
   readonly queuedBytes: number
   /**
    * The ID of the last delivered event. Initially the cursor, the ID before the first replayed event if `from` is set,
@@ -83,36 +114,40 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
   readonly closed: boolean
   /** Whether the subscription was closed by a queue overflow. Its last frame is then `client_evicted`. */
   readonly evicted: boolean
-  /** For adapters: whether the queue overflowed and later events must be read from the ring buffer. */
-  readonly isBehind: boolean
-  /** For adapters: whether a replay is in progress, which keeps its events in memory. */
-  readonly isReplaying: boolean
-  /** For adapters: evicts the subscriber. `client_evicted` follows the queued frames. */
-  evict(): void
   /**
-   * For adapters: returns the next frame synchronously, or undefined. Unread events still count toward the queue
-   * limits.
+   * @internal Whether the queue overflowed and later events must be read from the ring buffer. To measure lag, compare
+   * `position` with the bus's `lastEventId`.
    */
+  readonly isBehind: boolean
+  /** @internal Whether a replay is in progress. Use the `replay_complete` frame, or `replaying` in the bus's `stats()`. */
+  readonly isReplaying: boolean
+  /** @internal Evicts the subscriber: `client_evicted` follows the queued frames. Use `return()` to unsubscribe. */
+  evict(): void
+  /** @internal Returns the next frame synchronously, or undefined. Use `next()` or `batches()`. */
   tryNext(): F | undefined
   /**
-   * For adapters: callback form of `next()`. The callback runs synchronously inside `publish`, in the publisher's async
-   * context, so it must be fast and must not throw.
+   * @internal Callback form of `next()`, which you should use instead. The callback runs inside `publish`, in the
+   * publisher's async context, so it must be fast and must not throw.
    */
   receive(resolve: (result: IteratorResult<F, undefined>) => void, reject: (error: unknown) => void): void
-  /** @deprecated Internal. Returns a frame's encoding cache. */
+  /** @deprecated Internal. Returns a frame's encoding cache. Use `formatSseFrame`, which reads that cache. */
   keptOf(frame: F): EncodingCache
-  /** @deprecated Internal. Calls back when the bus closes, and returns a function that removes the callback. */
+  /**
+   * @deprecated Internal. Calls back when the bus closes, and returns a function that removes the callback. Check the
+   * bus's `closed` when the subscription ends instead.
+   */
   onBusClose(callback: (hadEnded: boolean) => void): () => void
   /** @deprecated Internal. Use the bus's `subscriberCount`. */
   onBusUse(callback: (isSubscribed: boolean) => void): void
   /** @deprecated Internal. Use `createProjection` to follow a bus without subscribing. */
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
-  /** @deprecated Internal. Passes a diagnostic to the bus's `onDiagnostic`. */
+  /** @deprecated Internal. Passes a diagnostic to the bus's `onDiagnostic`. Call your own handler instead. */
   report(diagnostic: Diagnostic): void
-  /** @deprecated Internal. Throws as `subscribe` does if `count` has reached `maxSubscribers`. */
+  /** @deprecated Internal. Throws if `count` has reached `maxSubscribers`. Catch the error of `subscribe` instead. */
   checkSubscriberLimit?(count: number): void
 }
 
+/** Decides what `close` does with entries that have not been read. */
 export interface CloseOptions {
   /** Whether queued entries stay readable. Default: true; `false` discards them. */
   drain?: boolean | undefined
@@ -120,23 +155,44 @@ export interface CloseOptions {
 
 /** The bus interface that adapters use. Implemented by every `EventBus<X>` and by other backends, such as Redis. */
 export interface BusLike {
+  /** Identifies the ID sequence. A cursor from another epoch cannot be resumed. */
   readonly epoch: string
+  /** The ID of the last event that this process knows of. */
   readonly lastEventId: number
+  /** The oldest retained ID, or the next ID if nothing is retained. */
   readonly earliestAvailableId: number
-  /** For `createProjection`, on persistent buses only: the last event ID inherited from an earlier epoch, or 0. */
+  /**
+   * On persistent buses only: the last event ID inherited from an earlier epoch, or 0. `createProjection` uses it to
+   * validate stored states.
+   */
   readonly inheritedId?: number | undefined
+  /** Whether the bus accepts no more events. Retained ones can be replayed until it closes. */
   readonly ended: boolean
+  /** Whether this instance is closed. `subscribe` then returns closed subscriptions. */
   readonly closed: boolean
-  /** For `createProjection`: resolves when the bus has synced with the shared log. */
+  /** On shared logs only: resolves when this process has read the events that were in the log at the call. */
   catchUp?(): Promise<void>
+  /**
+   * Registers a subscriber synchronously. It receives the requested replay, if any, then live events. Throws with
+   * `code: 'subscriber_limit_exceeded'` at `maxSubscribers`, and `'invalid_argument'` for an invalid option.
+   */
   subscribe(options?: SubscribeOptions): Subscription<Frame>
+  /**
+   * Assigns the next ID, retains the event and delivers it. Returns the event, or undefined if the bus has ended or the
+   * input is invalid. On a shared log, returns a promise, which rejects if storing fails.
+   */
   publish(input: PublishInput): BusEvent | undefined | Promise<BusEvent | undefined>
-  /** Every bus of this package has it. */
+  /**
+   * Delivers an event without an ID to `onEphemeral` callbacks, and never retains it. Returns undefined like `publish`.
+   * Every bus of this package has it; a custom one may not.
+   */
   publishEphemeral?(input: PublishInput): EphemeralEvent | undefined
+  /** Stops accepting events. Subscriptions complete after their queues drain, and replay remains available. */
   end(): void | Promise<void>
+  /** Closes this instance and its subscriptions. Queued frames stay readable unless `drain` is false. */
   close(options?: CloseOptions): void | Promise<void>
 }
 
-/** The events of a bus, as its event map types them. */
+/** The union of the events of a bus type, as its event map declares them. */
 export type EventIn<Bus extends BusLike> =
   ReturnType<Bus['subscribe']> extends Subscription<infer F> ? Extract<F, BusEvent> : BusEvent

@@ -1,12 +1,3 @@
-/*
- * The bus in memory: publish once, and every subscriber gets every event once, in order, or is told in its stream what it
- * missed.
- *
- * It keeps the last `ringSize` events, within `maxRingBytes`. A subscriber without a cursor gets what comes from now on. One
- * with a cursor gets what it missed first, led by `state_resync_required` where some of that is gone. A subscriber whose
- * queue is full is evicted, or goes on out of the ring (`onEvicted`); nobody else waits for it.
- */
-
 import { dispose } from '../util/dispose.ts'
 import { BusCore } from './bus-core.ts'
 import { attachHooks } from './bus-hooks.ts'
@@ -36,6 +27,29 @@ import { RingReplay, resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
 import { BusSubscription, type RetainedEvents } from './subscription.ts'
 
+/**
+ * An in-memory event bus whose subscribers can resume. Each subscriber receives every event once and in order, or a
+ * control frame that reports what it missed.
+ *
+ * The bus retains the last `ringSize` events for replay. Publishing never waits: a subscriber whose queue overflows is
+ * evicted, or catches up from the retained events (`onEvicted`). All events are lost when the process exits.
+ *
+ * `Events` maps each event type to the type of its `data`.
+ *
+ * @example
+ * ```ts
+ * import { EventBus } from 'resumable-bus'
+ *
+ * const bus = new EventBus<{ chunk: string }>()
+ * bus.publish({ type: 'chunk', data: 'Hello' })
+ * bus.end()
+ *
+ * for await (const frame of bus.subscribe({ lastEventId: 0 })) {
+ *   if (frame.type === 'chunk') console.log(frame.id, frame.data)
+ *   else if (frame.type === 'state_resync_required') console.log('events were lost')
+ * }
+ * ```
+ */
 export class EventBus<Events extends EventMap<Events> = AnyEvents> {
   readonly #options: CheckedBusOptions
   readonly #ring: EventRing
@@ -53,7 +67,11 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
 
   /** @deprecated The second and third arguments were for internal use, and are ignored. */
   constructor(options: EventBusOptions | undefined, ring: unknown, hub?: unknown)
-  /** Throws a `TypeError` or `RangeError` for an invalid option. */
+  /**
+   * Creates an empty in-memory bus, which retains the last `ringSize` events so that subscribers can resume.
+   *
+   * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
+   */
   constructor(options?: EventBusOptions)
   constructor(options: EventBusOptions = {}) {
     this.#options = checkBusOptions(options)
@@ -67,7 +85,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     return this.#options.epoch
   }
 
-  /** The ID of the last event; `startAfterId` on a fresh bus. */
+  /** The ID of the last event, or `startAfterId` before the first one. */
   get lastEventId(): number {
     return this.#ring.lastId
   }
@@ -77,15 +95,20 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     return this.#ring.earliestId
   }
 
+  /**
+   * Number of open subscriptions, which `maxSubscribers` limits. A closed one no longer counts, even if it has unread
+   * frames.
+   */
   get subscriberCount(): number {
     return this.#core.subscribers.size
   }
 
-  /** Whether the bus has ended. Retained events stay readable until `close()`. */
+  /** True after `end()` or `close()`. The bus accepts no more events; retained ones can be replayed until `close()`. */
   get ended(): boolean {
     return this.#ended
   }
 
+  /** True after `close()`. Nothing is retained, and `subscribe` returns closed subscriptions. */
   get closed(): boolean {
     return this.#closed
   }
@@ -133,7 +156,8 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
    *
    * The subscription is already closed if the bus is closed, the signal is aborted, or the bus has ended and neither
    * `lastEventId` nor `from` is set. Throws `SubscriberLimitExceededError` (`code: 'subscriber_limit_exceeded'`) at
-   * `maxSubscribers`, and a `TypeError` or `RangeError` for an invalid option. Nothing is registered if it throws.
+   * `maxSubscribers`, and a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option. Nothing is
+   * registered if it throws.
    */
   subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {
     const checked = checkSubscribeOptions(options as SubscribeOptions, this.#options)
@@ -163,7 +187,10 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     this.#core.closeAll(true)
   }
 
-  /** Closes the bus and all subscriptions, even after `end()`. Queued frames stay readable unless `drain` is false. */
+  /**
+   * Closes the bus and all subscriptions, and discards the retained events. Queued frames and replays in progress stay
+   * readable unless `drain` is false. Idempotent, and also allowed after `end()`.
+   */
   close(options: CloseOptions = {}): void {
     const drain = checkCloseOptions(options)
     // Nothing is left to close, and nothing is to be dropped.
@@ -176,6 +203,10 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     this.#core.notifyClosed(hadEnded)
   }
 
+  /**
+   * Returns the current counters, ring usage and subscriber backlogs. Takes time in proportion to the number of
+   * subscribers.
+   */
   stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {
@@ -189,7 +220,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
     }
   }
 
-  /** `close({ drain: false })`. */
+  /** Calls `close({ drain: false })`, which discards unread frames. */
   [dispose](): void {
     this.close({ drain: false })
   }

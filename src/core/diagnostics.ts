@@ -1,19 +1,20 @@
 import type { ClientEvicted, SlowClientWarning, StateResyncRequired } from './event.ts'
 
-/** Why `publish` refused an input. */
+/** Why `publish` rejected an input: the `reason` of an `event_rejected` diagnostic. */
 export type RejectionReason =
-  /** No object, or a getter threw. */
+  /** The input is not an object, or one of its getters threw. */
   | 'invalid_input'
-  /** Not a non-empty string, or with CR, LF or NUL. */
+  /** The type is not a non-empty string, or contains CR, LF or NUL. */
   | 'invalid_type'
+  /** The type is `cursor` or that of a control frame. */
   | 'reserved_type'
-  /** With a byte cap or a backend: it has no JSON, or is nested more than 512 levels deep. */
+  /** With a byte limit or a backend: the event is not JSON-serializable, or is nested more than 512 levels deep. */
   | 'not_serialisable'
-  /** The next id would be past `Number.MAX_SAFE_INTEGER`. */
+  /** The next ID would exceed `Number.MAX_SAFE_INTEGER`. */
   | 'ids_exhausted'
   /** It exceeds `maxEventBytes` on a shared log, or 64 KiB as an ephemeral event. */
   | 'too_large'
-  /** The SQLite file does not take it, or the backend refuses ephemeral events. `error` says why. */
+  /** The SQLite file cannot be written, or the backend rejects ephemeral events. `error` has the cause. */
   | 'not_stored'
 
 /** A control frame sent to a subscriber, with the subscriber's `label` if set. */
@@ -23,7 +24,10 @@ interface FrameDiagnostic<Type extends string, Data> {
   readonly label?: string
 }
 
-/** Something that happened on a bus, for logs and metrics. `onDiagnostic` gets it after the fan-out that caused it. */
+/**
+ * A problem on a bus, for logs and metrics; narrow it by `type`. `onDiagnostic` receives it after the delivery that
+ * caused it.
+ */
 export type Diagnostic =
   | FrameDiagnostic<'slow_client_warning', SlowClientWarning['data']>
   | FrameDiagnostic<'client_evicted', ClientEvicted['data']>
@@ -36,47 +40,61 @@ export type Diagnostic =
       readonly error?: unknown
     }
   | { readonly type: 'subscriber_rejected'; readonly limit: number }
-  /** Clipped and without control characters. */
+  /** A client sent a malformed cursor. `value` is truncated and has no control characters, so it is safe to log. */
   | { readonly type: 'invalid_last_event_id'; readonly value: string }
   | { readonly type: 'event_not_serialisable'; readonly id: number; readonly eventType: string }
-  /** A filter, or a formatter given to an adapter, threw. */
+  /** A callback of yours, such as a filter, formatter or handler, threw or rejected. */
   | { readonly type: 'callback_error'; readonly error: unknown }
 
 /** Diagnostics about the storage backend. */
 export type BackendDiagnostic =
   /**
-   * The backend cannot be reached, or does not take events that were published. Reported once for an outage, however many
-   * events it costs. What needs no backend goes on.
+   * The backend is unreachable or does not store published events. Reported once per outage, however many events it
+   * affects. Operations that need no backend continue to work.
    */
   | { readonly type: 'backend_unavailable'; readonly error: unknown }
-  /** It takes events again. */
+  /** The backend stores events again. */
   | { readonly type: 'backend_available' }
 
 /** Taken from a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
 export type BackendDiagnosticCallback = { call(diagnostic: Diagnostic | BackendDiagnostic): void }['call']
 
+/** The backlog of one subscriber, as listed by the bus's `stats()`. */
 export interface SubscriberStats {
+  /** Unread live events. */
   readonly queued: number
+  /** Their size in UTF-8 bytes of JSON; 0 unless the bus has a byte limit. */
   readonly queuedBytes: number
+  /** The value of `queued` at which the next event overflows the queue. */
   readonly maxQueued: number
+  /** The ID of the last event that the subscriber has read, or its starting cursor. */
   readonly lastDeliveredId: number
+  /** Whether it has yet to read the end of a replay. */
   readonly replaying: boolean
   /** As given to `subscribe`; omitted if there is none. */
   readonly label?: string
 }
 
-/** A snapshot; counters run from the bus's construction. */
+/** The result of a bus's `stats()`. Counters start at 0 when the bus is created, and never decrease. */
 export interface BusStats {
+  /** Events that `publish` accepted. */
   readonly published: number
-  /** Inputs that `publish` refused on an open bus. */
+  /** Inputs reported as `event_rejected`. Calls after the bus has ended do not count. */
   readonly rejected: number
+  /** Subscribers that were ended with `client_evicted`. */
   readonly evicted: number
+  /** `slow_client_warning` frames sent. */
   readonly warned: number
+  /** `state_resync_required` frames that the bus sent. */
   readonly resyncs: number
+  /** The ID of the newest event. */
   readonly lastEventId: number
+  /** The oldest retained ID, or the next ID if nothing is retained. */
   readonly earliestAvailableId: number
+  /** Events retained for replay. */
   readonly ringEvents: number
-  /** UTF-8 bytes of JSON; 0 unless the bus or its registry has a byte limit. */
+  /** Their size in UTF-8 bytes of JSON; 0 unless the bus or its registry has a byte limit. */
   readonly ringBytes: number
+  /** One entry per open subscription. */
   readonly subscribers: readonly SubscriberStats[]
 }

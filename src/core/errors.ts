@@ -5,6 +5,7 @@ import type { CodedError } from '../util/errors.ts'
  * and CommonJS builds have separate classes.
  */
 export class SubscriberLimitExceededError extends Error implements CodedError {
+  /** Identifies this error in every build of the package. */
   readonly code = 'subscriber_limit_exceeded'
   /** The bus's `maxSubscribers`. */
   readonly limit: number

@@ -13,15 +13,21 @@ export const EVENT_SCHEMA_VERSION = 1
  * clone it to prevent mutation.
  */
 export interface BusEvent<Type extends string = string, Data = unknown> {
+  /** The event's position in its epoch. Pass it as `lastEventId` to resume after this event. */
   readonly id: number
+  /** The envelope version, `EVENT_SCHEMA_VERSION`. */
   readonly v: 1
+  /** The name that the publisher gave. It determines the type of `data`, and becomes the SSE event name. */
   readonly type: Type
+  /** The payload, shared by reference among local subscribers. Over HTTP and shared logs, it passes through JSON. */
   readonly data: Data
+  /** Set by the publisher, so that a client can recognize its own events. The bus does not interpret it. */
   readonly originatorClientId?: string
-  /** Addressing for `resumable-bus/router`. */
+  /** The source of the event, for the `system` patterns of `resumable-bus/router`. */
   readonly system?: string
-  /** Addressing for `resumable-bus/router`. */
+  /** The subject of the event, for the `path` patterns of `resumable-bus/router`. */
   readonly path?: string
+  /** The publisher's metadata, such as a trace ID. The bus does not interpret it, and clients receive it. */
   readonly _meta?: Record<string, unknown>
   /** Additional properties from the publisher. Undefined values are omitted. */
   readonly [extra: string]: unknown
@@ -122,6 +128,10 @@ export type StreamError = ControlEnvelope<'stream_error', { readonly error: stri
 /** The last frame from an adapter when the bus has ended and the client has received every event. */
 export type StreamEnded = ControlEnvelope<'stream_ended', Record<string, never>>
 
+/**
+ * A frame that describes the subscriber's own stream, such as a gap or the end of a replay. It has no `id`; narrow it
+ * by `type`.
+ */
 export type ControlFrame =
   | SlowClientWarning
   | ClientEvicted
@@ -174,7 +184,20 @@ export type PublishInput<Events = AnyEvents> = string extends keyof Events
       [Type in keyof Events & string]: PublishEnvelope<Type> & PublishData<Events[Type]>
     }[keyof Events & string]
 
-/** True for a frame that has no ID and one of the control types. */
+/**
+ * Tests whether a frame is a control frame, such as `state_resync_required`, and not an event: it has no ID and one of
+ * the control types.
+ *
+ * @example
+ * ```ts
+ * import { isControlFrame } from 'resumable-bus'
+ *
+ * for await (const frame of bus.subscribe({ lastEventId: 0 })) {
+ *   if (!isControlFrame(frame)) console.log(frame.id, frame.data)
+ *   else if (frame.type === 'state_resync_required') console.log('events were lost')
+ * }
+ * ```
+ */
 export function isControlFrame(frame: {
   readonly id?: unknown
   readonly type: string

@@ -6,23 +6,42 @@
 import type { BusEvent } from './event.ts'
 
 /**
- * A filter that may carry an index. Live events reach its subscriber only where the index finds it; all others count as
- * filtered. A replay asks the filter itself. Wrapped into another function, it is a filter without an index.
+ * A predicate for the `filter` option of `subscribe`: it returns true for the events to deliver. Its properties are
+ * internal. For an indexed filter, use `matchEvents` from `resumable-bus/router`.
  */
 export interface Filter {
   (event: BusEvent): boolean
-  /** Makes an index. On each bus, filters that carry the same function share one. */
+  /**
+   * Creates an index, which all filters with the same function share on one bus. Live events reach the subscriber only
+   * if the index finds it; a replay calls the filter itself.
+   *
+   * @deprecated Internal. Use `matchEvents` for an indexed filter.
+   */
   readonly busIndex?: () => FilterIndex
-  /** Asked instead of the filter about an event for which the index found the subscriber; `true` passes all of them. */
+  /**
+   * Called instead of the filter for an event that the index found; `true` accepts them all.
+   *
+   * @deprecated Internal. Use `matchEvents`, or a plain filter function.
+   */
   readonly onFound?: true | ((event: BusEvent) => boolean)
-  /** Called with an event that does not fit into the queue. The event then counts as filtered, and nobody is evicted. */
+  /**
+   * Called with an event that does not fit into the queue. The event is skipped, and the subscriber is not evicted.
+   *
+   * @deprecated Internal. Use `onEvicted: 'resume'`, which reports lost events.
+   */
   readonly onFull?: (event: BusEvent) => void
 }
 
-/** Finds subscribers by their filters. None of these may throw. */
+/**
+ * Finds the subscribers of an event without calling each filter. Its methods must not throw.
+ *
+ * @deprecated Internal. Use `matchEvents` for an indexed filter.
+ */
 export interface FilterIndex {
+  /** Called when a subscriber with this filter joins the bus. */
   add(subscriber: unknown, filter: Filter): void
+  /** Called once when that subscriber leaves. */
   delete(subscriber: unknown, filter: Filter): void
-  /** Each subscriber that gets the event, once. A list that was returned before must not change. */
+  /** Returns each subscriber that receives the event, once. The array must not change afterwards. */
   find(event: BusEvent): readonly unknown[]
 }

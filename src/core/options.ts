@@ -9,19 +9,29 @@ import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { Filter } from './filter-index.ts'
 
+/** Retention, limits and identity of an `EventBus`. Limits are integers, or `Infinity` for none. */
 export interface EventBusOptions {
-  /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000; 0 disables retention. */
+  /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000, as is `Infinity`; 0 disables retention. */
   ringSize?: number | undefined
   /**
    * Maximum total size of retained events, in UTF-8 bytes of JSON. Default: no limit. A single larger event is
-   * delivered live and clears the ring buffer.
+   * delivered live and clears the ring buffer. With a limit, `publish` rejects data that is not JSON-serializable.
    */
   maxRingBytes?: number | undefined
-  /** Maximum concurrent subscribers. Default: 4096. */
+  /**
+   * Maximum concurrent subscribers. Default: 4096. Beyond it, `subscribe` throws with
+   * `code: 'subscriber_limit_exceeded'`.
+   */
   maxSubscribers?: number | undefined
-  /** Maximum live events queued per subscriber. Default: 256. */
+  /**
+   * Maximum live events queued per subscriber. Default: 256. The subscriber is warned at 75%, and its `onEvicted`
+   * applies on overflow.
+   */
   maxQueued?: number | undefined
-  /** Maximum bytes queued per subscriber. Default: no limit. An empty queue accepts one event of any size. */
+  /**
+   * Maximum size of the live events queued per subscriber, in UTF-8 bytes of JSON. Default: no limit. An empty queue
+   * accepts one event of any size. With a limit, `publish` rejects data that is not JSON-serializable.
+   */
   maxQueuedBytes?: number | undefined
   /**
    * Identifies the ID sequence; must match `[A-Za-z0-9_-]{1,64}`. Default: random. Reuse an epoch only if this bus
@@ -30,7 +40,10 @@ export interface EventBusOptions {
   epoch?: string | undefined
   /** The first event's ID is this value plus one. Default: 0. */
   startAfterId?: number | undefined
-  /** Receives each diagnostic after the fan-out that caused it. Exceptions are ignored. */
+  /**
+   * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused
+   * it. Without it, they are not logged anywhere. Exceptions are ignored.
+   */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }
 

@@ -1,8 +1,4 @@
 /*
- * A bounded queue between code that must never wait and a reader that may. What does not fit is refused, and the caller
- * decides what that means. While a read waits, the next value goes straight to it and never counts as queued. Overlapping
- * reads are answered in the order in which they were made.
- *
  * The queue holds live values, which count against the caps; forced values, which do not; and runs: iterators whose values
  * are pulled one by one when the reader gets there.
  */
@@ -10,12 +6,17 @@
 import { check, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import type { CloseOptions } from './bus-like.ts'
 import { checkCloseOptions } from './options.ts'
 
+/** The limits at which `push` returns false. */
 export interface BoundedAsyncQueueOptions {
   /** Maximum number of live entries (those added with `push`): an integer ≥ 1, or `Infinity`. */
   maxSize: number
-  /** Maximum total bytes of live entries. Default: no limit. An empty queue accepts one entry of any size. */
+  /**
+   * Maximum sum of the `bytes` passed to `push` for unread entries. Default: no limit. An empty queue accepts one entry
+   * of any size.
+   */
   maxBytes?: number | undefined
 }
 
@@ -57,8 +58,29 @@ class QueueEntry {
   }
 }
 
+/**
+ * A bounded queue between a producer that must never wait and an async consumer. `push` returns false when the queue is
+ * full, and the producer decides what to do with the value.
+ *
+ * A value pushed while a read is pending goes straight to that read and never counts toward the limits. Overlapping
+ * reads resolve in order. Leaving a `for await` loop closes the queue and discards its entries.
+ *
+ * @example
+ * ```ts
+ * import { BoundedAsyncQueue } from 'resumable-bus'
+ *
+ * const queue = new BoundedAsyncQueue<string>({ maxSize: 2 })
+ * for (const value of ['a', 'b', 'c']) {
+ *   if (!queue.push(value)) console.log('dropped', value)
+ * }
+ * queue.close()
+ * for await (const value of queue) console.log(value)
+ * ```
+ */
 export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
+  /** @internal The `maxSize` option. Store the options that you pass instead. */
   protected readonly maxSize: number
+  /** @internal The `maxBytes` option. Store the options that you pass instead. */
   protected readonly maxBytes: number
   // A plain array, which a batch can take over as it is. A ring buffer was slower, an object for each value much slower.
   #slots: unknown[] = []
@@ -73,7 +95,11 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   #firstRead: PendingRead | undefined
   #lastRead: PendingRead | undefined
 
-  /** Throws `TypeError` or `RangeError` for an invalid option. */
+  /**
+   * Creates an empty queue whose `push` returns false at `maxSize` or `maxBytes`.
+   *
+   * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
+   */
   constructor(options: BoundedAsyncQueueOptions) {
     // A subscription passes options that are checked already.
     if (new.target === BoundedAsyncQueue) warnOfMisspelledOptions(options, QUEUE_OPTIONS)
@@ -81,16 +107,17 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.maxBytes = option(options, 'maxBytes', 'number', Infinity)
   }
 
-  /** Number of unread live entries. */
+  /** Number of unread entries that were added with `push`. Forced entries do not count. */
   get size(): number {
     return this.#size
   }
 
-  /** Total bytes of unread live entries. */
+  /** Sum of the `bytes` passed to `push` for unread entries. */
   get bytes(): number {
     return this.#bytes
   }
 
+  /** Whether the queue accepts no more entries. Queued ones may still be readable. */
   get closed(): boolean {
     return this.#closed
   }
@@ -124,7 +151,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   }
 
   /** Stops accepting entries. Queued entries stay readable unless `drain` is false. Pending reads resolve as done. */
-  close(options: { drain?: boolean | undefined } = {}): void {
+  close(options: CloseOptions = {}): void {
     const drain = checkCloseOptions(options)
     this.#closed = true
     if (!drain) closeRuns(this.#takeAll())
@@ -138,6 +165,10 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return value === NOTHING ? undefined : value
   }
 
+  /**
+   * Resolves with the next entry, or as done once the queue is closed and drained. Rejects with the error of an
+   * iterable passed to `forcePushAll`.
+   */
   next(): Promise<Result<T>> {
     if (this.#isPlain()) return Promise.resolve({ value: this.#takeBare(), done: false })
     try {
@@ -149,15 +180,15 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return this.#read(false) as Promise<Result<T>>
   }
 
-  /** Reads up to 256 available entries, waiting for the first if the queue is empty. */
+  /** Like `next()`, but resolves with up to 256 available entries. It waits for the first, so a batch is never empty. */
   nextBatch(): Promise<Result<T[]>> {
     if (this.#isPlain()) return Promise.resolve({ value: this.#takeBatch() as T[], done: false })
     return this.#read(true) as Promise<Result<T[]>>
   }
 
   /**
-   * Callback form of `next()`. Calls back immediately if a value is available, otherwise synchronously during the next
-   * push.
+   * @internal Callback form of `next()`, which you should use instead. Calls back immediately if a value is available,
+   * otherwise synchronously during the next push.
    */
   receive(resolve: (result: Result<T>) => void, reject: (error: unknown) => void): void {
     this.#addRead(false, resolve, reject)
@@ -169,23 +200,25 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return { value: value as undefined, done: true }
   }
 
+  /** Returns the queue itself: concurrent loops compete for its entries. */
   [Symbol.asyncIterator](): this {
     return this
   }
 
+  /** Calls `close({ drain: false })`, which discards unread entries. */
   async [asyncDispose](): Promise<void> {
     this.close({ drain: false })
   }
 
-  /** For subclasses: called with the value that was delivered just now, the last one of a batch. */
+  /** @internal Called with each delivered value, or the last one of a batch. Do not override it. */
   protected handedOut(_last: T): void {}
 
-  /** For subclasses: whether a closed queue must not deliver what it still holds. */
+  /** @internal Whether a closed queue must discard its entries. Use `close({ drain: false })`. */
   protected abandoned(): boolean {
     return false
   }
 
-  /** For subclasses: the live entry that is read next. */
+  /** @internal Returns the next live entry without removing it. Use `tryNext()` to read one. */
   protected firstLive(): T | undefined {
     for (let at = this.#head; at < this.#slots.length; at++) {
       const entry = this.#slots[at]
@@ -195,13 +228,13 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     return undefined
   }
 
-  /** For subclasses: resumes an iterable that returned `WAITING`. */
+  /** @internal Resumes an iterable that returned `WAITING`, which only this package can do. */
   protected wake(): void {
     this.#isPulling = false
     this.#serveReads()
   }
 
-  /** For subclasses: `push` of a value that is known to fit. */
+  /** @internal Appends a value without checking the limits. Use `push` or `forcePush`. */
   protected append(value: T, bytes: number): void {
     const read = this.#firstRead
     // A read may wait although something is queued: one that was made by the code of a run is served a moment later.

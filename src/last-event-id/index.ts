@@ -25,8 +25,8 @@ const NUMBER = /^()(\d+)$/
 /**
  * Parses a numeric `Last-Event-ID` header: ASCII digits only, at most 2^53 − 1, leading zeros allowed.
  *
- * By default, `serveSse` and `sseResponse` write IDs as `<epoch>:<id>`, which this function rejects. Use
- * {@link parseCursor} for those.
+ * **It rejects the IDs that `serveSse` and `sseResponse` write by default** (`<epoch>:<id>`), so their clients would never
+ * resume. Use {@link parseCursor}, which accepts both formats.
  *
  * Returns `undefined` for a missing header: `undefined`, `null` or the empty string. For any other value it cannot
  * parse, calls `onInvalid` and returns `undefined`. That includes non-strings, signs, fractions, exponents, surrounding
@@ -41,7 +41,16 @@ export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): n
  * must match [A-Za-z0-9_-]{1,64} and leading zeros are not allowed (`<epoch>:0` is valid). The result has `epoch` only
  * if the header does.
  *
- * Handles numeric, missing and invalid values like {@link parseLastEventId}. Never throws.
+ * Returns `undefined` for a missing header (`undefined`, `null` or the empty string). For any other value it cannot
+ * parse, calls `onInvalid` and returns `undefined`. Never throws.
+ *
+ * @example
+ * ```ts
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ *
+ * const cursor = parseCursor(request.headers.get('last-event-id'))
+ * const subscription = bus.subscribe({ lastEventId: cursor?.id, epoch: cursor?.epoch })
+ * ```
  */
 export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor | undefined {
   return parse(CURSOR_PATTERN, value, onInvalid)
@@ -50,8 +59,9 @@ export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor
 /**
  * Formats a cursor for an `id:` line, as `7` or `<epoch>:7`. The inverse of {@link parseCursor}.
  *
- * @throws TypeError if `cursor`, `id` or `epoch` has the wrong type.
- * @throws RangeError if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not match [A-Za-z0-9_-]{1,64}.
+ * @throws TypeError with `code: 'invalid_argument'` if `cursor`, `id` or `epoch` has the wrong type.
+ * @throws RangeError with `code: 'invalid_argument'` if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not
+ * match [A-Za-z0-9_-]{1,64}.
  */
 export function formatCursor(cursor: CursorInput): string {
   const { id, epoch } = cursor

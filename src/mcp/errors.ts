@@ -6,6 +6,7 @@ import { createError } from '../util/errors.ts'
  * error by its `code`.
  */
 export class EventRejectedError extends Error implements CodedError {
+  /** Identifies this error in every build of the package. */
   readonly code = 'event_rejected'
 
   constructor() {

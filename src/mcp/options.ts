@@ -8,31 +8,43 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { AgingBus } from './aging-bus.ts'
 import { BusEventStore, type EventStore } from './store.ts'
 
-/** A store in memory. Both caps bound everything that it keeps. */
+/**
+ * Options of `createEventStore` for a store in memory. All its streams share the limits, and the oldest messages are
+ * dropped first.
+ */
 export interface MemoryStoreOptions {
-  /** Messages kept for replay, default 8000; more than 1,000,000 is lowered to that; 0 keeps none. */
+  /** Number of messages retained for replay. Default: 8000. Clamped to 1,000,000; 0 disables retention. */
   ringSize?: number | undefined
   /**
-   * UTF-8 bytes of their JSON with its envelope, default 16 MiB; `Infinity` = no limit. A larger message empties the store.
+   * Maximum total size of retained messages, in UTF-8 bytes of JSON, including stream names. Default: 16 MiB;
+   * `Infinity` for no limit. A single larger message empties the store.
    */
   maxBytes?: number | undefined
   /**
-   * Milliseconds after which a message is no longer replayed, default never (0 or `Infinity`). Its memory is free after twice
-   * as long at the latest.
+   * Milliseconds after which a message is no longer replayed. Default: no limit. 0 means never, as does `Infinity`. Its
+   * memory is freed within twice this time.
    */
   ttlMs?: number | undefined
-  /** Part of every ID; not empty. Default: random per store. */
+  /** A non-empty string that is included in every event ID. Default: random per store. */
   namespace?: string | undefined
+  /** Omit it for a store in memory. To store messages on a bus, see `BusStoreOptions`. */
   bus?: undefined
 }
 
-/** A store on a bus, which several stores may share. The options of the bus decide what is kept, and for how long. */
+/**
+ * Options of `createEventStore` for a store on a bus, which several stores may share. The bus's own limits decide what
+ * is retained.
+ */
 export interface BusStoreOptions {
+  /** Stores the messages. Do not expose it to other subscribers, which would see every session's messages. */
   bus: BusLike
-  /** Separates the messages of this store from those of others on the bus. Usually the ID of the session. Not empty. */
+  /** A non-empty string, usually the session ID, that separates this store's messages from others on the bus. */
   namespace: string
+  /** Not allowed with `bus`. Set `ringSize` on the bus. */
   ringSize?: undefined
+  /** Not allowed with `bus`. Set `maxRingBytes` on the bus. */
   maxBytes?: undefined
+  /** Not allowed with `bus`, whose own limits decide what is retained. */
   ttlMs?: undefined
 }
 
@@ -48,13 +60,25 @@ const STORE_RULES = {
 const MEMORY_OPTIONS = ['ringSize', 'maxBytes', 'ttlMs'] as const
 
 /**
- * An `EventStore` for `@modelcontextprotocol/sdk` 1.x and `@modelcontextprotocol/server` 2.x: one per transport, or one
- * `namespace` for each on a bus that they share.
+ * Creates an `EventStore` that lets MCP clients resume Streamable HTTP streams, for `@modelcontextprotocol/sdk` 1.x and
+ * `@modelcontextprotocol/server` 2.x. Use one store per transport, or one `namespace` for each on a shared bus.
  *
- * It serves protocol revisions up to 2025-11-25. Later ones have no `Last-Event-ID`, so their clients cannot resume a stream.
+ * It serves protocol revisions up to 2025-11-25. Later ones have no `Last-Event-ID`, so their clients cannot resume a
+ * stream.
  *
- * Throws `TypeError` or `RangeError` for an invalid option: also for `ringSize`, `maxBytes` and `ttlMs` combined with `bus`, and for
- * `bus` without `namespace`.
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, for `bus` without
+ * `namespace`, and for `bus` with `ringSize`, `maxBytes` or `ttlMs`.
+ *
+ * @example
+ * ```ts
+ * import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
+ * import { createEventStore } from 'resumable-bus/mcp'
+ *
+ * const transport = new StreamableHTTPServerTransport({
+ *   sessionIdGenerator: () => crypto.randomUUID(),
+ *   eventStore: createEventStore({ ttlMs: 600_000 }),
+ * })
+ * ```
  */
 export function createEventStore(options: MemoryStoreOptions | BusStoreOptions = {}): EventStore {
   if (check('options', options, 'object').bus !== undefined) {

@@ -14,8 +14,8 @@ import { formatEventId, type MessageAddress, parseEventId } from './event-id.ts'
 import { type MessageBus, MessageReader } from './message-reader.ts'
 
 /**
- * The `EventStore` of `@modelcontextprotocol/sdk` 1.x and `@modelcontextprotocol/server` 2.x. Messages come back as JSON
- * carries them, as copies.
+ * The `EventStore` of `@modelcontextprotocol/sdk` 1.x and `@modelcontextprotocol/server` 2.x. Messages are stored as
+ * JSON, so a replay sends copies.
  */
 export interface EventStore {
   /**
@@ -26,7 +26,11 @@ export interface EventStore {
    * invalid argument. Errors from the bus's `publish` propagate.
    */
   storeEvent(streamId: string, message: object): Promise<string>
-  /** Returns the message's stream ID if all later messages are retained, otherwise undefined. */
+  /**
+   * Resolves with the message's stream ID if all later messages are retained, otherwise with undefined. Rejects with
+   * `code: 'backend_unavailable'` if the bus delivers nothing for 30,000 ms. Errors from the bus's `subscribe`
+   * propagate.
+   */
   getStreamIdForEventId(eventId: string): Promise<string | undefined>
   /**
    * Sends every later message in the same stream in order, including those stored during the replay, and returns the

@@ -3,13 +3,17 @@
  * 2^53 − 1. `epoch` matches [A-Za-z0-9_-]{1,64} and is omitted if unknown.
  */
 export interface Cursor {
+  /** The ID of the last event received, or 0 before the first. */
   readonly id: number
+  /** The ID sequence that `id` belongs to. Without it, a restart of the bus can go unnoticed. */
   readonly epoch?: string
 }
 
-/** A cursor argument, whose `epoch` may be `undefined`. */
+/** A `Cursor` as an argument: `epoch` may also be `undefined`. */
 export interface CursorInput {
+  /** An integer from 0 to 2^53 − 1. */
   readonly id: number
+  /** Must match `[A-Za-z0-9_-]{1,64}`. */
   readonly epoch?: string | undefined
 }
 

@@ -24,12 +24,16 @@ import { after, now } from '../util/timer.ts'
 import { HistoryBudget } from './history-budget.ts'
 import { type BusRegistryStats, StatsCollector } from './stats.ts'
 
+/** How a `BusRegistry` creates buses, when it releases them, and how many it allows. */
 export interface BusRegistryOptions<Made> {
   /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
   create?: ((name: string) => Made) | undefined
-  /** How long to keep a bus with no subscribers or new events. Default: 300,000 ms; 0 keeps it forever. */
+  /**
+   * Milliseconds without subscribers or new events after which a bus is released, possibly losing its history.
+   * Default: 300,000. 0 means never, as does `Infinity`.
+   */
   idleMs?: number | undefined
-  /** Maximum number of buses. Default: 10,000. */
+  /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
   maxBuses?: number | undefined
   /**
    * Limits the memory of retained events across all buses, released ones included. Default: no limit.
@@ -74,6 +78,16 @@ const SWEEPS_PER_IDLE_TIME = 1000
  * closed and `get` creates a new one. Call `get` again instead of holding such a bus for longer than `idleMs`.
  *
  * Closing a bus removes it from the registry immediately.
+ *
+ * @example
+ * ```ts
+ * import { BusRegistry } from 'resumable-bus'
+ *
+ * const rooms = new BusRegistry({ maxTotalBytes: 256 * 2 ** 20 })
+ * const subscription = rooms.get('kitchen').subscribe()
+ * rooms.get('kitchen').publish({ type: 'joined', data: 'Ada' })
+ * console.log((await subscription.next()).value)
+ * ```
  */
 export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus> {
   readonly #create: (name: string) => Made
@@ -86,7 +100,11 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   #cancelSweep: (() => void) | undefined
   #isClosed = false
 
-  /** Throws `TypeError` or `RangeError` for an invalid option. */
+  /**
+   * Creates an empty registry, which creates each named bus on first use and releases it after `idleMs`.
+   *
+   * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
+   */
   constructor(options: BusRegistryOptions<Made> = {}) {
     const { create, idleMs, maxBuses, maxTotalBytes } = readOptions(options, REGISTRY_RULES)
     this.#create = create ?? (() => new EventBus() as BusLike as Made)
@@ -95,7 +113,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     this.#budget = maxTotalBytes < Infinity ? new HistoryBudget(maxTotalBytes) : undefined
   }
 
-  /** Number of buses, including those being created. */
+  /** Number of buses, including those being created and excluding released ones. `maxBuses` limits it. */
   get size(): number {
     return this.#active.size
   }
@@ -120,12 +138,18 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     return released ? released.made : this.#make(name)
   }
 
-  /** Like `get`, but never creates a bus and does not count as activity. */
+  /**
+   * Returns the named bus, or undefined if it does not exist or was released. Unlike `get`, it never creates one and
+   * does not count as activity.
+   */
   peek(name: string): Made | undefined {
     return this.#active.get(name)?.made
   }
 
-  /** Closes the named bus. Its subscribers can still read queued frames. Returns false if there is no such bus. */
+  /**
+   * Closes the named bus and removes it. Its subscribers can still read queued frames. Returns false if there is no
+   * such bus, or if it was released; a released bus is closed too.
+   */
   delete(name: string): boolean {
     const named = this.#active.get(name) ?? this.#released.get(name)?.deref()
     const wasActive = this.#active.delete(name)
@@ -134,7 +158,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     return wasActive
   }
 
-  /** Sums up the buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
+  /** Returns the totals of all buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
   stats(): BusRegistryStats {
     const sums = this.#stats.sum(this.#all().map(({ bus }) => bus))
     this.#budget?.sweep()
@@ -142,8 +166,9 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   /**
-   * Closes every bus, including released ones. In-memory buses close synchronously; the promise resolves when all are
-   * closed and never rejects. Invalid options throw a `TypeError` before anything is closed.
+   * Closes every bus, including released ones; use `delete` to close one. In-memory buses close synchronously; the
+   * promise resolves when all are closed and never rejects. Invalid options throw a `TypeError` before anything is
+   * closed.
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkCloseOptions(options)
@@ -155,12 +180,12 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     return Promise.all(closing).then(() => {})
   }
 
-  /** `close({ drain: false })`. */
+  /** Calls `close({ drain: false })`, which discards unread frames, without waiting for asynchronous buses. */
   [dispose](): void {
     void this.close({ drain: false })
   }
 
-  /** `close({ drain: false })`. */
+  /** Calls `close({ drain: false })`, which discards unread frames, and resolves when every bus is closed. */
   [asyncDispose](): Promise<void> {
     return this.close({ drain: false })
   }

@@ -14,8 +14,9 @@ type Counters = Record<(typeof COUNTERS)[number], number>
 export interface BusRegistryStats extends Readonly<Counters> {
   /** The registry's `size`. */
   readonly buses: number
+  /** Open subscriptions on all buses. */
   readonly subscribers: number
-  /** Includes released buses until they are garbage collected, as does `ringBytes`. */
+  /** Retained events. Includes released buses until they are garbage collected, as does `ringBytes`. */
   readonly ringEvents: number
   /** UTF-8 bytes of JSON. A bus counts only if it has a byte limit or the registry has `maxTotalBytes`. */
   readonly ringBytes: number

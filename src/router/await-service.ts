@@ -17,19 +17,31 @@ import type { EventIn, Matched } from './matched.ts'
 import type { PatternSegment } from './pattern.ts'
 import { type Reply, Waiter } from './waiter.ts'
 
+/** Describes the reply to wait for, and how long to wait. */
 export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string = string> {
-  /** A pattern for `system`. If omitted, the system is not checked. */
+  /** A pattern for the reply's `system`. Default: any system, or none. */
   readonly system?: string | undefined
-  /** A pattern. */
+  /** A pattern for the reply's `type`, such as `'job.(accepted|rejected)'`. */
   readonly type: Type
+  /** The exact `path` of the reply; unlike `type` and `system`, not a pattern. Default: any path, or none. */
   readonly path?: string | undefined
   /**
-   * Also finds a reply among the events that the bus retains after this ID; 0 = all of them. An ID above the bus's last one
-   * is from another epoch, and also means all. Default: only events that are published from now on.
+   * Also searches the retained events after this ID, like `lastEventId` elsewhere; 0 searches all. An ID above the
+   * bus's last one is from another epoch, and also means all. Events that are no longer retained are skipped silently.
+   * Default: live events only.
    */
   readonly since?: number | undefined
+  /**
+   * Called synchronously for each matching event; the first one for which it returns true is the reply. An exception
+   * rejects only this wait.
+   */
   readonly where?: ((event: Matched<EventIn<Bus>, Type>) => boolean) | undefined
+  /**
+   * Milliseconds from `prepare` until the wait rejects with `code: 'await_timeout'`. Default: 30,000. 0 means never, as
+   * does `Infinity`. The timer keeps the process alive.
+   */
   readonly timeoutMs?: number | undefined
+  /** Aborting rejects the wait with an `AbortError` (`code: 'aborted'`) whose `cause` is the signal's reason. */
   readonly signal?: AbortSignal | undefined
 }
 
@@ -43,19 +55,41 @@ const AWAIT_RULES = {
   signal: { type: 'AbortSignal' },
 } as const satisfies OptionRules<AwaitOptions>
 
-/** A wait in progress. */
+/** A wait that `AwaitService.prepare` has started. It captures the reply even before you call `wait()`. */
 export interface ReplyWaiter<Event extends BusEvent = BusEvent> {
   /**
-   * Resolves with the reply. Rejects with `AwaitTimeoutError` (code `await_timeout`), with an `AbortError` (code `aborted`),
-   * with an error of the code `stopped` when the waiter, its service or its bus has ended, or with what `where` threw. Never
-   * an unhandled rejection.
+   * Resolves with the reply, also a negative one: check `accepted`. Every call returns the same promise, which never
+   * causes an unhandled rejection.
+   *
+   * Rejects with `code: 'await_timeout'` after `timeoutMs`, `'aborted'` on abort, and `'stopped'` if the waiter, its
+   * service or its bus ends first. Errors of `where` and of the bus's backend propagate.
    */
   wait(): Promise<Reply<Event>>
-  /** Ends the wait and frees what it holds. If there was no reply yet, `wait()` rejects with `code: 'stopped'`. */
+  /**
+   * Cancels the wait and releases its timer and subscription. If no reply has arrived, `wait()` rejects with
+   * `code: 'stopped'`.
+   */
   close(): void
+  /** Calls `close()`. */
   [Symbol.dispose](): void
 }
 
+/**
+ * Request and reply over a bus: waits for the first event that matches. Call `prepare` before you publish the request,
+ * so that an immediate reply is not missed.
+ *
+ * Waits with the same `system` and `type` share one subscriber slot.
+ *
+ * @example
+ * ```ts
+ * import { AwaitService } from 'resumable-bus/router'
+ *
+ * const replies = new AwaitService(bus)
+ * const waiter = replies.prepare({ type: 'job.(accepted|rejected)', path: 'job-7', timeoutMs: 5000 })
+ * bus.publish({ type: 'job.start', path: 'job-7' })
+ * const { accepted, event } = await waiter.wait()
+ * ```
+ */
 export class AwaitService<Bus extends BusLike = BusLike> {
   readonly #bus: BusLike
   /** By their patterns. */
@@ -64,17 +98,20 @@ export class AwaitService<Bus extends BusLike = BusLike> {
   readonly #searching = new Set<Waiter>()
   #isStopped = false
 
-  /** Does not subscribe until the first wait. */
+  /**
+   * Creates a service that waits for replies on `bus`. It does not subscribe until the first wait. Throws a `TypeError`
+   * (`code: 'invalid_argument'`) if `bus` is not a bus.
+   */
   constructor(bus: Bus) {
     this.#bus = checkBus(bus)
   }
 
   /**
-   * Starts listening for a reply. Call this first, publish the request, then await `wait()` on the result.
+   * Starts listening for a reply. Call this first, publish the request, then await `wait()` on the result. The first
+   * matching event is the reply, and one event can resolve several waits.
    *
-   * The first matching event is the reply, and one event can resolve several waits. Throws a `TypeError` or
-   * `RangeError` for an invalid option, the bus's error at `maxSubscribers`, and `code: 'stopped'` after `stop()`.
-   * Nothing is registered if it throws.
+   * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid option, `'subscriber_limit_exceeded'`
+   * at the bus's `maxSubscribers`, and `'stopped'` after `stop()`. Nothing is registered if it throws.
    */
   prepare<const Type extends string>(
     options: AwaitOptions<Bus, Type>,
@@ -109,13 +146,14 @@ export class AwaitService<Bus extends BusLike = BusLike> {
     }
   }
 
-  /** Ends every wait with `code: 'stopped'`. The service cannot be used again. */
+  /** Rejects every pending wait with `code: 'stopped'`. The service cannot be used again; the bus stays open. */
   stop(): void {
     this.#isStopped = true
     for (const group of this.#groups.values()) group.stop('the service')
     for (const waiter of this.#searching) waiter.fail(stoppedError('the service'))
   }
 
+  /** Calls `stop()`. */
   [dispose](): void {
     this.stop()
   }

@@ -10,16 +10,22 @@ import { type EventPattern, parseEventPattern } from './match-events.ts'
 import type { PatternSegment } from './pattern.ts'
 import { PatternTree } from './pattern-tree.ts'
 
-/** A request from the other side. */
+/** The message that the peer of `bridgePort` posts to start or stop receiving events. It is not acknowledged. */
 export interface PortRequest extends EventPattern {
+  /** Messages with any other `op` are ignored. */
   readonly op: 'subscribe' | 'unsubscribe'
-  /** The other side's name for the subscription. Subscribing under the same name again replaces its patterns. */
+  /**
+   * The peer's name for the subscription: a string or an integer. Subscribing under the same name again replaces its
+   * patterns.
+   */
   readonly id: string | number
 }
 
-/** A message to the other side: one for each of its subscriptions that an event matches. */
+/** An event as `bridgePort` posts it: one message for each of the peer's subscriptions that matches. */
 export interface PortMessage {
+  /** The `id` of the `PortRequest` that matched. */
   readonly subscription: string | number
+  /** The event's ID on the bus. */
   readonly id: number
   readonly system: string | undefined
   readonly type: string
@@ -27,16 +33,26 @@ export interface PortMessage {
   readonly data?: unknown
 }
 
-/** A `MessagePort` of a browser or of Node, or an object of its shape. */
+/**
+ * A `MessagePort` or `Worker` of a browser or Node.js, or any object with `postMessage` and either `addEventListener`
+ * or `on`.
+ */
 export interface PortLike {
+  /** Sends a `PortMessage` to the peer. An exception is reported as `event_not_serialisable`. */
   postMessage(message: unknown): void
+  /** Registers listeners for `message`, `close` and `exit`. Requests are read from the event's `data`. */
   addEventListener?(type: string, listener: never): void
+  /** Removes those listeners when the bridge closes. */
   removeEventListener?(type: string, listener: never): void
+  /** Used if there is no `addEventListener`. The `message` listener receives the request itself. */
   on?(type: string, listener: never): unknown
+  /** Removes the listeners added with `on` when the bridge closes. */
   off?(type: string, listener: never): unknown
+  /** Called once the listeners are registered. A browser's port delivers nothing before that. */
   start?(): void
 }
 
+/** How the subscriber of `bridgePort` appears on the bus. */
 export interface BridgeOptions {
   /** Names the port in the bus's `stats()`. */
   readonly label?: string | undefined
@@ -44,27 +60,41 @@ export interface BridgeOptions {
 
 const BRIDGE_RULES = { label: { type: 'string' } } as const satisfies OptionRules<BridgeOptions>
 
+/** Controls the forwarding that `bridgePort` started. */
 export interface PortBridge {
   /** Whether forwarding has stopped because the bridge, port or bus has ended. */
   readonly closed: boolean
-  /** Frees everything on this side. The port stays open. */
+  /** Stops forwarding, and releases the subscriber slot and the port's listeners. The port stays open. Idempotent. */
   close(): void
+  /** Calls `close()`. */
   [Symbol.dispose](): void
 }
 
 /**
- * Posts to a port the events that its other side subscribes to, from then on; nothing is replayed.
+ * Forwards live events to a port or worker. The peer selects them by posting a `PortRequest`; nothing is replayed.
  *
- * The bridge is one subscriber of the bus, however many subscriptions the other side has. It posts within `publish` and
- * queues nothing, so it is never evicted. It ends with `close()`, with the bus, and with the port's `close` event, or the
- * `exit` event of a worker given as the port. Browsers that have no `close` event of ports need `close()`.
+ * The bridge takes one subscriber slot, however many subscriptions the peer has. It posts inside `publish` and queues
+ * nothing, so it is never evicted. Ports have no backpressure: close the port if the peer stalls.
  *
- * Messages wait in the port until the other side reads them. This side can neither see nor bound that: close the port of a
- * side that is stuck.
+ * It ends on `close()`, when the bus ends, and on the port's `close` or the worker's `exit` event. In browsers without
+ * those events, call `close()`.
  *
- * Data that cannot be cloned is not posted, and reported as `event_not_serialisable`. A request with an invalid pattern, or with
- * an `id` that is neither a string nor an integer, changes nothing and is reported as `callback_error`. Throws `TypeError`
- * for a wrong port, and the bus's error at `maxSubscribers`.
+ * Data that cannot be cloned is skipped and reported as `event_not_serialisable`. A request with an invalid pattern or
+ * `id` is ignored and reported as `callback_error`. Throws with `code: 'invalid_argument'` for an invalid argument, and
+ * `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`.
+ *
+ * @example
+ * ```ts
+ * import { bridgePort } from 'resumable-bus/router'
+ *
+ * const { port1, port2 } = new MessageChannel()
+ * bridgePort(bus, port1)
+ *
+ * // In the worker that receives port2:
+ * port2.addEventListener('message', (message) => console.log(message))
+ * port2.start()
+ * port2.postMessage({ op: 'subscribe', id: 'jobs', type: 'job.*' })
+ * ```
  */
 export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions = {}): PortBridge {
   checkBus(bus)

@@ -3,8 +3,12 @@
 import type { CodedError } from '../util/errors.ts'
 import { createError } from '../util/errors.ts'
 
-/** No reply arrived before the timeout. */
+/**
+ * Rejects a wait of `AwaitService` that received no reply within `timeoutMs`. Check `code` instead of using
+ * `instanceof`, because the ESM and CommonJS builds have separate classes.
+ */
 export class AwaitTimeoutError extends Error implements CodedError {
+  /** Identifies this error in every build of the package. */
   readonly code = 'await_timeout'
 
   constructor(type: string, timeoutMs: number) {

@@ -39,15 +39,19 @@ export interface ErrorSource {
   readonly pattern: string | EventPattern
 }
 
+/** Which events `handleEvents` passes to its handler, where it starts, and how it reports errors and gaps. */
 export interface HandleEventsOptions<Type extends string = string> extends EventPattern<Type> {
-  /** Starts after this ID, with what the bus retains. Default: only events that are published from now on. */
+  /**
+   * Starts with the retained events after this ID, such as a saved `position`. Default: live events only. Events that
+   * are no longer retained are reported as a gap.
+   */
   readonly lastEventId?: number | undefined
   /**
-   * The epoch that `lastEventId` belongs to. On a bus of another epoch a gap is reported, and the handler gets everything that
-   * the bus retains. Without it, a `lastEventId` that is not above the bus's last ID is taken as one of this epoch.
+   * The epoch that `lastEventId` belongs to. Default: the bus's epoch. If it differs, or `lastEventId` is above the
+   * bus's last ID, a gap is reported and the handler receives all retained events.
    */
   readonly epoch?: string | undefined
-  /** Closes the subscriber. */
+  /** Aborting stops the handler like `close()`, and discards queued events. */
   readonly signal?: AbortSignal | undefined
   /**
    * Maximum concurrent calls per handler, started in order. Default: 1; `Infinity` for no limit.
@@ -59,8 +63,9 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
   /** Names the subscriber in the bus's `stats()` and diagnostics. */
   readonly label?: string | undefined
   /**
-   * Gets what the handler threw or rejected with, and gaps if there is no `onGap` (an error with `code: 'gap'`, `from` and
-   * `to`). Default: the bus's `onDiagnostic` gets a `callback_error`, as it does for what `onError` throws.
+   * Receives what the handler throws or rejects with, and gaps if there is no `onGap` (an error with `code: 'gap'`,
+   * `from` and `to`). Processing continues. Default: the bus's `onDiagnostic` receives a `callback_error`, as it does
+   * if `onError` throws.
    */
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
   /**
@@ -85,6 +90,10 @@ const HANDLE_RULES = {
   onGap: { type: 'function' },
 } as const satisfies OptionRules<HandleEventsOptions>
 
+/**
+ * Processes one event. A returned promise counts toward `concurrency` until it settles. An exception or rejection goes
+ * to `onError`, and the event is not retried.
+ */
 export type Handler<Event> = (event: Event, context: HandlerContext) => unknown
 
 /** Controls a handler and reports its progress. */
@@ -97,30 +106,40 @@ export interface HandlerSubscription {
   /**
    * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId`, with `epoch`, to resume.
    *
-   * It never passes a call that closing aborted: one that was running, and then rejected or had taken its `signal`.
+   * It stays before a call that closing aborted: one that was running, and then rejected or had read its `signal`.
    */
   readonly position: number
-  /** The epoch of `position`. The bus may be in a later one, of which the handler has not been told yet. */
+  /** The epoch of `position`. The bus may already be in a later one. */
   readonly epoch: string
   /**
    * True after `close`, or once the bus has ended and the handler has received the last event. Initially true on a
    * closed bus.
    */
   readonly closed: boolean
+  /** Calls `close()` and waits for running calls. */
   [Symbol.asyncDispose](): Promise<void>
 }
 
 /**
- * Calls `handler` for each matching event, right after the publishing code and never inside `publish`. A returned
- * promise is awaited before the next event. Errors are reported, and processing continues.
+ * Calls `handler` for each matching event, right after the publishing code and never inside `publish`. By default, a
+ * returned promise is awaited before the next event. Errors are reported, and processing continues.
  *
- * Runs in the caller's async context. Yields to the event loop about every 10 ms, or later while many handlers together fall
- * behind. A slow handler does not delay other subscribers and is never evicted: it
- * catches up from its queue and then the ring buffer, and events no longer retained are reported as a gap. The
- * subscription ends on `close`, on abort, or after the last event of an ended bus.
+ * The handler runs in the caller's async context, and yields to the event loop about every 10 ms, or later while many
+ * handlers together fall behind. A slow handler does not delay other subscribers and is never evicted: it catches up
+ * from its queue and then the ring buffer, and events no longer retained are reported as a gap.
  *
- * The result is already `closed` if the signal is aborted or the bus is closed. Throws a `TypeError` or `RangeError`
- * for an invalid option, and the bus's error at `maxSubscribers`.
+ * It stops on `close()`, on abort, or after the last event of an ended bus. The result is already `closed` if the
+ * signal is aborted or the bus is closed. Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid
+ * option, and `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`.
+ *
+ * @example
+ * ```ts
+ * import { handleEvents } from 'resumable-bus/router'
+ *
+ * handleEvents(bus, { type: 'job.*', signal, onError: console.error }, async (event) => {
+ *   console.log(event.type, event.data)
+ * })
+ * ```
  */
 export function handleEvents<Bus extends BusLike, const Type extends string = string>(
   bus: Bus,

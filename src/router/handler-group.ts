@@ -9,11 +9,17 @@ export interface GroupMember {
   end(): void
 }
 
-/** The second argument of a handler. */
+/** The second argument of a handler, with which it can observe or request its own shutdown. */
 export interface HandlerContext {
-  /** Aborts when the handler's subscriber is closed, however that happens. */
+  /**
+   * Aborts when the handler is stopped, for any reason. A call that has read it and is still running then counts as
+   * aborted, so `position` stays before its event.
+   */
   readonly signal: AbortSignal
-  /** Closes the subscriber. Resolves when its other calls have finished; it does not wait for the call that it was given to. */
+  /**
+   * Stops the handler, and resolves when its other calls have finished. Use this inside a handler: after the first
+   * `await`, awaiting the outer `close()`, `remove()` or `stop()` deadlocks.
+   */
   readonly close: () => Promise<void>
 }
 

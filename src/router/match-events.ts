@@ -6,10 +6,19 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { matchSegments, type PatternSegment, parsePattern, SEPARATOR, splitInput } from './pattern.ts'
 import { PatternTree } from './pattern-tree.ts'
 
-/** Patterns for the fields of an event. A field that is omitted matches every event. */
+/**
+ * Patterns for the fields of an event; all of them must match. Segments are separated by dots: `*` matches one
+ * non-empty segment, `**` zero or more, and `(a|b)` either word.
+ */
 export interface EventPattern<Type extends string = string> {
+  /** A pattern for the event's `system`. Default: any system, or none. */
   readonly system?: string | undefined
+  /**
+   * A pattern for the event's `type`, such as `'job.*'` (one more segment) or `'job.**'` (any number). Default: any
+   * type.
+   */
   readonly type?: Type | undefined
+  /** A pattern for the event's `path`. Default: any path, or none. */
   readonly path?: string | undefined
 }
 
@@ -24,11 +33,21 @@ interface PatternFilter extends Filter {
 }
 
 /**
- * Creates a `filter` for `bus.subscribe`. An event without a system or path matches only if that pattern is omitted or
- * `**`.
+ * Creates a `filter` for `bus.subscribe` from patterns. An event without a system or path matches only if that pattern
+ * is omitted or `**`.
  *
- * The bus indexes these filters instead of calling each one, so the cost of publishing depends on the matching
- * subscribers. Throws a `TypeError` that names the pattern and its invalid segment.
+ * The bus indexes these filters instead of calling each one, so the cost of publishing depends only on the matching
+ * subscribers. Wrapping the filter in another function loses the index.
+ *
+ * Throws a `TypeError` with `code: 'invalid_pattern'` for a malformed pattern.
+ *
+ * @example
+ * ```ts
+ * import { matchEvents } from 'resumable-bus/router'
+ *
+ * const filter = matchEvents({ type: 'job.(done|failed)', path: 'reports.**' })
+ * for await (const frame of bus.subscribe({ filter })) console.log(frame.type)
+ * ```
  */
 export function matchEvents(patterns: EventPattern = {}): (event: BusEvent) => boolean {
   return patternFilter(parseEventPattern(patterns))

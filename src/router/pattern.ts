@@ -20,13 +20,29 @@ const MAX_SEGMENTS = 1024
 /** A wildcard, the separator, a literal, or the literals of a group. */
 export type PatternSegment = string | readonly string[]
 
+/** A parsed pattern that can test any number of strings. */
 export interface CompiledPattern {
-  /** Tests whether the whole input matches, case-sensitively. Runs in linear time for any pattern. */
+  /** Tests whether the whole input matches, case-sensitively. Time is linear in the input's length. */
   match(input: string): boolean
+  /** The string that was passed to `compilePattern`. */
   readonly source: string
 }
 
-/** Throws a `TypeError` with `code: 'invalid_pattern'` for an empty pattern, an invalid segment, or more than 1,024 segments. */
+/**
+ * Parses a pattern for matching strings. Segments are separated by dots: `*` matches one non-empty segment, `**` zero
+ * or more, and `(a|b)` either word.
+ *
+ * Throws a `TypeError` with `code: 'invalid_pattern'` for an empty pattern, an invalid segment, or more than 1,024
+ * segments.
+ *
+ * @example
+ * ```ts
+ * import { compilePattern } from 'resumable-bus/router'
+ *
+ * const pattern = compilePattern('job.*')
+ * console.log(pattern.match('job.done'), pattern.match('job.step.done')) // true false
+ * ```
+ */
 export function compilePattern(pattern: string): CompiledPattern {
   const segments = parsePattern('pattern', check('pattern', pattern, 'string'))
   return { match: (input) => matchSegments(segments, splitInput(input)), source: pattern }

@@ -17,10 +17,16 @@ export type RoutePattern = string | EventPattern
 /** The type that a pattern asks for. */
 type TypeOf<Pattern> = Pattern extends { readonly type?: infer Type } ? Type : Pattern
 
+/** One handler of a router. The object is its identity for `add` and `remove`. */
 export interface RouteHandler<Event = never, Pattern extends RoutePattern = RoutePattern> {
+  /** Selects the events: a pattern for the type, or `{ system, type, path }`. */
   readonly pattern: Pattern
-  /** Calls of this handler that may run at the same time. Default: the router's `concurrency`. */
+  /** Maximum concurrent calls of this handler. Default: the router's `concurrency`. */
   readonly concurrency?: number | undefined
+  /**
+   * Processes one event, with this object as `this`. A returned promise counts toward `concurrency` until it settles.
+   * Errors go to the router's `onError`, and the event is not retried.
+   */
   handle(event: Event, context: HandlerContext): unknown
 }
 
@@ -29,13 +35,18 @@ const HANDLER_RULES = {
   concurrency: { type: 'number' },
 } as const satisfies OptionRules<Omit<RouteHandler, 'pattern' | 'handle'>>
 
-/** A handler for a pattern, typed by the events that the bus has for it. */
+/**
+ * The type of a standalone handler, whose event is narrowed by the pattern:
+ * `HandlerFor<EventBus<Events>, 'job.start'>`.
+ */
 export type HandlerFor<Bus extends BusLike, Pattern extends RoutePattern> = RouteHandler<
   Matched<EventIn<Bus>, TypeOf<Pattern>>,
   Pattern
 >
 
+/** The initial handlers of `startRouter`, and settings that apply to every handler, including those added later. */
 export interface RouterOptions<Bus extends BusLike, Patterns extends readonly RoutePattern[]> {
+  /** The handlers to start with; may be empty. Each takes one subscriber slot of the bus. */
   readonly handlers: { readonly [Index in keyof Patterns]: HandlerFor<Bus, Patterns[Index]> }
   /**
    * Maximum concurrent calls per handler, started in order. Default: 1; `Infinity` for no limit.
@@ -46,9 +57,12 @@ export interface RouterOptions<Bus extends BusLike, Patterns extends readonly Ro
   readonly concurrency?: number | undefined
   /** Names the handlers' subscribers in the bus's `stats()` and diagnostics. */
   readonly label?: string | undefined
-  /** Stops the router. */
+  /** Aborting stops the router like `stop()`, and discards queued events. */
   readonly signal?: AbortSignal | undefined
-  /** Gets what a handler threw or rejected with, and gaps. Default: the bus's `onDiagnostic` gets a `callback_error`. */
+  /**
+   * Receives what a handler throws or rejects with, and an error with `code: 'gap'` for events that a handler missed.
+   * Processing continues. Default: the bus's `onDiagnostic` receives a `callback_error`.
+   */
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
 }
 
@@ -63,7 +77,7 @@ const ROUTER_RULES = {
 /** The options that apply to every handler of a router. */
 type SharedOptions = Omit<RouterOptions<BusLike, []>, 'handlers'>
 
-/** Created by `startRouter`. */
+/** A set of independent handlers that can be changed while it runs and stopped together. Create one with `startRouter`. */
 export class EventRouter<Bus extends BusLike = BusLike> {
   readonly #bus: Bus
   readonly #options: SharedOptions
@@ -72,6 +86,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   readonly #group = new HandlerGroup()
   #isStopped = false
 
+  /** @internal Use `startRouter`, which validates the options. */
   constructor(bus: Bus, options: SharedOptions) {
     this.#bus = bus
     this.#options = options
@@ -84,11 +99,13 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Subscribes a handler to the events that are published from now on. Does nothing for a handler that is subscribed.
+   * Subscribes a handler to live events. Does nothing if it is already subscribed.
    *
-   * A handler that was removed may be added again while a call of it still runs. Both may then run at the same time, and
-   * `remove` waits for the newer one only; `stop()` waits for both. Throws `TypeError` for an invalid pattern, the bus's error
-   * at `maxSubscribers`, and an error with `code: 'stopped'` after `stop()`.
+   * A removed handler may be added again while one of its calls is still running. Both may then run concurrently:
+   * `remove` waits only for the newer one, and `stop()` for both.
+   *
+   * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid handler, `'subscriber_limit_exceeded'`
+   * at the bus's `maxSubscribers`, and `'stopped'` after `stop()`.
    */
   add<const Pattern extends RoutePattern>(handler: HandlerFor<Bus, Pattern>): void {
     if (this.#isStopped || this.#options.signal?.aborted) throw stoppedError('the router')
@@ -103,16 +120,17 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Removes a handler. Resolves when its running calls finish, even if it was already removed. If the handler calls
-   * this before its first `await`, that call is not awaited.
+   * Removes a handler and discards its queued events. Resolves when its running calls finish, even if it was already
+   * removed. A handler may await its own removal only before its first `await`; later, that deadlocks, so use
+   * `context.close()`.
    */
   async remove(handler: object): Promise<void> {
     await this.#subscribers.get(handler)?.close()
   }
 
   /**
-   * Stops all handlers permanently and discards queued events. Every call to `stop()` resolves when running handlers
-   * finish. If a handler calls this before its first `await`, that call is not awaited.
+   * Stops all handlers permanently and discards queued events. Every call resolves when running handlers finish. A
+   * handler may await this only before its first `await`; later, that deadlocks.
    */
   stop(): Promise<void> {
     this.#isStopped = true
@@ -122,16 +140,32 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     return this.#group.waitFor(this.#group.calls)
   }
 
-  /** `stop()`. */
+  /** Calls `stop()` and waits for running handlers. */
   [asyncDispose](): Promise<void> {
     return this.stop()
   }
 }
 
 /**
- * Subscribes each handler to the events that are published from now on. Each gets its events in order, and none waits for
- * another. With an aborted signal the router is stopped from the start. Throws what `add` throws, and `TypeError` naming a
- * bad option; then no handler is subscribed.
+ * Subscribes several handlers to live events. Each receives its events in order, as with `handleEvents`, and none waits
+ * for another. With an aborted signal, the router is already stopped.
+ *
+ * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid option or handler, and
+ * `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`. No handler is subscribed if it throws.
+ *
+ * @example
+ * ```ts
+ * import { startRouter } from 'resumable-bus/router'
+ *
+ * const router = startRouter(bus, {
+ *   handlers: [
+ *     { pattern: 'job.*', handle: (event) => console.log(event.type) },
+ *     { pattern: { system: 'billing' }, handle: (event) => console.log(event.data) },
+ *   ],
+ *   onError: console.error,
+ * })
+ * process.once('SIGTERM', () => router.stop())
+ * ```
  */
 export function startRouter<Bus extends BusLike, const Patterns extends readonly RoutePattern[]>(
   bus: Bus,

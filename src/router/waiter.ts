@@ -10,11 +10,16 @@ import { onAbort } from '../util/on-abort.ts'
 import { after } from '../util/timer.ts'
 import { AwaitTimeoutError, abortError, stoppedError } from './errors.ts'
 
+/** The result of a wait. Negative replies resolve too, so check `accepted`. */
 export interface Reply<Event extends BusEvent = BusEvent> {
+  /** The first event that matched. */
   readonly event: Event
-  /** The event's type is `accept` or `accepted`, or ends in `.accept` or `.accepted`. */
+  /** Whether the last segment of the event's type is `accept` or `accepted`. */
   readonly accepted: boolean
-  /** Of a reply that is not accepted: its `data` if that is an Error, else `data.error` if that is one. */
+  /**
+   * For a reply that is not accepted: its `data` or `data.error`, if that is an `Error`. An `Error` does not survive a
+   * backend that stores JSON.
+   */
   readonly error: Error | undefined
 }
 

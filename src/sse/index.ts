@@ -19,16 +19,20 @@ import { cursorBlock, frameBlock } from './block.ts'
 
 export type { Cursor, CursorInput }
 
+/** Controls the `id:`, `event:` and `data:` lines that `formatSseFrame` writes. */
 export interface SseFrameOptions {
   /**
    * Writes IDs as `<epoch>:<id>`, so that a cursor from before a restart can be recognized. Default: the numeric ID
    * alone.
    */
   readonly epoch?: string | undefined
-  /** `envelope`, the default: the whole frame, keys in the order of the envelope. `payload`: `frame.data` alone. */
+  /**
+   * What the `data:` line holds: the whole frame (`'envelope'`) or only `frame.data` (`'payload'`).
+   * Default: `'envelope'`.
+   */
   readonly data?: 'envelope' | 'payload' | undefined
   /**
-   * Whether to write the `event:` line. Default: true for `envelope`, false for `payload`. Always written for control
+   * Whether to write the `event:` line. Default: true, or false with `data: 'payload'`. Always written for control
    * frames. Never written for the types `error` and `open`, which would trigger the connection handlers of an
    * `EventSource`.
    */
@@ -38,15 +42,15 @@ export interface SseFrameOptions {
 /** Not a rule table: the formatters run for every event, and throw a `TypeError` for a value out of range, too. */
 const FRAME_OPTIONS: OptionNames<SseFrameOptions> = { epoch: true, data: true, event: true }
 
-/** At least one field. */
+/** The raw fields of one SSE block, for `formatSseFields`. At least one is required. */
 export interface SseFields {
-  /** 1 to 256 printable ASCII characters, without leading or trailing spaces. */
+  /** Sets the client's `Last-Event-ID`: 1 to 256 printable ASCII characters, without leading or trailing spaces. */
   readonly id?: string | undefined
-  /** Must not contain CR, LF or NUL. An empty string omits the line, which is equivalent (§ 9.2.6). */
+  /** The event name. Must not contain CR, LF or NUL. An empty string omits the line, so the client sees `message`. */
   readonly event?: string | undefined
   /** Any text; each CRLF, LF and CR arrives as one LF. */
   readonly data?: string | undefined
-  /** Milliseconds: an integer ≥ 0. */
+  /** The client's reconnection delay in milliseconds: an integer ≥ 0. */
   readonly retry?: number | undefined
 }
 
@@ -64,9 +68,19 @@ const EPOCH = /^[\w-]{1,64}$/
  * JSON representation (undefined, a function, a symbol) becomes `null`. JSON is cached for frames from a bus; other
  * frames are serialized on each call.
  *
- * @throws TypeError for an invalid option, an ID that is not an integer from 0 to 2^53 − 1, or a type containing CR, LF
- * or NUL.
- * @throws RangeError with `code: 'too_deep'` beyond 512 levels of nesting. Errors from `JSON.stringify` propagate.
+ * @throws TypeError with `code: 'invalid_argument'` for an invalid option, an ID that is not an integer from 0 to
+ * 2^53 − 1, or a type containing CR, LF or NUL.
+ * @throws RangeError with `code: 'too_deep'` beyond 512 levels of nesting (1,024 for a snapshot). Errors from
+ * `JSON.stringify` propagate.
+ *
+ * @example
+ * ```ts
+ * import { formatSseFrame } from 'resumable-bus/sse'
+ *
+ * // With the epoch in each ID, a cursor from before a restart is recognized.
+ * const frame = bus.publish({ type: 'chunk', data: 'Hello' })
+ * if (frame) res.write(formatSseFrame(frame, { epoch: bus.epoch }))
+ * ```
  */
 export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
   warnOfMisspelledOptions(options, FRAME_OPTIONS)
@@ -86,7 +100,8 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
  * The standard requires only the `id:` line (§ 9.2.6), but Firefox, WebKit and several parsers ignore blocks without
  * data. The empty `data:` line makes them dispatch the block, and the event name hides it from `message` listeners.
  *
- * @throws TypeError if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not match [A-Za-z0-9_-]{1,64}.
+ * @throws TypeError with `code: 'invalid_argument'` if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not
+ * match [A-Za-z0-9_-]{1,64}.
  */
 export function formatSseCursor({ id, epoch }: CursorInput): string {
   checkCursor(id, epoch)
@@ -100,9 +115,9 @@ export function formatSseCursor({ id, epoch }: CursorInput): string {
  * `data` is split into `data:` lines at CRLF, LF and CR only (not U+2028). A conforming parser restores every line
  * break as LF and preserves leading spaces.
  *
- * @throws TypeError if no field is set, a field has the wrong type, `event` contains CR, LF or NUL, `retry` is not an
- * integer ≥ 0, or `id` is not 1 to 256 printable ASCII characters without leading or trailing spaces (clients send it
- * back in a header).
+ * @throws TypeError with `code: 'invalid_argument'` if no field is set, a field has the wrong type, `event` contains
+ * CR, LF or NUL, `retry` is not an integer ≥ 0, or `id` is not 1 to 256 printable ASCII characters without leading or
+ * trailing spaces (clients send it back in a header).
  */
 export function formatSseFields(fields: SseFields): string {
   warnOfMisspelledOptions(fields, FIELDS)
@@ -120,7 +135,7 @@ export function formatSseFields(fields: SseFields): string {
  * Formats an SSE comment: each line prefixed with a colon, then a blank line. Clients ignore comments (§ 9.2.6), but
  * they keep proxies from closing idle connections (§ 9.2.7).
  *
- * @throws TypeError if `comment` is not a string.
+ * @throws TypeError with `code: 'invalid_argument'` if `comment` is not a string.
  */
 export function formatSseComment(comment: string): string {
   return `${prefixed(': ', checkText('comment', comment))}\n`
@@ -129,7 +144,7 @@ export function formatSseComment(comment: string): string {
 /**
  * Formats `retry: <ms>` and a blank line, which sets the client's reconnection delay (§ 9.2.6).
  *
- * @throws TypeError if `retry` is not an integer ≥ 0. Numeric strings are rejected.
+ * @throws TypeError with `code: 'invalid_argument'` if `retry` is not an integer ≥ 0. Numeric strings are rejected.
  */
 export function formatSseRetry(retry: number): string {
   return `retry: ${checkInteger('retry', retry)}\n\n`

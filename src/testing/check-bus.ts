@@ -25,10 +25,19 @@ type FrameIterator = AsyncIterator<ReceivedFrame, unknown>
 const AMPLE_QUEUE = 1024
 
 /**
- * Checks a bus against a model: IDs, replay, resync, the warning at 75% and its reset at 37.5%, eviction, end and close. An
- * asynchronous `publish` must resolve only when the subscribers of this bus have the event queued.
+ * Checks a bus against a model: IDs, replay, resync, the warning at 75% and its reset at 37.5%, eviction, `end` and
+ * `close`. An asynchronous `publish` must resolve only when the subscribers of this bus have the event queued.
  *
- * Rejects with the shrunk scenario and its seed, or with `TypeError` or `RangeError` naming a bad argument.
+ * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
+ * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import { EventBus } from 'resumable-bus'
+ * import { checkBus } from 'resumable-bus/testing'
+ *
+ * await checkBus(({ ringSize, maxQueued }) => new EventBus({ ringSize, maxQueued }))
+ * ```
  */
 export async function checkBus(createBus: BusFactory, parameters: CheckParameters = {}): Promise<void> {
   check('createBus', createBus, 'function')

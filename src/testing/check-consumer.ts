@@ -12,14 +12,18 @@ import { checkArbitrary, faultPlans } from './scenarios.ts'
 import { countOf, isEqual, show } from './values.ts'
 import { Violation } from './violation.ts'
 
+/** The SSE client that `checkConsumer` tests, with the events to send and the result to expect. */
 export interface ConsumerSubject<Events extends readonly PublishInput[], Result> {
-  /** Arrays of inputs for `publish`. */
+  /** Generates the events of each scenario, as inputs for `publish`. */
   events: Arbitrary<Events>
   /** Reads the stream at any URL through this `fetch` until it ends, and returns a result. */
   consume(fetch: typeof globalThis.fetch): Result | PromiseLike<Result>
   /** The result that `consume` must deeply equal. */
   expected(events: NoInfer<Events>): Result | PromiseLike<Result>
-  /** Default: resets, early closes and gateway errors, all after the server's `retry: 1` has arrived. */
+  /**
+   * Generates the faults of each scenario, one per request. Default: resets, early closes and gateway errors, all after
+   * the server's `retry: 1` has arrived.
+   */
   faults?: Arbitrary<readonly Fault[]> | undefined
   /** Options for `sseResponse`, such as `snapshot`. Called once for each bus. Without a snapshot, a new client gets all events. */
   streamOptions?: ((bus: EventBus) => SseStreamOptions) | undefined
@@ -49,9 +53,30 @@ const SPARE_REQUESTS = 5
 const SPARE_READS = 100
 
 /**
- * Checks that a consumer of an SSE stream gets the right result through disconnects, gateway errors and split chunks.
+ * Checks that a consumer of an SSE stream computes the right result despite disconnects, gateway errors and split
+ * chunks.
  *
- * Rejects with the shrunk scenario and its seed, or with `TypeError` or `RangeError` naming a bad argument.
+ * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
+ * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import fc from 'fast-check'
+ * import { connectBus } from 'resumable-bus/client'
+ * import { checkConsumer } from 'resumable-bus/testing'
+ *
+ * await checkConsumer({
+ *   events: fc.array(fc.record({ type: fc.constant('text'), data: fc.string() })),
+ *   async consume(fetch) {
+ *     let text = ''
+ *     for await (const frame of connectBus('http://localhost/events', { fetch })) {
+ *       if (frame.type === 'text') text += frame.data
+ *     }
+ *     return text
+ *   },
+ *   expected: (events) => events.map(({ data }) => data).join(''),
+ * })
+ * ```
  */
 export async function checkConsumer<Events extends readonly PublishInput[], Result>(
   subject: ConsumerSubject<Events, Result>,

@@ -27,10 +27,14 @@ export type EndpointFactory<Events extends EventMap<Events> = AnyEvents> = (
   bus: EventBus<Events>,
 ) => RequestHandler | Promise<RequestHandler>
 
+/** The events that `checkEndpoint` publishes, what the route is expected to do with them, and fast-check's parameters. */
 export interface EndpointParameters<Events = AnyEvents, State = unknown>
   extends CheckParameters,
     StreamExpectations<EventOf<Events>, State> {
-  /** Arrays of inputs for `publish`, used in a cycle. Default: `message` events with `{ n, text }`. */
+  /**
+   * Generates the events of each scenario, as inputs for `publish`. The list repeats if a scenario needs more; an empty
+   * one skips the scenario. Default: `message` events with `{ n, text }`.
+   */
   events?: Arbitrary<readonly PublishInput<Events>[]> | undefined
 }
 
@@ -55,10 +59,20 @@ const FIRST_ID_PATIENCE_MS = 100
 const MAX_FRUITLESS = 2
 
 /**
- * Checks that an SSE route keeps the replay invariants through publishes, disconnects, and overflows of the queue and the ring. The
- * route gets `GET http://localhost/events`, with `Last-Event-ID` as `EventSource` would send it.
+ * Checks that an SSE route upholds the replay invariants through publishes, disconnects, and overflows of the queue and
+ * the ring. The route receives `GET http://localhost/events`, with `Last-Event-ID` as `EventSource` would send it. No
+ * socket is opened.
  *
- * Rejects with the shrunk scenario and its seed, or with `TypeError` or `RangeError` naming a bad argument.
+ * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
+ * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import { checkEndpoint } from 'resumable-bus/testing'
+ * import { sseResponse } from 'resumable-bus/web'
+ *
+ * await checkEndpoint((bus) => (request) => sseResponse(bus, request))
+ * ```
  */
 export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents, State = unknown>(
   createEndpoint: EndpointFactory<Events>,

@@ -12,9 +12,13 @@ interface BodyFault {
   readonly afterBytes: number
 }
 
-/** With `status`, a gateway responds, and the handler is not called. */
+/**
+ * What goes wrong with one request of `faultyFetch`. After `afterBytes`, the body fails (`reset`), ends as if complete
+ * (`close`), or goes silent (`stall`). With `status`, a gateway responds and the handler is not called.
+ */
 export type Fault = BodyFault | { readonly kind: 'status'; readonly status: number }
 
+/** How `faultyFetch` delivers every response body, with or without a fault. */
 export interface FaultyFetchOptions {
   /** Splits bodies into chunks of at most this many bytes, also inside a character. Default: the handler's own chunks. */
   chunkBytes?: number | undefined
@@ -28,11 +32,21 @@ const FAULTY_FETCH_RULES = {
 } as const satisfies OptionRules<FaultyFetchOptions>
 
 /**
- * Returns a `fetch` that calls `handler` without a socket. The nth request gets the nth fault; `undefined` and later requests get
- * none. On a disconnect, the handler's `request.signal` aborts and its response body is canceled.
+ * Returns a `fetch` that calls `handler` without a socket. The nth request gets the nth fault; `undefined` and later
+ * requests get none. On a disconnect, the handler's `request.signal` aborts and its response body is canceled.
  *
- * Relative URLs resolve against `http://localhost`. Redirects are not followed. If the handler throws, the call rejects with that
- * error. Throws `TypeError` or `RangeError` naming a bad argument.
+ * Relative URLs resolve against `http://localhost`. Redirects are not followed. If the handler throws, the call rejects
+ * with that error. Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import { connectBus } from 'resumable-bus/client'
+ * import { faultyFetch } from 'resumable-bus/testing'
+ * import { sseResponse } from 'resumable-bus/web'
+ *
+ * const fetch = faultyFetch((request) => sseResponse(bus, request), [{ kind: 'reset', afterBytes: 100 }])
+ * for await (const frame of connectBus('http://localhost/events', { fetch })) console.log(frame)
+ * ```
  */
 export function faultyFetch(
   handler: RequestHandler,

@@ -18,12 +18,16 @@ export interface ReceivedFrame {
 type Published<Event> = readonly (Event | undefined)[]
 
 export interface StreamExpectations<Event extends BusEvent = BusEvent, State = unknown> {
-  /** The consumer's filter. Events that it rejects must not arrive, and leave no gap. */
+  /**
+   * The consumer's filter, which must be synchronous. Events that it rejects must not arrive, and do not count as gaps.
+   * Default: all events.
+   */
   filter?: ((event: Event) => boolean) | undefined
   /** Each snapshot must equal the reduced events up to its position. Default: the contents of snapshots are not checked. */
   state?: { initial: State; reduce(state: State, event: Event): State } | undefined
 }
 
+/** What `assertReplayInvariants` compares a consumer's frames with. */
 export interface ReplayOptions<Event extends BusEvent = BusEvent, State = unknown>
   extends StreamExpectations<Event, State> {
   /**
@@ -31,7 +35,7 @@ export interface ReplayOptions<Event extends BusEvent = BusEvent, State = unknow
    * pass a `Map` from each epoch to its events, beginning with the consumer's first.
    */
   published: Published<Event> | ReadonlyMap<string, Published<Event>>
-  /** The ID after which the consumer started, default 0. */
+  /** The ID after which the consumer started. Default: 0. */
   after?: number | undefined
 }
 
@@ -45,11 +49,25 @@ const REPLAY_RULES = {
 const FRAMES_AROUND = 3
 
 /**
- * Asserts that a consumer got every published event once, in order and unchanged, except where `state_resync_required` or a snapshot
- * covers a gap. `frames` is what it received over all its connections.
+ * Asserts that a consumer received every published event once, in order and unchanged, except where
+ * `state_resync_required` or a snapshot covers a gap. `frames` is what it received over all its connections.
  *
- * Throws an error with the code `duplicate`, `out_of_order`, `silent_gap`, `altered` or `incomplete`, whose message shows the frames
- * around the fault. Throws `TypeError` or `RangeError` naming a bad argument.
+ * Throws with `code: 'duplicate'`, `'out_of_order'`, `'silent_gap'`, `'altered'` or `'incomplete'`, and shows the
+ * frames around the fault. Throws with `code: 'invalid_argument'` for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import { EventBus, type Frame } from 'resumable-bus'
+ * import { assertReplayInvariants } from 'resumable-bus/testing'
+ *
+ * const bus = new EventBus({ ringSize: 2 })
+ * const published = [1, 2, 3].map((data) => bus.publish({ type: 'tick', data }))
+ * bus.end()
+ *
+ * const frames: Frame[] = []
+ * for await (const frame of bus.subscribe({ lastEventId: 0 })) frames.push(frame)
+ * assertReplayInvariants(frames, { published })
+ * ```
  */
 export function assertReplayInvariants<Event extends BusEvent, State>(
   frames: readonly ReceivedFrame[],

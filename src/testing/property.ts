@@ -14,9 +14,12 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
 
-/** fast-check's parameters, such as `numRuns` (default 100) and `seed`. */
+/** fast-check's parameters, such as `numRuns` (100 unless set) and `seed`. Pass the `seed` of a failure to repeat it. */
 export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter' | 'asyncReporter'> {
-  /** Milliseconds that the subject may make no progress before the scenario fails with `hung`, default 1500. */
+  /**
+   * Milliseconds without progress after which a scenario fails with `code: 'hung'`; unlike in fast-check, not its total
+   * duration. Default: 1500, or fast-check's global `timeout` if set. `Infinity` disables it.
+   */
   timeout?: number
 }
 

@@ -16,12 +16,13 @@ import { outOfRange } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
 
+/** Limits the faults that `faultPlans` generates. */
 export interface FaultPlanOptions {
-  /** Default: all four kinds. A `stall` lasts until the client times out. */
+  /** The kinds of fault to generate; at least one. Default: all four. A `stall` lasts until the client times out. */
   kinds?: readonly Fault['kind'][] | undefined
-  /** The length of the longest plan, default 4. */
+  /** The length of the longest plan, up to 1000. Default: 4. */
   maxFaults?: number | undefined
-  /** The largest `afterBytes`, default 600. */
+  /** The largest `afterBytes` of a fault. Default: 600. */
   maxBytes?: number | undefined
 }
 
@@ -34,7 +35,11 @@ const FAULT_PLAN_RULES = {
 /** Plain objects print and compare better than fast-check's objects without a prototype. */
 const PLAIN = { noNullPrototype: true } as const
 
-/** Lists of faults for `faultyFetch`. Statuses are 502, 503 and 504. Throws `TypeError` or `RangeError` naming a bad option. */
+/**
+ * Returns a fast-check arbitrary of fault lists, for `faultyFetch` and `checkConsumer`. Statuses are 502, 503 and 504.
+ *
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
+ */
 export function faultPlans(options: FaultPlanOptions = {}): Arbitrary<Fault[]> {
   const { kinds, maxFaults, maxBytes } = readOptions(options, FAULT_PLAN_RULES)
   if (!Array.isArray(kinds) || kinds.length === 0 || !kinds.every((kind) => FAULT_KINDS.includes(kind))) {
@@ -53,7 +58,10 @@ export function faultPlans(options: FaultPlanOptions = {}): Arbitrary<Fault[]> {
 /** Where a subscriber starts: after its last event, or as a new client does, or with a cursor that the bus cannot resume. */
 export type StartPoint = 'cursor' | 'live' | 'earliest' | 'other_epoch' | 'ahead'
 
-/** A step that does not apply, such as `read` while disconnected, does nothing. `connect` ends an open connection first. */
+/**
+ * One action in a `BusScenario`. A step that does not apply, such as `read` while disconnected, does nothing. `connect`
+ * ends an open connection first.
+ */
 export type BusStep =
   | { readonly kind: 'publish' | 'read'; readonly count: number }
   | { readonly kind: 'disconnect' }
@@ -69,7 +77,7 @@ export interface BusScenario {
   readonly ending: 'end' | 'close' | 'discard'
 }
 
-/** Scenarios of up to 20 steps, with a ring and a queue small enough to overflow. */
+/** Returns a fast-check arbitrary of scenarios with up to 20 steps, and a ring and a queue small enough to overflow. */
 export function busScenarios(): Arbitrary<BusScenario> {
   const count = integer({ min: 1, max: 16 })
   const from = constantFrom<StartPoint>(
