@@ -36,7 +36,11 @@ describe('new EventBus', () => {
     [true, 'boolean'],
   ])('refuses %j for its options, and says what that is', (options, type) => {
     expect(() => new EventBus(options as never)).toThrow(
-      new TypeError(`options must be of type object, got ${type}`),
+      expect.objectContaining({
+        name: 'TypeError',
+        code: 'invalid_argument',
+        message: `options must be of type object, got ${type}`,
+      }),
     )
   })
 

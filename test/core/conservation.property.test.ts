@@ -278,15 +278,27 @@ describe('the ledger notices', () => {
       ],
     ],
     [
-      'a second resync frame',
-      [2, 3].map((earliestAvailableId) =>
+      'a resync frame after a replayed event',
+      [
+        event(1),
         control('state_resync_required', {
           reason: 'ring_evicted',
-          lastDeliveredId: earliestAvailableId - 2,
-          earliestAvailableId,
+          lastDeliveredId: 1,
+          earliestAvailableId: 3,
+          epoch: 'e',
+        }),
+      ],
+    ],
+    [
+      'another epoch without a reset',
+      [
+        control('state_resync_required', {
+          reason: 'ring_evicted',
+          lastDeliveredId: 0,
+          earliestAvailableId: 2,
           epoch: 'other',
         }),
-      ),
+      ],
     ],
   ])('%s in a resumed stream', (_name, frames) => {
     const ledger = opened(true)

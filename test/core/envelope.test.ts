@@ -74,7 +74,9 @@ describe('control frames', () => {
       'client_evicted',
       'state_resync_required',
       'replay_complete',
+      'snapshot',
       'stream_error',
+      'stream_ended',
     ]) {
       expect(isControlFrame({ v: 1, type, data: {} } as never)).toBe(true)
     }

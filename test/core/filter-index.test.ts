@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import type { BusEvent, Filter, FilterIndex } from '../../src/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { observedBus, publish } from '../support/bus.ts'
@@ -90,9 +90,11 @@ describe('a subscriber whose filter carries an index', () => {
 
   it('is asked nothing more where the index says it all', async () => {
     const bus = new EventBus()
-    const subscription = bus.subscribe({ filter: new ByType().filter('a', { onFound: true }) })
+    const filter = Object.assign(vi.fn(), new ByType().filter('a', { onFound: true }))
+    const subscription = bus.subscribe({ filter })
     for (const type of ['a', 'b', 'a']) bus.publish({ type })
     expect(await framesOf(subscription)).toEqual([1, 3])
+    expect(filter).not.toHaveBeenCalled()
   })
 
   it('leaves the index when it ends', () => {
@@ -132,7 +134,7 @@ describe('a subscriber whose filter carries an index', () => {
     const kind = new ByType()
     const subscription = bus.subscribe({ filter: kind.filter('a'), warnings: false })
     for (const type of ['a', 'b', 'a', 'a', 'b']) bus.publish({ type })
-    expect(bus.subscriberCount).toBe(0)
+    expect([bus.subscriberCount, kind.subscribers]).toEqual([0, 0])
     const told = evicted({ reason: 'queue_overflow', droppedAfter: 1, queueSize: 1, maxQueued: 1 })
     expect(await framesOf(subscription)).toEqual([1, told, DONE])
     expect(subscription.position).toBe(2)

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { BoundedAsyncQueue, BusRegistry, type EventBus, type Subscription } from '../../src/index.ts'
-import { busWith, publish } from '../support/bus.ts'
+import { abortListeners, busWith, publish } from '../support/bus.ts'
 import { range } from '../support/frames.ts'
 import { collect, Watched } from '../support/garbage.ts'
 import { framesOf } from '../support/reading.ts'
@@ -153,6 +153,7 @@ describe('what a subscriber holds', () => {
     await framesOf(subscription)
     publishWatched(bus, watched, 10)
     expect(await watched.alive()).toEqual(range(12, 21))
+    expect(subscription.closed).toBe(false)
   })
 
   it('a subscription that its owner forgot, and the bus that was forgotten with it, go away', async () => {
@@ -268,5 +269,6 @@ describe('many rounds with one signal', () => {
     const before = await round(5000)
     const after = await round(30_000)
     expect(after - before).toBeLessThan(1_048_576)
+    expect(abortListeners(signal)).toBe(1)
   })
 })

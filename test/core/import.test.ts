@@ -67,6 +67,8 @@ describe('the core entry', () => {
     const { EventBus } = imported(sandbox)
     expect(() => new EventBus({ epoch: 'given' })).not.toThrow()
     expect(calls).toEqual([])
+    expect(() => new EventBus()).toThrow()
+    expect(calls).toEqual(['getRandomValues'])
   })
 
   it('makes a bus in a page without a secure context, which has no randomUUID', () => {
@@ -112,6 +114,6 @@ describe('the core entry', () => {
     expect(code.match(/\bprocess\b.*/g)).toEqual([
       'process?.getBuiltinModule?.("async_hooks")?.AsyncResource;',
     ])
-    for (const input of inputs) expect(input).toMatch(/^src\/(index|core\/|util\/|protocol\/)/)
+    for (const input of inputs) expect(input).toMatch(/^src\/(index|core\/|registry\/|util\/|protocol\/)/)
   })
 })

@@ -150,16 +150,17 @@ describe('publishing from a diagnostic', () => {
 
   it('survives a chain of 10,000 warnings that each publish', async () => {
     const bus: EventBus = new EventBus({
-      maxQueued: 10_001,
-      onDiagnostic: (report) => {
-        if (report.type === 'event_rejected' && bus.lastEventId < 10_000) {
-          bus.publish({ type: 'tick' })
-          bus.publish({ type: '' })
-        }
+      onDiagnostic: ({ type }) => {
+        if (type === 'slow_client_warning' && bus.lastEventId < 10_000) warnNewSubscriber()
       },
     })
-    const subscription = bus.subscribe({ warnings: false })
-    bus.publish({ type: '' })
+    function warnNewSubscriber(): void {
+      bus.subscribe({ maxQueued: 1 })
+      bus.publish({ type: 'tick' })
+    }
+    const subscription = bus.subscribe({ maxQueued: Infinity })
+    warnNewSubscriber()
+    expect(bus.stats().warned).toBe(10_000)
     expect(bus.lastEventId).toBe(10_000)
     expect((await drained(subscription)).values.map((frame) => frame.id)).toEqual(range(1, 10_000))
   })

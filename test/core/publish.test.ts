@@ -137,16 +137,26 @@ describe('publish', () => {
   })
 
   it('reads each key once, so that what was checked is what is published', () => {
-    let reads = 0
-    const shifty = {
-      get type() {
-        reads++
-        return reads === 1 ? 'fine' : 'client_evicted'
+    const reads: string[] = []
+    const shifty = new Proxy(
+      { type: 'fine', data: 1, path: 'p', extra: 2 },
+      {
+        get(target, key: 'type') {
+          const isRepeat = reads.includes(key)
+          reads.push(key)
+          return isRepeat ? 'client_evicted' : target[key]
+        },
       },
+    )
+    expect(new EventBus().publish(shifty)).toEqual({
+      id: 1,
+      v: 1,
+      type: 'fine',
       data: 1,
-    }
-    expect(new EventBus().publish(shifty)?.type).toBe('fine')
-    expect(reads).toBe(1)
+      path: 'p',
+      extra: 2,
+    })
+    expect(reads.sort()).toEqual(['data', 'extra', 'path', 'type'])
   })
 
   it('takes an object without a prototype, and one that inherits nothing', () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { abortListeners, publish } from '../support/bus.ts'
 import { DONE } from '../support/frames.ts'
@@ -33,10 +33,13 @@ describe('one signal for many subscribers', () => {
     const bus = new EventBus()
     const controller = new AbortController()
     const { signal } = controller
-    const late = bus.subscribe()
-    const subscriptions = [bus.subscribe({ signal }), late, bus.subscribe({ signal })]
-    signal.addEventListener('abort', () => void late.return())
+    const [first, second] = [bus.subscribe({ signal }), bus.subscribe({ signal })]
+    const subscriptions = [first, second, bus.subscribe({ signal })]
+    const closeSecond = vi.fn(() => void second.return())
+    first.receive(closeSecond, () => {})
     controller.abort()
     expect(subscriptions.map((one) => one.closed)).toEqual([true, true, true])
+    expect(closeSecond).toHaveBeenCalledTimes(1)
+    expect([bus.subscriberCount, abortListeners(signal)]).toEqual([0, 0])
   })
 })

@@ -51,9 +51,10 @@ describe.each([SDK_1, SDK_2])('over $name', (sdk) => {
       while (proxy.cuts < cuts) {
         const names = numbers(1, 4).map(() => `call ${++calls}`)
         const counting = Promise.all(names.map((name) => client.count(name, NOTES)))
-        for (const _ of numbers(1, 5)) {
+        for (const step of numbers(1, 5)) {
           await server.tell(`${++said}`)
-          await pause(2)
+          // Spreads these notifications over the calls, and so over their cuts.
+          await until(() => (client.told.get(`call ${calls}`)?.length ?? 0) >= (step * NOTES) / 6)
         }
         results.push(...(await counting))
       }

@@ -63,7 +63,7 @@ describe('a replay', () => {
   it('has what was stored while nobody was attached', async () => {
     const store = createEventStore()
     const [id = ''] = await storeNotes(store, 's', 1)
-    await new Promise((resolve) => setTimeout(resolve, 5))
+    expect((await replay(store, id)).notes).toEqual([])
     await storeNotes(store, 's', 2, 3)
     expect((await replay(store, id)).notes).toEqual([2, 3])
   })
@@ -95,7 +95,7 @@ describe('a replay', () => {
     let sending = 0
     const { notes } = await replay(store, id, async () => {
       expect(++sending).toBe(1)
-      await new Promise((resolve) => setTimeout(resolve, 1))
+      await new Promise(setImmediate)
       sending--
     })
     expect(notes).toEqual([1, 2, 3])

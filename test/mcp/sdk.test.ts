@@ -9,7 +9,6 @@ import { EventBus } from '../../src/index.ts'
 import type { EventStore } from '../../src/mcp/index.ts'
 import { createEventStore, note, numbers, storeNotes } from '../support/mcp.ts'
 import { LaggingBus, SlowBus } from '../support/session-async-bus.ts'
-import { pause } from '../support/until.ts'
 
 /** A transport for one request, as the SDKs want it where there are no sessions. */
 const SDKS = [
@@ -26,17 +25,15 @@ const SDKS = [
 const get = (id: string) =>
   new Request('http://localhost/mcp', { headers: { accept: 'text/event-stream', 'last-event-id': id } })
 
-/** The notes in what a stream has brought so far, without waiting for more. */
-async function notesIn(response: Response): Promise<unknown[]> {
-  const reader = (response.body as ReadableStream<Uint8Array>).getReader()
+/** The notes in a stream so far. It sends one more note, which marks their end. */
+async function notesIn(response: Response, transport: Transport1 | Transport2): Promise<unknown[]> {
+  await transport.send(note('last'))
   let text = ''
-  for (;;) {
-    const read = await Promise.race([reader.read(), pause(5)])
-    if (!read?.value) break
-    text += new TextDecoder().decode(read.value)
+  for await (const bytes of response.body ?? []) {
+    text += new TextDecoder().decode(bytes)
+    if (text.includes('"last"')) break
   }
-  await reader.cancel()
-  return [...text.matchAll(/^data: (.+)$/gm)].map(([, json = '']) => JSON.parse(json).params.n)
+  return [...text.matchAll(/^data: (.+)$/gm)].map(([, json = '']) => JSON.parse(json).params.n).slice(0, -1)
 }
 
 const STORES: [string, () => EventStore][] = [
@@ -97,7 +94,7 @@ describe.each(SDKS)('to a transport of $name', ({ transportWith }) => {
         const answered = transport.handleRequest(get(id))
         for (let tick = 0; tick < ticks; tick++) await Promise.resolve()
         await transport.send(note(3))
-        seen.push(await notesIn(await answered))
+        seen.push(await notesIn(await answered, transport))
         await transport.close()
       }
       expect(seen).toEqual(seen.map(() => [1, 2, 3]))
@@ -112,7 +109,7 @@ describe.each(SDKS)('to a transport of $name', ({ transportWith }) => {
         const answered = transport.handleRequest(get(id))
         for (let turn = 0; turn < turns; turn++) await new Promise((resolve) => setImmediate(resolve))
         await Promise.all([transport.send(note(3)), transport.send(note(4))])
-        seen.push(await notesIn(await answered))
+        seen.push(await notesIn(await answered, transport))
         await transport.close()
       }
       expect(seen).toEqual(seen.map(() => [1, 2, 3, 4]))

@@ -218,7 +218,9 @@ describe('maxBuses', () => {
     const rooms = new BusRegistry({ maxBuses: 2 })
     const [a, b] = [rooms.get('a'), rooms.get('b')]
     expect(() => rooms.get('c')).toThrow(expect.objectContaining({ code: 'bus_limit_exceeded' }))
-    expect([rooms.get('a'), rooms.get('b'), rooms.size]).toEqual([a, b, 2])
+    expect(rooms.get('a')).toBe(a)
+    expect(rooms.get('b')).toBe(b)
+    expect(rooms.size).toBe(2)
     a.close()
     expect(rooms.get('c').closed).toBe(false)
   })

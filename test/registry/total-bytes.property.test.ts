@@ -22,19 +22,19 @@ class Model {
   }
 
   get totalBytes(): number {
-    return sum(this.events.map(({ bytes }) => memoryOf(bytes)))
+    return this.events.reduce((total, { bytes }) => total + memoryOf(bytes), 0)
   }
 
   of(room: string): Model['events'] {
     return this.events.filter((event) => event.room === room)
   }
 
-  add(room: string, event: BusEvent, { ringSize, maxRingBytes = Infinity }: Limits): void {
-    const bytes = sizeOf(event)
-    this.events.push({ room, id: event.id, bytes })
+  add(room: string, id: number, bytes: number, { ringSize, maxRingBytes = Infinity }: Limits): void {
+    this.events.push({ room, id, bytes })
     if (memoryOf(bytes) > this.#maxTotalBytes) this.clear(room)
-    while (this.of(room).length > ringSize || sum(this.of(room).map(({ bytes }) => bytes)) > maxRingBytes) {
-      this.events.splice(this.events.indexOf(this.of(room)[0] as Model['events'][0]), 1)
+    const own = this.of(room)
+    while (own.length > ringSize || own.reduce((total, event) => total + event.bytes, 0) > maxRingBytes) {
+      this.events.splice(this.events.indexOf(own.shift() as Model['events'][0]), 1)
     }
     while (this.totalBytes > this.#maxTotalBytes) this.events.shift()
   }
@@ -91,12 +91,11 @@ it(
         for (const step of steps) {
           const bus = rooms.get(step.room)
           if ('count' in step) {
+            const input = { type: 'é', data: step.data }
+            const bytesWithoutId = sizeOf({ id: 0, v: 1, ...input }) - 1
             for (let n = 0; n < step.count; n++) {
-              model.add(
-                step.room,
-                bus.publish({ type: 'é', data: step.data }) as BusEvent,
-                limitsOf(step.room),
-              )
+              const { id } = bus.publish(input) as BusEvent
+              model.add(step.room, id, bytesWithoutId + `${id}`.length, limitsOf(step.room))
             }
             published += step.count
           } else if (step.action === 'delete') {

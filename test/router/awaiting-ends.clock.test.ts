@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { AwaitService, AwaitTimeoutError } from '../../src/router/index.ts'
 import { RESPONSE, reply, service } from '../support/awaiting.ts'
@@ -29,11 +29,11 @@ describe('a wait ends', () => {
     await expect(waiter.wait()).rejects.toThrow(/^no event response\.\(accept\|reject\) within 500 ms$/)
   })
 
-  it.each([0, Infinity, 2 ** 31])('not within a month where the limit is %j ms', async (timeoutMs) => {
+  it.each([0, Infinity, 2 ** 32])('not within a month where the limit is %d ms', async (timeoutMs) => {
     fakeTime()
     const { service: replies } = service()
     const waiter = replies.prepare({ type: RESPONSE, timeoutMs })
-    await pass(Math.min(2 ** 31 - 2, 30 * 86_400_000))
+    await pass(30 * 86_400_000)
     expect(await isSettled(waiter.wait())).toBe(false)
     waiter.close()
   })
@@ -62,15 +62,17 @@ describe('a wait ends', () => {
 
   it('with close(), and `using`', async () => {
     const { bus, service: replies } = service()
+    const closed = replies.prepare({ type: RESPONSE })
+    closed.close()
+    closed.close()
+    await expect(closed.wait()).rejects.toMatchObject({ code: 'stopped' })
     let waiting: Promise<unknown>
     {
       using waiter = replies.prepare({ type: RESPONSE })
       waiting = waiter.wait()
-      waiter.close()
-      waiter.close()
     }
-    await expect(waiting).rejects.toMatchObject({ code: 'stopped' })
     expect(bus.subscriberCount).toBe(0)
+    await expect(waiting).rejects.toMatchObject({ code: 'stopped' })
   })
 
   it.each(['end', 'close'] as const)('with the %s of its bus, and none begins after it', async (how) => {
@@ -97,13 +99,17 @@ describe('a wait ends', () => {
     const unhandled: unknown[] = []
     const note = (error: unknown) => unhandled.push(error)
     process.on('unhandledRejection', note)
-    const { service: replies } = service()
+    fakeTime()
+    const { bus, service: replies } = service()
     replies.prepare({ type: RESPONSE, timeoutMs: 1 })
     void replies.await({ type: RESPONSE, timeoutMs: 1 })
     void replies.prepare({ type: RESPONSE, signal: AbortSignal.abort() }).wait()
-    await new Promise((resolve) => setTimeout(resolve, 20))
+    await pass(1)
+    vi.useRealTimers()
+    // Node reports unhandled rejections before the next turn.
+    await new Promise(setImmediate)
     process.off('unhandledRejection', note)
-    expect(unhandled).toEqual([])
+    expect([unhandled, bus.subscriberCount]).toEqual([[], 0])
   })
 })
 

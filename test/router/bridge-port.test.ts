@@ -223,16 +223,14 @@ describe('workers', () => {
     expect(bus.subscriberCount).toBe(20)
     const results = good.map(({ worker }) => within(once(worker, 'message'), 'what a worker got', 60_000))
 
-    // The bridge hears of a request before this does, and of its port's second one long before the last event.
-    const ready = new Set<number>()
-    for (const [at, { port }] of [...good, dying, stuck].entries()) {
-      port.once('message', () => ready.add(at))
-    }
-    await until(() => ready.size === 20, 'the first request of every worker', 60_000)
+    // The bridge receives each request before this listener does.
+    let requests = 0
+    for (const { port } of [...good, dying, stuck]) port.on('message', () => requests++)
+    await until(() => requests === 2 * good.length + 2, 'the requests of every worker', 60_000)
 
     for (let i = 1; i < EVENTS; i++) {
       bus.publish({ type: 'tick', path: `to.${(i % 18) + 1}`, data: i })
-      if (i % 200 === 0) await new Promise((resolve) => setTimeout(resolve, 1))
+      if (i % 200 === 0) await new Promise(setImmediate)
     }
     await until(() => bus.subscriberCount === 19, 'the end of the worker that dies', 60_000)
     bus.publish({ type: 'end', data: EVENTS })

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { type BusLike, EventBus, type SubscribeOptions, type Subscription } from '../../src/index.ts'
-import { type Gap, type HandlerSubscription, handleEvents } from '../../src/router/index.ts'
+import { AwaitService, type Gap, type HandlerSubscription, handleEvents } from '../../src/router/index.ts'
 import { eventOfSize, observedBus, publish } from '../support/bus.ts'
 import { range } from '../support/frames.ts'
 import { flush } from '../support/reading.ts'
@@ -166,4 +166,37 @@ it('a subscriber whose subscription fails ends, and says why', async () => {
   await flush()
   expect(errors).toEqual([new Error('away')])
   expect(bus.subscriberCount).toBe(0)
+})
+
+describe('a replay that fails', () => {
+  const error = new Error('away')
+  function failingBus(): EventBus {
+    const bus = new EventBus()
+    const subscribe = bus.subscribe.bind(bus)
+    bus.subscribe = (options) =>
+      Object.assign(subscribe(options), {
+        tryNext() {
+          throw error
+        },
+      })
+    return bus
+  }
+
+  it('ends a handler, which reports the error', async () => {
+    const bus = failingBus()
+    const errors: unknown[] = []
+    const handle = handleEvents(
+      bus,
+      { lastEventId: 0, onError: (reported) => errors.push(reported) },
+      () => {},
+    )
+    await flush()
+    expect([errors, handle.closed, bus.subscriberCount]).toEqual([[error], true, 0])
+  })
+
+  it('rejects a wait with the error', async () => {
+    const bus = failingBus()
+    await expect(new AwaitService(bus).await({ type: 'tick', since: 0 })).rejects.toBe(error)
+    expect(bus.subscriberCount).toBe(0)
+  })
 })

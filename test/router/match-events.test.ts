@@ -40,7 +40,9 @@ describe('a filter by patterns', () => {
   })
 
   it('takes an empty path for a path', () => {
-    const { bus, subscription } = subscribed({ path: '**.**' })
+    const { bus, subscription } = subscribed({ path: '.**' })
+    bus.publish({ type: 'a' })
+    expect(subscription.queued).toBe(0)
     bus.publish({ type: 'a', path: '' })
     expect(subscription.queued).toBe(1)
     expect(matchEvents({ path: '*' })(bus.publish({ type: 'a', path: '' }) as never)).toBe(false)

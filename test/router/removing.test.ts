@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest'
+import { promiseHooks } from 'node:v8'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { type BusEvent, EventBus } from '../../src/index.ts'
 import {
   type EventRouter,
@@ -101,9 +102,12 @@ it('handlers that all run are removed at the cost of each, not of all for each',
   const router = startRouter(bus, { handlers })
   publish(bus, 1)
   await flush()
+  let promises = 0
+  onTestFinished(promiseHooks.onInit(() => void promises++) as () => void)
   const removed = Promise.all(handlers.map((handler) => router.remove(handler)))
   for (const call of slow.calls) call.finish()
   await removed
+  expect(promises / handlers.length).toBeLessThan(50)
   expect(slow.finished).toHaveLength(4096)
   expect(bus.subscriberCount).toBe(0)
 })

@@ -73,7 +73,7 @@ describe("a router's stop()", () => {
     await outside
   })
 
-  it('from inside two handlers has neither wait for the other', async () => {
+  it('from inside a handler keeps the next handler from getting the same event', async () => {
     const bus = new EventBus()
     let stopped = 0
     const stopping = {
@@ -86,7 +86,6 @@ describe("a router's stop()", () => {
     const router = startRouter(bus, { handlers: [stopping, { ...stopping }] }) as EventRouter
     publish(bus, 1)
     await flush()
-    // The second of them did not come to its event any more.
     expect(stopped).toBe(1)
     await router.stop()
   })

@@ -3,7 +3,7 @@ import { cacheOf } from '../../src/core/encoding-cache.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
 import { parseCursor } from '../../src/last-event-id/index.ts'
 import { cursorBlock, frameBlock } from '../../src/sse/block.ts'
-import { formatSseCursor, formatSseFrame } from '../../src/sse/index.ts'
+import { formatSseComment, formatSseCursor, formatSseFields, formatSseFrame } from '../../src/sse/index.ts'
 import { busWith, publish } from '../support/bus.ts'
 import { EPOCH } from '../support/frames.ts'
 import { onlyEvent, read } from '../support/sse-stream.ts'
@@ -157,6 +157,10 @@ describe('a client that dropped before its first event', () => {
 
   it('has none by control frames, comments and heartbeats', () => {
     const complete: Frame = { v: 1, type: 'replay_complete', data: { replayedCount: 0 } }
-    expect(lastIdOf(formatSseFrame(complete, { epoch: EPOCH }))).toBeUndefined()
+    const stream =
+      formatSseFrame(complete, { epoch: EPOCH }) +
+      formatSseComment('id: 7') +
+      formatSseFields({ event: 'heartbeat', data: '{}' })
+    expect(lastIdOf(stream)).toBeUndefined()
   })
 })

@@ -17,6 +17,7 @@ const CONTROL_TYPES = [
   'replay_complete',
   'snapshot',
   'stream_error',
+  'stream_ended',
 ]
 
 const FORMS: SseFrameOptions[] = [

@@ -12,6 +12,7 @@ const CONTROL_TYPES = [
   'replay_complete',
   'snapshot',
   'stream_error',
+  'stream_ended',
 ]
 
 const anyText = fc.oneof(

@@ -14,7 +14,8 @@ vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 const seeded = { seed: 1, timeout: 10_000 }
 const sse = { headers: { 'content-type': 'text/event-stream' } }
 
-test('a Hono route that subscribes late and never ends its response passes', () =>
+// The first three spend most of their time waiting for timers of the checks.
+test.concurrent('a Hono route that subscribes late and never ends its response passes', () =>
   checkEndpoint(
     (bus) =>
       new Hono().get('/events', (context) =>
@@ -29,7 +30,7 @@ test('a Hono route that subscribes late and never ends its response passes', () 
     seeded,
   ))
 
-test('EventSource passes through disconnects', () =>
+test.concurrent('EventSource passes through disconnects', () =>
   checkConsumer(
     {
       ...texts,
@@ -47,7 +48,7 @@ test('EventSource passes through disconnects', () =>
     seeded,
   ))
 
-test('a route that buffers its whole body fails', async () => {
+test.concurrent('a route that buffers its whole body fails', async () => {
   const check = checkEndpoint(
     (bus) => async (request) => {
       const response = await endpointWith()(bus)(request)
