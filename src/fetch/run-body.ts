@@ -1,7 +1,7 @@
 import type { ChunkSource } from '../stream/chunk-source.ts'
 import { limitDuration } from '../stream/max-duration.ts'
 import { createError } from '../util/errors.ts'
-import { after, now } from '../util/timer.ts'
+import { Watchdog } from '../util/watchdog.ts'
 import type { Run, RunReader } from './run.ts'
 import type { Runs } from './runs.ts'
 import { endMark } from './wire.ts'
@@ -25,10 +25,9 @@ export class RunBody implements RunReader, ChunkSource {
   /** The digits of the end mark. They are the same on all connections of one call of `resumingFetch`. */
   readonly #digits: string | undefined
   readonly #mark: Uint8Array<ArrayBuffer> | undefined
+  /** Runs from each chunk until the reader asks for the next one. */
+  readonly #watchdog: Watchdog
   #needsOpeningMark: boolean
-  /** When the last chunk was taken. Undefined while the reader waits for the next one. */
-  #takenAt: number | undefined
-  #cancelStallCheck: (() => void) | undefined
   #release: (() => void) | undefined
   #cancelDuration: (() => void) | undefined
   #isHandoverDue = false
@@ -40,6 +39,7 @@ export class RunBody implements RunReader, ChunkSource {
     this.offset = offset
     this.#digits = digits
     this.#mark = digits === undefined ? undefined : endMark(digits)
+    this.#watchdog = new Watchdog(runs.readerStallMs, () => this.#leave())
     this.#needsOpeningMark = isPart
   }
 
@@ -49,7 +49,7 @@ export class RunBody implements RunReader, ChunkSource {
     if (this.#hasEnded) return null
     // Not in the constructor: a server may drop a response unread, and then never cancels its body.
     if (!this.#release) this.#join()
-    this.#takenAt = now()
+    this.#watchdog.expectProgress()
     if (this.#mark && this.#needsOpeningMark) {
       this.#needsOpeningMark = false
       return this.#mark
@@ -65,7 +65,7 @@ export class RunBody implements RunReader, ChunkSource {
       run.moved()
       return bytes
     }
-    this.#takenAt = undefined
+    this.#watchdog.pause()
     return run.end || this.offset < run.recent.start ? this.#last() : undefined
   }
 
@@ -91,8 +91,6 @@ export class RunBody implements RunReader, ChunkSource {
       if (this.#digits && reader instanceof RunBody && reader.#digits === this.#digits) reader.cancel()
     }
     this.#run.join(this)
-    this.#takenAt = undefined
-    this.#checkStall()
     // Only a client with a mark resumes.
     if (this.#mark) this.#cancelDuration ??= this.#limitDuration()
   }
@@ -106,16 +104,10 @@ export class RunBody implements RunReader, ChunkSource {
   }
 
   #leave(): void {
-    this.#cancelStallCheck?.()
+    this.#watchdog.stop()
     this.#run.leave(this)
     this.#release?.()
     this.#release = undefined
-  }
-
-  #checkStall(): void {
-    const leftMs = this.#runs.readerStallMs - (this.#takenAt === undefined ? 0 : now() - this.#takenAt)
-    if (leftMs > 0) this.#cancelStallCheck = after(leftMs, () => this.#checkStall())
-    else this.#leave()
   }
 
   /** The end mark, or only its first byte if the response is not complete. Null if the client wants no mark. */

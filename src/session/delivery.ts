@@ -20,10 +20,10 @@ import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, Frame, StateResyncRequired } from '../index.ts'
 import type { Cursor, CursorInput } from '../protocol/cursor.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
+import { Watchdog } from '../util/watchdog.ts'
 import { Arrivals, type Mark } from './arrivals.ts'
 import { type Fences, isFence } from './fences.ts'
 import type { ReplyQueue, SessionReply } from './replies.ts'
-import { StallWatch } from './stall-watch.ts'
 
 /** The session, as its deliveries see it. */
 export interface DeliveryHost {
@@ -48,7 +48,7 @@ export class SessionDelivery {
   readonly #arrivals: Arrivals | undefined
   readonly #host: DeliveryHost
   readonly #reader: SubscriptionReader
-  readonly #stallWatch: StallWatch
+  readonly #watchdog: Watchdog
   #state: 'checking' | 'replaying' | 'live'
   /** A frame that was read and waits for the replies before it, and where the client is once it has the frame. */
   #next: Frame | undefined
@@ -75,7 +75,7 @@ export class SessionDelivery {
     this.#state = cursor ? 'checking' : 'live'
     this.#clientCursorId = cursor?.id
     this.#arrivals = transport.noticeMs ? new Arrivals(transport.noticeMs) : undefined
-    this.#stallWatch = new StallWatch(host.stallTimeoutMs, () => host.failed(this))
+    this.#watchdog = new Watchdog(host.stallTimeoutMs || Infinity, () => host.failed(this))
     const { id, epoch } = cursor ?? reached
     const subscription = host.bus.subscribe({ lastEventId: id, epoch, onEvicted: 'resume' })
     this.#reader = new SubscriptionReader(subscription, () => this.wake())
@@ -110,7 +110,7 @@ export class SessionDelivery {
   /** Sends no more, and frees the subscriber's slot. A second call does nothing. */
   stop(): void {
     this.#isStopped = true
-    this.#stallWatch.stop()
+    this.#watchdog.stop()
     this.#reader.close()
     this.wake()
   }
@@ -264,11 +264,11 @@ export class SessionDelivery {
   }
 
   async #awaitTaken(sent: Promise<void>, onTaken: () => void): Promise<void> {
-    if (!this.#isStopped) this.#stallWatch.sendBegins()
+    if (!this.#isStopped) this.#watchdog.expectProgress()
     try {
       await sent
     } finally {
-      this.#stallWatch.sendEnds()
+      this.#watchdog.pause()
     }
     // Counted also where the transport has closed since: it took the message.
     if (!this.#isStopped) onTaken()

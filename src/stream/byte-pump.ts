@@ -253,7 +253,7 @@ export class BytePump {
     this.#setTimer()
   }
 
-  /** The stream has one timer, for whatever is due next. */
+  /** The stream has one timer, for whatever is due next. Not a `Watchdog`: a sink reports no progress, and has to be polled. */
   #setTimer(): void {
     this.#cancelTimer?.()
     if (this.#isClosed) return
