@@ -2,7 +2,6 @@
 
 import { Buffer } from 'node:buffer'
 import type { Server, ServerResponse } from 'node:http'
-import type { Http2ServerResponse } from 'node:http2'
 import type { Socket } from 'node:net'
 import process from 'node:process'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
@@ -20,13 +19,13 @@ import {
   isGone,
   type NodeRequest,
   type NodeResponse,
-  nodeLoop,
   onDisconnect,
   tear,
   untilItsTurn,
   writeHead,
 } from './exchange.ts'
 import { requestOf } from './request.ts'
+import { ResponseWriter } from './response-writer.ts'
 
 export type FetchHandler = (request: Request) => Response | Promise<Response>
 
@@ -122,9 +121,14 @@ async function sendResponse(
   const source = sourceOf(body as ReadableStream)
   // A stream that fails, as when it gives up on its client, must not wait for that client to read.
   if (isStream) reader.closed.catch(() => tearSoon(res, gone))
-  if (source) await sendSource(source, res, gone)
-  else await sendBody(reader, res, gone, isStream)
-  if (!gone.aborted) await endResponse(res, gone, isStream, hasEndedByShutdown(body as ReadableStream))
+  const writer = new ResponseWriter(res)
+  try {
+    if (source) await sendSource(source, writer, gone)
+    else await sendBody(reader, writer, gone, isStream)
+    if (!gone.aborted) await endResponse(writer, gone, isStream, hasEndedByShutdown(body as ReadableStream))
+  } finally {
+    writer.release()
+  }
 }
 
 function tearSoon(res: ServerResponse, gone: AbortSignal): void {
@@ -137,11 +141,10 @@ function tearSoon(res: ServerResponse, gone: AbortSignal): void {
 
 async function sendBody(
   reader: ReadableStreamDefaultReader<Uint8Array>,
-  res: ServerResponse,
+  writer: ResponseWriter,
   gone: AbortSignal,
   isStream: boolean,
 ): Promise<void> {
-  const flush = addedFlush(res)
   onAbort(gone, () => void reader.cancel().catch(() => {}))
   for (;;) {
     const reading = reader.read()
@@ -151,9 +154,8 @@ async function sendBody(
     const { done, value } = await reading
     if (gone.aborted || done) return
     // A socket may hold a chunk beyond the next read, for which the source may reuse its buffer.
-    const isReady = res.write(typeof value === 'string' ? value : Buffer.copyBytesFrom(value))
-    flush?.()
-    if (!isReady) await untilDrained(res, gone)
+    const chunk = typeof value === 'string' ? value : Buffer.copyBytesFrom(value)
+    if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
     // The socket is written to with the next tick. Until then, the body gathers what comes, and it leaves as one chunk.
     // Chunks that were ready leave together anyway.
     else if (hasWaited) await nextTick()
@@ -161,8 +163,7 @@ async function sendBody(
 }
 
 /** Sends a body without a promise for each chunk. */
-async function sendSource(source: ChunkSource, res: ServerResponse, gone: AbortSignal): Promise<void> {
-  const flush = addedFlush(res)
+async function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSignal): Promise<void> {
   onAbort(gone, () => source.cancel())
   while (!gone.aborted) {
     const chunk = source.next()
@@ -172,33 +173,27 @@ async function sendSource(source: ChunkSource, res: ServerResponse, gone: AbortS
       await new Promise<void>((resolve) => {
         source.onReady = () => process.nextTick(resolve)
       })
-      continue
-    }
-    const isReady = res.write(chunk)
-    flush?.()
-    if (!isReady) await untilDrained(res, gone)
+    } else if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
   }
 }
 
-/** Settles when there is room for more, and time. */
-async function untilDrained(res: ServerResponse, gone: AbortSignal): Promise<void> {
-  await eventOrAbort(res, 'drain', gone)
-  await new Promise<void>((resolve) => nodeLoop.enter(resolve))
+function untilReady(writer: ResponseWriter, gone: AbortSignal): Promise<void> {
+  return untilDoneOrGone(gone, (done) => {
+    writer.onReady = done
+  })
 }
 
 async function endResponse(
-  res: ServerResponse,
+  writer: ResponseWriter,
   gone: AbortSignal,
   isStream: boolean,
   isBusClosed: boolean,
 ): Promise<void> {
-  const { session } = (res as unknown as Http2ServerResponse).stream ?? {}
+  const { res, session } = writer
   const socket = res.socket as (Socket & { server?: Server }) | null
   const server = socket?.server
   const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => res.destroy()) : () => {}
-  const finished = eventOrAbort(res, 'finish', gone)
-  res.end()
-  await finished
+  await untilDoneOrGone(gone, (done) => writer.end(done))
   cancelTimeout()
   if (!isStream) return
   const isServerClosed = server?.listening === false
@@ -209,37 +204,26 @@ async function endResponse(
   else if (!session && isServerClosed) socket?.end()
 }
 
-/** Settles with the event, or when the client has gone: the event does not come then. */
-function eventOrAbort(res: ServerResponse, event: 'drain' | 'finish', gone: AbortSignal): Promise<void> {
+/** Resolves when `begin` calls back, or when the client has gone: the callback does not come then. */
+function untilDoneOrGone(gone: AbortSignal, begin: (done: () => void) => void): Promise<void> {
   return new Promise((resolve) => {
-    let forgetSignal: (() => void) | undefined
-    const settle = () => {
-      res.removeListener(event, settle)
-      forgetSignal?.()
+    const forgetSignal = onAbort(gone, resolve)
+    begin(() => {
+      forgetSignal()
       resolve()
-    }
-    res.on(event, settle)
-    forgetSignal = onAbort(gone, settle)
+    })
   })
 }
 
-/**
- * Settles when all that was written has left, or the client has gone. A socket that is destroyed drops the rest: of an answer
- * that fails, the client would not get the last words.
- */
-function untilSent(res: ServerResponse, gone: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    let forgetSignal: (() => void) | undefined
-    const settle = () => {
-      cancelTimeout()
-      forgetSignal?.()
-      resolve()
-    }
+/** Resolves when all that was written has left, or the client has gone. Destroying the socket earlier would drop the rest. */
+async function untilSent(res: ServerResponse, gone: AbortSignal): Promise<void> {
+  let cancelTimeout: (() => void) | undefined
+  await untilDoneOrGone(gone, (done) => {
     // Middleware that compresses calls nobody back.
-    const cancelTimeout = addedFlush(res) ? after(CLOSE_TIMEOUT_MS, settle) : () => {}
-    forgetSignal = onAbort(gone, settle)
-    res.write('', settle)
+    if (addedFlush(res)) cancelTimeout = after(CLOSE_TIMEOUT_MS, done)
+    res.write('', done)
   })
+  cancelTimeout?.()
 }
 
 /**

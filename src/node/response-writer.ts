@@ -1,0 +1,42 @@
+import type { ServerResponse } from 'node:http'
+import type { Http2ServerResponse, Http2Session } from 'node:http2'
+import { addedFlush, type NodeResponse, nodeLoop } from './exchange.ts'
+
+/** Writes the body of a response with backpressure. A client that has gone calls nothing back: see `onDisconnect`. */
+export class ResponseWriter {
+  /** Called after a `blocked` write, when the response has room again and the event loop has time. */
+  onReady: (() => void) | undefined
+  readonly res: ServerResponse
+  /** The session of HTTP/2. Read at the start, since a stream that has ended does not know it any more. */
+  readonly session: Http2Session | undefined
+  readonly #flush: (() => void) | undefined
+  readonly #onDrain = () => nodeLoop.enter(() => this.onReady?.())
+  #onFinish: (() => void) | undefined
+
+  constructor(res: NodeResponse) {
+    this.res = res as ServerResponse
+    this.session = (res as Http2ServerResponse).stream?.session
+    this.#flush = addedFlush(res)
+    // One listener for all writes: compression middleware moves it to its own stream, from which it cannot be removed.
+    res.on('drain', this.#onDrain)
+  }
+
+  write(chunk: Uint8Array | string): 'ready' | 'blocked' {
+    const isReady = this.res.write(chunk)
+    this.#flush?.()
+    return isReady ? 'ready' : 'blocked'
+  }
+
+  /** Ends the response, and calls back when all of it has left. */
+  end(onFinish: () => void): void {
+    this.#onFinish = onFinish
+    this.res.on('finish', onFinish)
+    this.res.end()
+  }
+
+  /** Removes the listeners. */
+  release(): void {
+    this.res.removeListener('drain', this.#onDrain)
+    if (this.#onFinish) this.res.removeListener('finish', this.#onFinish)
+  }
+}
