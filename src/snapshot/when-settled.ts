@@ -1,4 +1,7 @@
+import { captureContext } from '../util/async-context.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { createError } from '../util/errors.ts'
+import { onSettled } from '../util/on-settled.ts'
 import { after } from '../util/timer.ts'
 
 /**
@@ -8,30 +11,33 @@ import { after } from '../util/timer.ts'
 const TIMEOUT_MS = 60_000
 
 /**
- * Calls back when the promise of a user's function settles, or has taken too long: with `onError` also for what `onValue`
- * throws. The returned function withdraws that: a promise that never settles then holds nothing.
+ * Like `onSettled`, for the promise of a user's function: `onError` is also called after a timeout, and with what `onValue`
+ * throws. Both run in the caller's async context. The returned function cancels them.
  */
 export function whenSettled<T>(
   promise: Promise<T>,
   onValue: (value: T) => void,
   onError: (error: unknown) => void,
 ): () => void {
-  type Callbacks = { readonly onValue: typeof onValue; readonly onError: typeof onError }
-  let callbacks: Callbacks | undefined = { onValue, onError }
-  const withdraw = () => {
-    callbacks = undefined
+  const context = captureContext()
+  let isCanceled = false
+  const cancel = () => {
+    isCanceled = true
     stopTimer()
+    stopWaiting()
   }
-  const stopTimer = after(TIMEOUT_MS, () => {
-    const late = callbacks
-    withdraw()
-    late?.onError(timedOut())
-  })
-  promise
-    .finally(stopTimer)
-    .then((value) => callbacks?.onValue(value))
-    .catch((error) => callbacks?.onError(error))
-  return withdraw
+  const fail = (error: unknown) => {
+    if (isCanceled) return
+    cancel()
+    context(onError, error)
+  }
+  const succeed = (value: T) => {
+    stopTimer()
+    callSafely(() => context(onValue, value), fail)
+  }
+  const stopTimer = after(TIMEOUT_MS, () => fail(timedOut()))
+  const stopWaiting = onSettled(promise, succeed, fail)
+  return cancel
 }
 
 function timedOut(): Error {

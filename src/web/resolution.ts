@@ -6,9 +6,9 @@ import type { AsyncContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { checkBus, isThenable } from '../util/check.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
+import { onSettled } from '../util/on-settled.ts'
 import { after } from '../util/timer.ts'
 import type { ChannelEndpoint, ChannelResolver, ChannelSource } from './channel-options.ts'
-import { onSettled } from './on-settled.ts'
 
 const RESOLVE_TIMEOUT_MS = 10_000
 

@@ -12,11 +12,9 @@ import {
 } from '../snapshot/snapshot.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
 import type { AsyncContext } from '../util/async-context.ts'
-import { callSafely } from '../util/call-safely.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
 import { now } from '../util/timer.ts'
-import { onSettled } from './on-settled.ts'
 
 /** A projection, which every stream may share, or a function that makes a snapshot for one request. */
 export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snapshot>)
@@ -58,16 +56,16 @@ export function requestSnapshot(
     isProjection(option)
       ? snapshotOf(bus, option, freshness)
       : serialise(bus, checkSnapshot(result as Snapshot, epoch))
-  let stopWaiting: (() => void) | undefined
-  const snapshot = new Promise<SerialisedSnapshot>((resolve, reject) => {
-    const result: unknown = isProjection(option) ? option.ready : context(option)
-    const onResult = (value: unknown) => callSafely(() => resolve(context(serialiseResult, value)), reject)
-    stopWaiting = onSettled(Promise.resolve(result), onResult, reject)
-  })
-  const withdraw = context(() => whenSettled(snapshot, onSnapshot, onError))
-  return () => {
-    stopWaiting?.()
-    withdraw()
+  const onResult = (result: unknown) => onSnapshot(serialiseResult(result))
+  return context(() => whenSettled(resultOf(option), onResult, onError))
+}
+
+/** Not an async function, whose own promise would stay attached to one that many requests share and that never settles. */
+function resultOf(option: SnapshotOption): Promise<unknown> {
+  try {
+    return Promise.resolve(isProjection(option) ? option.ready : option())
+  } catch (error) {
+    return Promise.reject(error)
   }
 }
 
