@@ -1,7 +1,5 @@
 import type { BusLike } from '../core/bus-like.ts'
-import { checkMaxDuration } from '../stream/max-duration.ts'
-import { option } from '../util/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 
 export type OpenLog = (id: string) => BusLike | Promise<BusLike>
 
@@ -60,33 +58,22 @@ export interface Limits {
   readonly maxDurationMs: number
 }
 
-const RESUMABLE_OPTIONS: OptionNames<ResumableOptions> = {
-  ownerOf: true,
-  nameOf: true,
-  maxBytes: true,
-  maxRequestBytes: true,
-  maxTotalBytes: true,
-  keepMs: true,
-  maxDurationMs: true,
-  open: true,
-  failOpen: true,
-  waitUntil: true,
-}
+const RESUMABLE_RULES = {
+  ownerOf: { type: 'function' },
+  nameOf: { type: 'function' },
+  maxBytes: { type: 'number', default: 16_777_216 },
+  maxRequestBytes: { type: 'number', min: 0, default: 33_554_432 },
+  maxTotalBytes: { type: 'number', default: 268_435_456 },
+  keepMs: { type: 'number', min: 0, default: 300_000 },
+  maxDurationMs: { type: 'number', min: 0 },
+  open: { type: 'function' },
+  failOpen: { type: 'boolean', default: false },
+  waitUntil: { type: 'function' },
+} as const satisfies OptionRules<ResumableOptions>
 
 export function checkResumableOptions<Req extends Request, Rest extends unknown[]>(
   options: ResumableOptions<Req, Rest>,
 ): ResumableOptions<Req, Rest> & Limits {
-  warnOfMisspelledOptions(options, RESUMABLE_OPTIONS)
-  return {
-    ownerOf: option(options, 'ownerOf', 'function'),
-    nameOf: option(options, 'nameOf', 'function'),
-    maxBytes: option(options, 'maxBytes', 'number', 16 * 2 ** 20),
-    maxRequestBytes: option(options, 'maxRequestBytes', 'number', 32 * 2 ** 20, 0),
-    maxTotalBytes: option(options, 'maxTotalBytes', 'number', 256 * 2 ** 20),
-    keepMs: option(options, 'keepMs', 'number', 300_000, 0),
-    maxDurationMs: checkMaxDuration(options),
-    open: option(options, 'open', 'function'),
-    failOpen: option(options, 'failOpen', 'boolean', false),
-    waitUntil: option(options, 'waitUntil', 'function'),
-  }
+  const { maxDurationMs, ...rest } = readOptions(options, RESUMABLE_RULES)
+  return { maxDurationMs: maxDurationMs || Infinity, ...rest }
 }

@@ -3,9 +3,9 @@
 import type { EventIn } from '../core/bus-like.ts'
 import type { BusLike, ControlFrame, Frame } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
-import { check, checkBus, option, wrongType } from '../util/check.ts'
+import { check, checkBus, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 
 export interface SessionOptions<Bus extends BusLike = BusLike> {
   /** Not empty. */
@@ -60,57 +60,38 @@ export interface AttachOptions {
   epoch?: string | undefined
 }
 
-const SESSION_OPTIONS: OptionNames<SessionOptions> = {
-  id: true,
-  bus: true,
-  graceMs: true,
-  stallTimeoutMs: true,
-  limits: true,
-  translate: true,
-  onDetach: true,
-  onReclaim: true,
-  onReplace: true,
-  onExpire: true,
-  onCancel: true,
-  onClose: true,
-}
+const SESSION_RULES = {
+  id: { type: 'string', required: true },
+  bus: { type: 'object', required: true },
+  graceMs: { type: 'number', min: 0, default: 10_000 },
+  stallTimeoutMs: { type: 'number', min: 0, default: 30_000 },
+  limits: { type: 'object', default: {} },
+  translate: { type: 'function', default: (frame: Frame): unknown => frame },
+  onDetach: { type: 'function' },
+  onReclaim: { type: 'function' },
+  onReplace: { type: 'function' },
+  onExpire: { type: 'function' },
+  onCancel: { type: 'function' },
+  onClose: { type: 'function' },
+} as const satisfies OptionRules<SessionOptions>
 
-const SESSION_LIMITS: OptionNames<SessionLimits> = {
-  maxReplies: true,
-  maxReplyBytes: true,
-}
+const LIMIT_RULES = {
+  maxReplies: { type: 'number', default: 256 },
+  maxReplyBytes: { type: 'number', default: 1_048_576 },
+} as const satisfies OptionRules<SessionLimits>
 
-const ATTACH_OPTIONS: OptionNames<AttachOptions> = {
-  lastEventId: true,
-  epoch: true,
-}
+const ATTACH_RULES = {
+  lastEventId: { type: 'number', min: 0, max: Number.MAX_SAFE_INTEGER },
+  epoch: { type: 'string' },
+} as const satisfies OptionRules<AttachOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSessionOptions(options: SessionOptions) {
-  warnOfMisspelledOptions(options, SESSION_OPTIONS)
-  const id = check('id', check('options', options, 'object').id, 'string')
-  if (id === '') throw outOfRange('id must not be empty')
-  const bus = checkBus(options.bus)
-  const limits: SessionLimits = option(options, 'limits', 'object') ?? {}
-  warnOfMisspelledOptions(limits, SESSION_LIMITS)
-  const hook = <Name extends keyof SessionOptions>(name: Name) => option(options, name, 'function')
-  return {
-    id,
-    bus,
-    graceMs: option(options, 'graceMs', 'number', 10_000, 0),
-    stallTimeoutMs: option(options, 'stallTimeoutMs', 'number', 30_000, 0),
-    limits: {
-      maxReplies: option(limits, 'maxReplies', 'number', 256),
-      maxReplyBytes: option(limits, 'maxReplyBytes', 'number', 1_048_576),
-    },
-    translate: hook('translate') ?? ((frame: Frame): unknown => frame),
-    onDetach: hook('onDetach'),
-    onReclaim: hook('onReclaim'),
-    onReplace: hook('onReplace'),
-    onExpire: hook('onExpire'),
-    onCancel: hook('onCancel'),
-    onClose: hook('onClose'),
-  }
+  const { limits, ...rest } = readOptions(options, SESSION_RULES)
+  if (rest.id === '') throw outOfRange('id must not be empty')
+  checkBus(rest.bus)
+  const { maxReplies, maxReplyBytes } = readOptions(limits, LIMIT_RULES)
+  return { limits: { maxReplies, maxReplyBytes }, ...rest }
 }
 
 export type CheckedSessionOptions = ReturnType<typeof checkSessionOptions>
@@ -124,8 +105,6 @@ export function checkTransport(transport: TransportStream): void {
 }
 
 /** Throws `TypeError` or `RangeError` naming the option. */
-export function checkAttachOptions(options: AttachOptions) {
-  warnOfMisspelledOptions(options, ATTACH_OPTIONS)
-  const lastEventId = option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER)
-  return { lastEventId, epoch: option(options, 'epoch', 'string') }
+export function checkAttachOptions(options: AttachOptions): AttachOptions {
+  return readOptions(options, ATTACH_RULES)
 }

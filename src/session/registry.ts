@@ -1,8 +1,8 @@
 import type { BusLike } from '../index.ts'
-import { check, option } from '../util/check.ts'
+import { check } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { createError } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import type { SessionOptions } from './options.ts'
 import { ReplyBudget } from './replies.ts'
 import { adopt, ResumableSession, type SessionOwner } from './session.ts'
@@ -19,11 +19,11 @@ export interface SessionRegistryOptions {
   closeLargest?: boolean | undefined
 }
 
-const REGISTRY_OPTIONS: OptionNames<SessionRegistryOptions> = {
-  maxSessions: true,
-  maxReplyBytes: true,
-  closeLargest: true,
-}
+const REGISTRY_RULES = {
+  maxSessions: { type: 'number', default: Infinity },
+  maxReplyBytes: { type: 'number', default: 67_108_864 },
+  closeLargest: { type: 'boolean', default: false },
+} as const satisfies OptionRules<SessionRegistryOptions>
 
 /**
  * Manages sessions by ID and limits the total size of their replies. If a reply does not fit, replies already sent are
@@ -36,13 +36,10 @@ export class SessionRegistry {
 
   /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: SessionRegistryOptions = {}) {
-    warnOfMisspelledOptions(options, REGISTRY_OPTIONS)
-    this.#maxSessions = option(options, 'maxSessions', 'number', Infinity)
+    const { maxSessions, maxReplyBytes, closeLargest } = readOptions(options, REGISTRY_RULES)
+    this.#maxSessions = maxSessions
     this.#owner = {
-      budget: new ReplyBudget(
-        option(options, 'maxReplyBytes', 'number', 67_108_864),
-        option(options, 'closeLargest', 'boolean'),
-      ),
+      budget: new ReplyBudget(maxReplyBytes, closeLargest),
       ended: ({ id }) => this.#sessions.delete(id),
     }
   }

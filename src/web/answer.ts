@@ -10,17 +10,10 @@ import type { Cursor } from '../last-event-id/index.ts'
 import { EPHEMERAL_PARAM } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason } from '../stream/byte-pump.ts'
 import { hasCode } from '../util/errors.ts'
-import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
 import { EventStream } from './event-stream.ts'
-import {
-  checkServerOptions,
-  retryBlock,
-  type SseStreamOptions,
-  STREAM_OPTIONS,
-  type StreamSettings,
-} from './options.ts'
+import { checkServerOptions, retryBlock, type SseStreamOptions, type StreamSettings } from './options.ts'
 import { createPump } from './poll.ts'
 import { readClientCursor, type SseRequest, type StreamClient } from './request.ts'
 
@@ -46,7 +39,6 @@ export function answerSse(
   options: SseStreamOptions,
   bytes: Bytes,
 ): SseAnswer {
-  warnOfMisspelledOptions(options, STREAM_OPTIONS)
   const { settings, headers } = checkServerOptions(options)
   const { signal, from, filter, lastEventIdParam = 'lastEventId', maxQueuedParam } = options
   const lastEventId = request.param({ header: 'last-event-id', query: lastEventIdParam })

@@ -2,9 +2,10 @@
 
 import type { AnyEvents, BusLike } from '../index.ts'
 import { captureContext } from '../util/async-context.ts'
-import { check, option, rejectOptions } from '../util/check.ts'
+import { check, rejectOptions } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
 
 /** One channel as one client gets it: a bus, and the options of `serveSse` that do not concern the connection. */
@@ -52,48 +53,48 @@ export interface ServeChannelsOptions
   onError?: ((error: unknown, name: string) => void) | undefined
 }
 
-const ENDPOINT_OPTIONS: OptionNames<ServeChannelsOptions> = {
-  headers: true,
-  heartbeatMs: true,
-  retryMs: true,
-  stallTimeoutMs: true,
-  maxDurationMs: true,
-  closeTimeoutMs: true,
-  maxChannels: true,
-  signal: true,
-  onError: true,
-}
+/** `checkServerOptions` checks those that a stream has, too. */
+const ENDPOINT_RULES = {
+  headers: {},
+  heartbeatMs: {},
+  retryMs: {},
+  stallTimeoutMs: {},
+  maxDurationMs: {},
+  closeTimeoutMs: {},
+  maxChannels: { type: 'number', default: 1000 },
+  signal: {},
+  onError: { type: 'function' },
+} as const satisfies OptionRules<ServeChannelsOptions>
 
-const SOURCE_OPTIONS: OptionNames<ChannelSource> = {
-  bus: true,
-  snapshot: true,
-  view: true,
-  filter: true,
-  from: true,
-  signal: true,
-  label: true,
-  warnings: true,
-  maxQueued: true,
-  maxQueuedBytes: true,
-  onOpen: true,
-  onClose: true,
-}
+/** `checkSettings` and the bus check the values. */
+const SOURCE_RULES = {
+  bus: {},
+  snapshot: {},
+  view: {},
+  filter: {},
+  from: {},
+  signal: {},
+  label: {},
+  warnings: {},
+  maxQueued: {},
+  maxQueuedBytes: {},
+  onOpen: {},
+  onClose: {},
+} as const satisfies OptionRules<ChannelSource>
 
 export type ChannelEndpoint = ReturnType<typeof checkEndpoint>['endpoint']
 
 /** Throws `TypeError` or `RangeError` naming the argument. */
 export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOptions) {
   check('resolve', resolve, 'function')
-  warnOfMisspelledOptions(options, ENDPOINT_OPTIONS)
+  const { maxChannels, onError } = readOptions(options, ENDPOINT_RULES)
   // Ignoring one of these would show every client everything.
   rejectOptions(
     options,
     ['filter', 'snapshot', 'format'],
     'is not an option of the connection: see what the resolver may return',
   )
-  const { settings, headers } = checkServerOptions(options)
-  const maxChannels = option(options, 'maxChannels', 'number', 1000)
-  const onError = option(options, 'onError', 'function')
+  const { settings, headers } = checkServerOptions(options, ENDPOINT_RULES)
   return { endpoint: { resolve, settings, maxChannels, onError, context: captureContext() }, headers }
 }
 
@@ -102,7 +103,7 @@ let plainSettings: StreamSettings | undefined
 
 /** Throws `TypeError` or `RangeError` naming the option. The connection has the opening and the heartbeats. */
 export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSettings): StreamSettings {
-  warnOfMisspelledOptions(source, SOURCE_OPTIONS)
+  warnOfMisspelledOptions(source, SOURCE_RULES)
   if ((source as SseStreamOptions).format !== undefined)
     throw invalidArgument('a channel cannot have a format')
   const { snapshot, view, filter, from, signal, label, onOpen, onClose } = source

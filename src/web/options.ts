@@ -5,9 +5,9 @@ import type { Cursor } from '../last-event-id/index.ts'
 import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
 import { checkMaxDuration } from '../stream/max-duration.ts'
 import { type AsyncContext, captureContext } from '../util/async-context.ts'
-import { check, checkSignal, type Kind, wrongType } from '../util/check.ts'
+import { check, wrongType } from '../util/check.ts'
 import { invalidArgument, outOfRange } from '../util/errors.ts'
-import type { OptionNames } from '../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
 
 /** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */
@@ -115,43 +115,35 @@ export interface SseStreamOptions<Events = AnyEvents>
   onClose?: ((closed: StreamClosed) => void) | undefined
 }
 
-export const STREAM_OPTIONS: OptionNames<SseStreamOptions> = {
-  from: true,
-  filter: true,
-  label: true,
-  warnings: true,
-  maxQueued: true,
-  maxQueuedBytes: true,
-  signal: true,
-  snapshot: true,
-  view: true,
-  cursor: true,
-  cursorBlocks: true,
-  data: true,
-  event: true,
-  heartbeatMs: true,
-  heartbeatEvent: true,
-  retryMs: true,
-  stallTimeoutMs: true,
-  maxDurationMs: true,
-  closeTimeoutMs: true,
-  headers: true,
-  format: true,
-  lastEventIdParam: true,
-  maxQueuedParam: true,
-  onLimit: true,
-  onOpen: true,
-  onClose: true,
-}
-
-/** Options shared by all stream types. See `SseStreamOptions`. */
-export interface CommonStreamOptions {
-  heartbeatMs?: number | undefined
-  retryMs?: number | readonly [number, number] | undefined
-  stallTimeoutMs?: number | undefined
-  maxDurationMs?: number | undefined
-  headers?: ResponseHeaders | undefined
-}
+/** The bus checks the options of `subscribe`. */
+const STREAM_RULES = {
+  from: {},
+  filter: {},
+  label: {},
+  warnings: {},
+  maxQueued: {},
+  maxQueuedBytes: {},
+  signal: { type: 'AbortSignal' },
+  snapshot: { type: 'function or object' },
+  view: { type: 'string' },
+  cursor: { default: 'epoch' },
+  cursorBlocks: { type: 'boolean', default: true },
+  data: { type: 'string', oneOf: ['envelope', 'payload'], default: 'envelope' },
+  event: { type: 'boolean' },
+  heartbeatMs: { type: 'number', min: 0, default: 8000 },
+  heartbeatEvent: {},
+  retryMs: {},
+  stallTimeoutMs: { type: 'number', min: 0, default: 30_000 },
+  maxDurationMs: {},
+  closeTimeoutMs: { type: 'number', min: 0, default: 500 },
+  headers: { type: 'object' },
+  format: { type: 'function' },
+  lastEventIdParam: { type: 'string' },
+  maxQueuedParam: { type: 'string' },
+  onLimit: { type: 'string', oneOf: ['frame', 'status'] },
+  onOpen: { type: 'function' },
+  onClose: { type: 'function' },
+} as const satisfies OptionRules<SseStreamOptions>
 
 /** The options of a stream, with every default filled in. */
 export interface StreamSettings
@@ -186,54 +178,32 @@ function heartbeatNotice(heartbeatMs: number): string {
   return heartbeatMs < Infinity ? `: heartbeat ${heartbeatMs}\n\n` : ''
 }
 
-/** The type of each option, or what its text must match. A number is a time: an integer ≥ 0, or `Infinity`. */
-const RULES = {
-  heartbeatMs: 'number',
-  stallTimeoutMs: 'number',
-  closeTimeoutMs: 'number',
-  event: 'boolean',
-  cursorBlocks: 'boolean',
-  headers: 'object',
-  format: 'function',
-  onOpen: 'function',
-  onClose: 'function',
-  snapshot: 'function or object',
-  view: 'string',
-  lastEventIdParam: 'string',
-  maxQueuedParam: 'string',
-  heartbeatEvent: /^[^\r\n\0]+$/,
-  epoch: /^[\w-]{1,64}$/,
-  cursor: /^(epoch|id)$/,
-  data: /^(envelope|payload)$/,
-  onLimit: /^(frame|status)$/,
-} as const satisfies Record<string, Kind | RegExp>
-
 /**
  * Checks the options, but for those that `subscribe` has, which the bus checks. Throws `TypeError` or `RangeError` naming the
- * option. The headers of the response come apart, since a stream need not keep them.
+ * option. The headers of the response come apart, since a stream need not keep them. `known` is as in `readOptions`.
  */
-export function checkServerOptions(options: SseStreamOptions): {
+export function checkServerOptions(
+  options: SseStreamOptions,
+  known?: object,
+): {
   readonly settings: StreamSettings
   readonly headers: Headers
 } {
-  return { settings: checkSettings(options), headers: responseHeaders(options.headers) }
+  return { settings: checkSettings(options, known), headers: responseHeaders(options.headers) }
 }
 
 /** `checkServerOptions` without the headers. */
-export function checkSettings(options: SseStreamOptions): StreamSettings {
-  check('options', options, 'object')
-  for (const [name, rule] of Object.entries(RULES)) {
-    const value = options[name as keyof typeof RULES & keyof SseStreamOptions]
-    if (value !== undefined && !(name === 'cursor' && value === false)) checkOption(name, value, rule)
-  }
-  checkSignal(options.signal)
+export function checkSettings(options: SseStreamOptions, known?: object): StreamSettings {
+  const checked = readOptions(options, STREAM_RULES, known)
+  const { cursor, cursorBlocks, data } = checked
+  if (cursor !== false) checkPattern('cursor', cursor, /^(epoch|id)$/)
+  checkPattern('heartbeatEvent', options.heartbeatEvent, /^[^\r\n\0]+$/)
+  checkPattern('epoch', (options as { epoch?: string }).epoch, /^[\w-]{1,64}$/)
   checkSnapshotOption(options)
   checkViewOption(options)
-  const { headers, retryMs, data = 'envelope', ...rest } = options
-  const heartbeatMs = (options.heartbeatMs ?? 8000) || Infinity
-  const stallTimeoutMs = (options.stallTimeoutMs ?? 30_000) || Infinity
-  const cursor = options.cursor ?? 'epoch'
-  const cursorBlocks = options.cursorBlocks ?? true
+  const { headers, retryMs, ...rest } = options
+  const heartbeatMs = checked.heartbeatMs || Infinity
+  const stallTimeoutMs = checked.stallTimeoutMs || Infinity
   // A limit that nobody asked for must not lose events.
   const mayLimitDuration = options.maxDurationMs === undefined && cursor !== false && cursorBlocks
   // With a leading spread, V8 in Node 20 gives each result a hidden class of its own: 500 bytes, and a cache miss per read.
@@ -242,7 +212,7 @@ export function checkSettings(options: SseStreamOptions): StreamSettings {
     stallTimeoutMs,
     maxDurationMs: checkMaxDuration(options),
     unobservedDurationMs: mayLimitDuration ? 2 * stallTimeoutMs : Infinity,
-    closeTimeoutMs: options.closeTimeoutMs ?? 500,
+    closeTimeoutMs: checked.closeTimeoutMs,
     cursor,
     cursorBlocks,
     data,
@@ -259,10 +229,10 @@ function contextOf({ snapshot, format, onOpen, onClose }: SseStreamOptions): Asy
   return typeof snapshot === 'function' || format || onOpen || onClose ? captureContext() : anyContext
 }
 
-function checkOption(name: string, value: unknown, rule: Kind | RegExp): void {
-  const isText = rule instanceof RegExp
-  check(name, value, isText ? 'string' : rule, 0)
-  if (isText && !rule.test(value as string)) throw outOfRange(`${name} must match ${rule}`)
+function checkPattern(name: string, value: string | undefined, pattern: RegExp): void {
+  if (value !== undefined && !pattern.test(check(name, value, 'string'))) {
+    throw outOfRange(`${name} must match ${pattern}`)
+  }
 }
 
 function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void {
@@ -289,7 +259,7 @@ function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): 
 }
 
 /** `retry:`, or nothing for 0. Out of a range each client draws its own, so that not all come back at once. */
-export function retryBlock(retryMs: CommonStreamOptions['retryMs'] = 3000): string {
+export function retryBlock(retryMs: SseStreamOptions['retryMs'] = 3000): string {
   const [min, max] = typeof retryMs === 'object' && retryMs ? retryMs : [retryMs, retryMs]
   check('retryMs', min, 'number', 0, Number.MAX_SAFE_INTEGER)
   check('retryMs', max, 'number', min, Number.MAX_SAFE_INTEGER)

@@ -6,11 +6,12 @@ import { cursorBlock } from '../sse/block.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 import { check } from '../util/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import type { OptionRules } from '../util/read-options.ts'
 import type { Bytes } from './encoder.ts'
-import { type CommonStreamOptions, checkServerOptions, commentBlock, HEARTBEAT } from './options.ts'
+import { checkServerOptions, commentBlock, HEARTBEAT, type SseStreamOptions } from './options.ts'
 
-export interface SseTransportOptions extends CommonStreamOptions {
+export interface SseTransportOptions
+  extends Pick<SseStreamOptions, 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'maxDurationMs' | 'headers'> {
   /** Written into each ID, `<epoch>:<id>`; default the bare ID. */
   epoch?: string | undefined
   /** `false` writes no IDs, and the transport has no `cursor`. */
@@ -19,16 +20,17 @@ export interface SseTransportOptions extends CommonStreamOptions {
   cursorBlocks?: boolean | undefined
 }
 
-const TRANSPORT_OPTIONS: OptionNames<SseTransportOptions> = {
-  epoch: true,
-  cursor: true,
-  cursorBlocks: true,
-  heartbeatMs: true,
-  retryMs: true,
-  stallTimeoutMs: true,
-  maxDurationMs: true,
-  headers: true,
-}
+/** `checkServerOptions` checks the values. */
+const TRANSPORT_RULES = {
+  epoch: {},
+  cursor: {},
+  cursorBlocks: {},
+  heartbeatMs: {},
+  retryMs: {},
+  stallTimeoutMs: {},
+  maxDurationMs: {},
+  headers: {},
+} as const satisfies OptionRules<SseTransportOptions>
 
 /** Text that waits to be sent. */
 export interface QueuedText {
@@ -57,8 +59,7 @@ export function openTransport(
   { encode }: Bytes,
   closeTimeoutMs = Infinity,
 ): OpenTransport {
-  warnOfMisspelledOptions(options, TRANSPORT_OPTIONS)
-  const { settings, headers } = checkServerOptions(options)
+  const { settings, headers } = checkServerOptions(options, TRANSPORT_RULES)
   const { cursor, cursorBlocks } = settings
   const { epoch } = options
   // A client without a cursor may miss messages or get them twice, so its reader has to see a disconnect.
