@@ -33,6 +33,7 @@ export class SessionRegistry {
   readonly #sessions = new Map<string, ResumableSession>()
   readonly #maxSessions: number
   readonly #owner: SessionOwner
+  #hasWarned = false
 
   /** Throws `TypeError` or `RangeError` for an invalid option. */
   constructor(options: SessionRegistryOptions = {}) {
@@ -71,8 +72,20 @@ export class SessionRegistry {
     return this.#sessions.get(id)
   }
 
-  /** Returns false if there is no such session. */
+  /**
+   * Closes the session with this ID, like `session.close(reason)`. Returns false if there is none.
+   *
+   * Unlike `BusRegistry.close()`, a call without an ID closes nothing: use `closeAll`. It returns false, and prints a
+   * warning once per registry.
+   */
   close(id: string, reason?: string): boolean {
+    // Callers may expect what `BusRegistry.close()` does. Doing that would let a request without an ID end every session.
+    if (id === undefined && !this.#hasWarned) {
+      this.#hasWarned = true
+      console.warn(
+        'resumable-bus: SessionRegistry.close() without an ID closes nothing. Use closeAll() to close every session.',
+      )
+    }
     const session = this.get(id)
     session?.close(reason)
     return session !== undefined

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ResumableSession, SessionRegistry } from '../../src/session/index.ts'
 import { busWith } from '../support/bus.ts'
 import { fakeTime, flushed, pass } from '../support/session.ts'
@@ -82,6 +82,18 @@ describe('a registry', () => {
     registry.closeAll('all')
     expect(reasons).toEqual(['one', 'all', 'all'])
     expect(registry.size).toBe(0)
+  })
+
+  it('closes nothing without an ID, and points to `closeAll` once', () => {
+    const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    using registry = new SessionRegistry()
+    const session = registry.create(options('a'))
+    expect(registry.close('unknown')).toBe(false)
+    expect(warn).not.toHaveBeenCalled()
+    for (let call = 0; call < 2; call++) expect(registry.close(undefined as never)).toBe(false)
+    expect([session.state, registry.size]).toEqual(['detached', 1])
+    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(/^resumable-bus: .*closeAll/))
   })
 
   it('takes names of the prototype for ids like any other', () => {
