@@ -1,4 +1,4 @@
-/* `resumable-bus/fetch`: the answer of any fetch handler survives cuts. The two ends are independent of each other. */
+/* `resumable-bus/fetch`: the response of any fetch handler survives disconnects. The two ends are independent of each other. */
 
 export type { ResumingFetchOptions } from './client/options.ts'
 export { type ResumingFetch, resumingFetch } from './client/resuming-fetch.ts'

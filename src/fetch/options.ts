@@ -3,6 +3,7 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 
 export type OpenLog = (id: string) => BusLike | Promise<BusLike>
 
+/** Options for `resumable`. A run is one call of the handler and its response. */
 export interface ResumableOptions<Req extends Request = Request, Rest extends unknown[] = unknown[]> {
   /**
    * Identifies the user who sent a request. Only the owner can read or stop a run, and each owner has separate keys and names. If
@@ -12,34 +13,46 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
    */
   ownerOf?: ((request: Req) => string | undefined | Promise<string | undefined>) | undefined
   /**
-   * Names a run for `replay` and `stop`, for example by its chat. It gets a copy of the request and may read the body. A
-   * `SyntaxError` or `TypeError`, as from parsing a malformed body, becomes a 400 response.
+   * Names a run for `replay` and `stop`, for example by its chat. It gets a copy of the request and may read the body.
+   * A `SyntaxError` or `TypeError`, as from parsing a malformed body, becomes a 400 with the code `invalid_request`.
+   * Default: runs have no name.
    */
   nameOf?: ((request: Req) => string | undefined | Promise<string | undefined>) | undefined
-  /** Bytes that the handler may be ahead of the slowest reader before backpressure applies, default 16 MiB. */
+  /**
+   * Bytes that the handler may be ahead of the slowest reader before backpressure applies. A client that resumes from
+   * further back may get `bytes_gone`. Default: 16 MiB.
+   */
   maxBytes?: number | undefined
-  /** Bytes of a request body, default 32 MiB. A larger one gets a 413 response, and the handler is not called. */
+  /**
+   * Maximum size of a request body that starts a run, in bytes. A larger one gets a 413 with the code
+   * `request_too_large`, and the handler is not called. 0 allows only empty bodies. Default: 32 MiB.
+   */
   maxRequestBytes?: number | undefined
   /**
-   * Bytes of all runs together, with their request bodies; default 256 MiB. The oldest finished runs are evicted first. With none
-   * left, new responses pass through and cannot be resumed.
+   * Maximum bytes of all runs together, including their request bodies. The oldest finished runs are evicted first.
+   * With none left, new responses pass through and cannot be resumed. Default: 256 MiB.
    */
   maxTotalBytes?: number | undefined
-  /** Milliseconds that a finished response is retained, and that a full one waits for a reader; default 300,000. */
+  /**
+   * Milliseconds that a finished response is retained after its last request. Also how long a run that is paused at
+   * `maxBytes` waits for a reader before it is stopped. 0 means immediately, not never. Default: 300,000.
+   */
   keepMs?: number | undefined
   /**
-   * Ends each connection to `resumingFetch` within so many milliseconds, at a random point from 75% to 90% of them. The client
-   * resumes at once, and the run continues. Responses to other clients are not limited. Default: 0, no limit.
+   * Ends each connection to `resumingFetch` within this many milliseconds, at a random point from 75% to 90% of them.
+   * The client resumes immediately, and the run continues. Responses to other clients are not limited. 0 disables the
+   * limit. Default: none.
    */
   maxDurationMs?: number | undefined
   /**
-   * Opens the log of a run: a bus that all processes share, for example on Redis. A persistent bus is closed when its run has
-   * finished, so give it a `ttlMs` of at least `keepMs`. Default: each process knows only its own runs.
+   * Opens a log: a bus that all processes share under this ID, for example on Redis. It is called for each run, for
+   * each name, and with `'processes'` for heartbeats. A persistent bus is closed when its run has finished, so give it
+   * a `ttlMs` of at least `keepMs`. Default: each process knows only its own runs.
    */
   open?: OpenLog | undefined
   /**
-   * If the log of `open` is unavailable, call the handler anyway and pass its response through. That response cannot be resumed,
-   * and a retry runs the handler again. Default false: respond with 503.
+   * If the log of `open` is unavailable, calls the handler anyway instead of responding with 503. That response cannot
+   * be resumed, and a retry runs the handler again. Default: false.
    */
   failOpen?: boolean | undefined
   /**

@@ -14,19 +14,34 @@ import { KEY_HEADER } from './wire.ts'
 
 export type { ResumableOptions }
 
+/**
+ * The result of `resumable`: a function with the handler's signature, and methods that find runs by name or wait for
+ * them.
+ */
 export interface Resumable<Rest extends unknown[], Req extends Request = Request> {
+  /**
+   * Starts, resumes or stops a run, as the request's headers say. A refused request gets an error status with `{ code
+   * }` as JSON. Rejects with what the handler throws, which frees the key.
+   */
   (request: Req, ...rest: Rest): Promise<Response>
   /**
-   * Returns the newest response of that name that is still in progress, from its start: the route that `useChat({ resume: true })`
-   * requests after a reload. 204 if there is none, 404 if it belongs to another caller.
+   * Returns the newest in-progress response that `nameOf` gave this name, from its start: the route that `useChat({
+   * resume: true })` requests after a reload. The status is 204 if there is none, and 404 if it belongs to another
+   * caller. Rejects with a `TypeError` if `name` is not a string.
    */
   replay(request: Req, name: string): Promise<Response>
-  /** Stops the newest run of that name. 204, also if none is in progress; 404 if it belongs to another caller. */
+  /**
+   * Stops the newest in-progress run that `nameOf` gave this name. Its `request.signal` aborts, and its readers fail
+   * with `run_stopped`. The status is 204, also if there is none, or 404 if it belongs to another caller.
+   */
   stop(request: Req, name: string): Promise<Response>
   /**
-   * For graceful shutdown: resolves when every response in progress is complete and was read, or after `ms` milliseconds, default
-   * 10,000. Incomplete responses then fail with `writer_lost`, and their `request.signal` aborts. Later requests are still served.
-   * Takes up to a second longer if the shared log is unavailable.
+   * For graceful shutdown: resolves when every response in progress is complete and was read, or after `ms`
+   * milliseconds. Incomplete responses then fail with `writer_lost`, and their `request.signal` aborts. Default:
+   * 10,000.
+   *
+   * Later requests are still served. Takes up to a second longer if the shared log is unavailable. Rejects with a
+   * `TypeError` or `RangeError` for an invalid `ms`.
    */
   drain(ms?: number): Promise<void>
 }
@@ -34,11 +49,25 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
 /**
  * Wraps a fetch handler so that its responses survive disconnects, for clients that use `resumingFetch`.
  *
- * A request with an `Idempotency-Key` starts a run, once, when its body has arrived. The run continues without its client:
- * `request.signal` aborts when the run is stopped, not on a disconnect. A request without a key passes through. So does a response
- * that is not 2xx, which frees its key, and one that the handler has compressed.
+ * A request with an `Idempotency-Key` starts a run, once, when its body has arrived. The run continues without its
+ * client: `request.signal` aborts when the run is stopped, not on a disconnect. A request without a key passes through.
+ * So does a response that is not 2xx, which frees its key, and one that the handler has compressed.
  *
- * Throws `TypeError` or `RangeError` for an invalid option.
+ * Call it once per route, not per request: the result holds the runs, which a restart loses unless `open` stores them.
+ * Throws a `TypeError` or `RangeError` for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import { resumable } from 'resumable-bus/fetch'
+ *
+ * declare function generate(prompt: string, signal: AbortSignal): ReadableStream<Uint8Array>
+ * declare function userOf(request: Request): Promise<string | undefined>
+ *
+ * export const POST = resumable(
+ *   async (request) => new Response(generate(await request.text(), request.signal)),
+ *   { ownerOf: userOf },
+ * )
+ * ```
  */
 export function resumable<Rest extends unknown[], Req extends Request = Request>(
   handler: (request: Req, ...rest: Rest) => Response | Promise<Response>,

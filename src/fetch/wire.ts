@@ -19,29 +19,26 @@ export const RUN_HEADER = 'resumable-run'
 /** Set on the handler's request. If that is forwarded to a service on the same shared log, the key names another run there. */
 export const VIA_HEADER = 'resumable-via'
 
-/** Why a response could not be completed. Used as the `code` of the error on the client's response body. */
-export type RunErrorCode =
-  /** No run has this key, or it is another owner's. */
-  | 'run_unknown'
-  /** The run is known, but bytes after the client's last one are no longer kept. */
-  | 'bytes_gone'
-  /** The handler's body failed. */
-  | 'run_failed'
-  /** The run was stopped. */
-  | 'run_stopped'
-  /** The process that ran the handler is gone. */
-  | 'writer_lost'
+/**
+ * Why a response could not be completed: the `code` of the error with which the client's response body fails.
+ *
+ * - `'run_unknown'`: no run has this key, or it belongs to another caller.
+ * - `'bytes_gone'`: the bytes after the client's last one are no longer retained.
+ * - `'run_failed'`: the handler's response body failed.
+ * - `'run_stopped'`: the run was stopped.
+ * - `'writer_lost'`: the process that ran the handler died or shut down.
+ */
+export type RunErrorCode = 'run_unknown' | 'bytes_gone' | 'run_failed' | 'run_stopped' | 'writer_lost'
 
-/** Why a request was refused without calling the handler. */
-export type RequestErrorCode =
-  /** 400: a malformed `Resumable-Run` header, or a body that `nameOf` cannot parse. */
-  | 'invalid_request'
-  /** 413: the body exceeds `maxRequestBytes`. */
-  | 'request_too_large'
-  /** 422: the key was used with another body, or by another caller. */
-  | 'key_reused'
-  /** 503: memory is full, or the shared log is unavailable. Retrying is safe. */
-  | 'unavailable'
+/**
+ * Why a request was refused without calling the handler.
+ *
+ * - `'invalid_request'` (400): a malformed `Resumable-Run` header, or a body that `nameOf` cannot parse.
+ * - `'request_too_large'` (413): the body exceeds `maxRequestBytes`.
+ * - `'key_reused'` (422): the key was used with another body, or by another caller.
+ * - `'unavailable'` (503): memory is full, or the shared log is unavailable. Retrying is safe.
+ */
+export type RequestErrorCode = 'invalid_request' | 'request_too_large' | 'key_reused' | 'unavailable'
 
 /** The bytes of an end mark. */
 export function endMark(digits: string): Uint8Array<ArrayBuffer> {

@@ -11,7 +11,9 @@ const HTTP2_INTERNAL_ERROR = 2
 /** How long a client may hold up an event stream that has ended: `server.close()` waits for it. */
 export const CLOSE_TIMEOUT_MS = 500
 
+/** A request of `node:http` or `node:http2`: `req` in Express, `ctx.req` in Koa, `request.raw` in Fastify. */
 export type NodeRequest = IncomingMessage | Http2ServerRequest
+/** A response of `node:http` or `node:http2`: `res` in Express, `ctx.res` in Koa, `reply.raw` in Fastify. */
 export type NodeResponse = ServerResponse | Http2ServerResponse
 
 export const nodeLoop: LoopShare = /* @__PURE__ */ new LoopShare((callback) => setImmediate(callback))

@@ -70,12 +70,13 @@ const nodeBytes: Bytes = {
 }
 
 /**
- * Streams the bus as an SSE response (HTML Standard § 9.2): `retry:`, a cursor block if the client sent no cursor,
- * missed events, then live events. OPTIONS requests get a 204.
+ * Streams the bus as an SSE response: `retry:`, a cursor block if the client sent no cursor, missed events, then live
+ * events. The status is 200, or 204 if the bus has ended and the client is up to date, which stops an `EventSource`.
+ * OPTIONS also gets a 204.
  *
  * Subscribes synchronously, so the next published event is included; a pipelined request subscribes when its turn
- * comes. Resolves when the stream ends for any reason. Rejects only for an invalid option, with a `TypeError` or
- * `RangeError`, leaving the response untouched. Only calls `onClose` if the response has already ended.
+ * comes. Resolves when the stream ends for any reason. Rejects only for an invalid argument, with a `TypeError` or
+ * `RangeError`, leaving the response untouched. If the client has already left, it calls `onClose` and resolves.
  *
  * Takes Node's `req` and `res`, as provided by Express, Koa (with `ctx.respond = false`) and Fastify (after
  * `reply.hijack()`). Headers already set on `res` are preserved. With Fastify, pass `headers: reply.getHeaders()` to
@@ -83,6 +84,16 @@ const nodeBytes: Bytes = {
  *
  * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
  * client that reads nothing for `stallTimeoutMs` is disconnected.
+ *
+ * @example
+ * ```ts
+ * import { createServer } from 'node:http'
+ * import { EventBus } from 'resumable-bus'
+ * import { serveSse } from 'resumable-bus/node'
+ *
+ * const bus = new EventBus()
+ * createServer((req, res) => serveSse(bus, req, res)).listen(3000)
+ * ```
  */
 export function serveSse<Events = AnyEvents>(
   bus: BusLike,
@@ -103,16 +114,25 @@ export function serveSse<Events = AnyEvents>(
  * Streams any number of buses over one response, for `connectChannels`. Route both GET and POST to it: a long list of
  * channels is sent as a text body.
  *
+ * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like a `serveSse`
+ * stream and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the others. The
+ * server stores nothing between requests.
+ *
+ * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Resolves
+ * when the response ends. Rejects only for an invalid argument, with a `TypeError` or `RangeError`.
+ *
+ * @example
  * ```ts
- * serveChannels((name) => (mayRead(user, name) ? { bus: rooms.get(name) } : undefined), req, res)
+ * import { BusRegistry } from 'resumable-bus'
+ * import { serveChannels } from 'resumable-bus/node'
+ *
+ * const rooms = new BusRegistry()
+ * const mayRead = (name: string) => name.startsWith('public:') // replace with your authorization
+ *
+ * server.on('request', (req, res) =>
+ *   serveChannels((name) => (mayRead(name) ? { bus: rooms.get(name) } : undefined), req, res),
+ * )
  * ```
- *
- * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like a `serveSse` stream
- * and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the others. The server keeps
- * nothing between requests.
- *
- * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Resolves and
- * rejects like `serveSse`.
  */
 export function serveChannels(
   resolve: ChannelResolver,
@@ -170,9 +190,25 @@ function serve(
 const transportSockets = /* @__PURE__ */ new WeakSet<NodeRequest['socket']>()
 
 /**
- * Creates an SSE transport for a session. It does not read `Last-Event-ID`: parse that with `parseCursor` and pass it
- * to `session.attach`. HEAD and OPTIONS requests get no body and a closed transport. After the transport closes, a
- * client that reads nothing for 500 ms is disconnected. Throws a `TypeError` or `RangeError` for an invalid option.
+ * Starts an SSE response, and returns it as a transport for a session. It does not read `Last-Event-ID`: parse that
+ * with `parseCursor` and pass it to `session.attach`.
+ *
+ * HEAD and OPTIONS requests get no body and a closed transport. After the transport closes, a client that reads nothing
+ * for 500 ms is disconnected. Throws a `TypeError` or `RangeError` for an invalid argument, leaving the response
+ * untouched.
+ *
+ * @example
+ * ```ts
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ * import { sseTransport } from 'resumable-bus/node'
+ * import type { ResumableSession } from 'resumable-bus/session'
+ *
+ * declare const session: ResumableSession
+ *
+ * const cursor = parseCursor(req.headers['last-event-id'])
+ * const transport = sseTransport(req, res, { epoch: bus.epoch })
+ * session.attach(transport, { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ * ```
  */
 export function sseTransport(
   req: NodeRequest,

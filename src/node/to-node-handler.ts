@@ -30,12 +30,24 @@ import { ResponseWriter } from './response-writer.ts'
 export type FetchHandler = (request: Request) => Response | Promise<Response>
 
 /**
- * Adapts a fetch handler to `(req, res)`.
+ * Adapts a fetch handler to the `(req, res)` of `node:http`, `node:http2` and Express. Throws a `TypeError` if
+ * `handler` is not a function.
  *
- * When the client disconnects, `request.signal` aborts and the response body is canceled. The body is streamed with
- * backpressure. If the handler throws, rejects or returns no `Response`, the client gets a 500 without error details.
- * If the body fails midway, the client receives the bytes written so far and sees an incomplete response. The promise
- * resolves when the response ends and never rejects. Throws a `TypeError` if `handler` is not a function.
+ * The body is streamed with backpressure. When the client disconnects, `request.signal` aborts and the body is
+ * canceled. A malformed `Host`, or a `.` or `..` path segment, gets a 400 without a call of the handler.
+ *
+ * If the handler throws, rejects or returns no `Response`, the client gets a 500, and the error is not logged. If the
+ * body fails midway, the client receives the bytes written so far and sees an incomplete response. The promise resolves
+ * when the response ends, and never rejects.
+ *
+ * @example
+ * ```ts
+ * import { createServer } from 'node:http'
+ * import { toNodeHandler } from 'resumable-bus/node'
+ * import { sseResponse } from 'resumable-bus/web'
+ *
+ * createServer(toNodeHandler((request) => sseResponse(bus, request))).listen(3000)
+ * ```
  */
 export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: NodeResponse) => Promise<void> {
   check('handler', handler, 'function')

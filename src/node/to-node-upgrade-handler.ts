@@ -16,8 +16,9 @@ export type UpgradeHandler<Socket> = (
   request: Request,
 ) => Response | ((socket: Socket) => void) | Promise<Response | ((socket: Socket) => void)>
 
-/** The subset of `WebSocketServer` from the `ws` package that performs upgrades. */
+/** The part of a `WebSocketServer` from the `ws` package that performs upgrades. Create it with `noServer: true`. */
 export interface WebSocketServerLike<Socket> {
+  /** Completes the WebSocket handshake of an accepted request, and calls back with the open socket. */
   handleUpgrade(
     request: IncomingMessage,
     socket: Duplex,
@@ -27,12 +28,23 @@ export interface WebSocketServerLike<Socket> {
 }
 
 /**
- * Adapts an `UpgradeHandler` to a server's `upgrade` event:
+ * Adapts an `UpgradeHandler` to a server's `upgrade` event, so that a request is authorized before its WebSocket opens.
+ * CORS does not apply to WebSockets: if the handler trusts cookies, it must check `Origin`.
  *
- * `server.on('upgrade', toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true })))`
+ * If the handler throws or returns an invalid result, the client gets a 500, and the error is not logged. Throws a
+ * `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`.
  *
- * If the handler throws or returns an invalid result, the client gets a 500 without error details. The promise never
- * rejects. Throws a `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`.
+ * @example
+ * ```ts
+ * import { toNodeUpgradeHandler, type UpgradeHandler } from 'resumable-bus/node'
+ * import { type WebSocket, WebSocketServer } from 'ws'
+ *
+ * const handler: UpgradeHandler<WebSocket> = (request) => {
+ *   if (request.headers.get('origin') !== 'https://example.com') return new Response(null, { status: 403 })
+ *   return (socket) => socket.on('error', console.warn).send('hello')
+ * }
+ * server.on('upgrade', toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true })))
+ * ```
  */
 export function toNodeUpgradeHandler<Socket>(
   handler: UpgradeHandler<Socket>,

@@ -7,27 +7,41 @@ import { check, checkBus, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 
+/**
+ * Options for `new ResumableSession` and `SessionRegistry.create`.
+ *
+ * Callbacks run in the async context of the call that created the session. Their exceptions are reported to the bus as
+ * `callback_error`. A promise that they return is neither awaited nor caught.
+ */
 export interface SessionOptions<Bus extends BusLike = BusLike> {
-  /** Not empty. */
+  /** The session's key in a registry. Must not be empty. Sessions have no owner, so include the user in it. */
   id: string
-  /** Usually one per session: a reply waits for everything that was published on it before. */
+  /**
+   * The bus whose events the session delivers. Use one per session, because a reply waits for all earlier events.
+   * Closing the bus closes the session, but not the reverse.
+   */
   bus: Bus
   /**
-   * How long a session outlives its transport, in milliseconds, default 10,000; 0 = not at all, `Infinity` = until it is
-   * closed.
+   * Milliseconds that the session waits for a new transport after a disconnect, before it closes with `expired`. Must
+   * exceed the client's retry delay. 0 closes it immediately, unlike in `stallTimeoutMs`, and `Infinity` never. Does
+   * not apply before the first transport. Default: 10,000.
    */
   graceMs?: number | undefined
-  /** Milliseconds after which a `send` that is still pending closes the transport, default 30,000; 0 = never. */
+  /**
+   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. 0 means
+   * never, unlike in `graceMs`. Default: 30,000.
+   */
   stallTimeoutMs?: number | undefined
+  /** Limits the number and size of this session's unacknowledged replies. */
   limits?: SessionLimits | undefined
   /**
-   * Returns the message for a frame, or undefined if none is to be sent. Default: the frame itself. Called once per frame
-   * and transport. An error is reported as `callback_error` and counts as undefined.
+   * Returns the message to send for a frame, or undefined to skip it. Called once per frame and transport, and not for
+   * replies. An exception skips the frame. Default: the frame itself is sent.
    */
   translate?: ((frame: EventIn<Bus> | ControlFrame) => unknown) | undefined
   /**
-   * Called when the transport has closed or is about to. The session stays open for `graceMs`. Exceptions in any hook
-   * are reported as `callback_error`.
+   * Called when the transport has closed or is about to, unless it is replaced or the session closes. The grace period
+   * starts.
    */
   onDetach?: (() => void) | undefined
   /** Called when a transport attaches during the grace period, but not for the session's first transport. */
@@ -36,27 +50,39 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
   onReplace?: (() => void) | undefined
   /** Called when the grace period expires without a new transport. `onClose` follows. */
   onExpire?: (() => void) | undefined
-  /** `cancel` was called, and the signal is aborted. */
+  /** Called with the argument of `cancel`, after `signal` has aborted and before it is replaced. */
   onCancel?: ((reason: unknown) => void) | undefined
-  /** The session is closed, for whatever reason. Called once. */
+  /**
+   * Called once, when the session has closed. `reason` is the argument of `close`, or `'expired'`, `'bus_closed'`,
+   * `'bus_ended'` or `'reply_limit_exceeded'`.
+   */
   onClose?: ((reason: string | undefined) => void) | undefined
 }
 
-/** Limits on replies retained until the client acknowledges them. `Infinity` disables a limit. */
+/**
+ * Limits on the replies that a session retains until the client acknowledges them.
+ *
+ * At a limit, replies that were already sent are dropped, oldest first, and cannot be resent. If that is not enough,
+ * the session closes with `reply_limit_exceeded`.
+ */
 export interface SessionLimits {
-  /** Default 256. */
+  /** Maximum number of retained replies. `Infinity` disables the limit. Default: 256. */
   maxReplies?: number | undefined
-  /** UTF-8 bytes of their JSON, default 1 MiB. */
+  /** Maximum total size of retained replies, in UTF-8 bytes of JSON. `Infinity` disables the limit. Default: 1 MiB. */
   maxReplyBytes?: number | undefined
 }
 
+/** The client's cursor for `session.attach`. `parseCursor` reads both parts from a `Last-Event-ID` header. */
 export interface AttachOptions {
   /**
-   * Replays the events after this ID. Pass 0 to replay all retained events, for example for a new page. Default:
-   * resumes after the last message that the previous transport accepted.
+   * Replays the events after this ID, and acknowledges the replies before it. Pass 0 to replay all retained events, for
+   * example for a new page. Default: resumes after the last message that the previous transport accepted.
    */
   lastEventId?: number | undefined
-  /** The epoch that `lastEventId` belongs to; ignored without one. */
+  /**
+   * The epoch that `lastEventId` belongs to; ignored without one. If it is not the bus's, the client gets
+   * `state_resync_required` and all retained events. Default: the bus's epoch.
+   */
   epoch?: string | undefined
 }
 

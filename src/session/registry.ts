@@ -7,14 +7,19 @@ import type { SessionOptions } from './options.ts'
 import { ReplyBudget } from './replies.ts'
 import { adopt, ResumableSession, type SessionOwner } from './session.ts'
 
+/** Options for `new SessionRegistry`: limits that apply to all of its sessions together. */
 export interface SessionRegistryOptions {
-  /** Maximum concurrent sessions. Default: `Infinity`. */
+  /** Maximum open sessions. Beyond this, `create` throws with `code: 'session_limit_exceeded'`. Default: no limit. */
   maxSessions?: number | undefined
-  /** UTF-8 bytes of the replies that all sessions keep together, default 64 MiB; `Infinity` = no limit. */
+  /**
+   * Maximum size of the replies that all sessions retain, in UTF-8 bytes of JSON. If a reply does not fit, replies that
+   * were already sent are dropped, starting with the same session's. If that is not enough, its session closes with
+   * `reply_limit_exceeded`. `Infinity` disables the limit. Default: 64 MiB.
+   */
   maxReplyBytes?: number | undefined
   /**
-   * When unsent replies fill `maxReplyBytes`, close the session that holds the most, instead of the one that replies next. A client
-   * that never reads then loses its own session. Default false.
+   * When unsent replies fill `maxReplyBytes`, closes the session that holds the most, instead of the one that replies
+   * next. A client that never reads then loses its own session. Default: false.
    */
   closeLargest?: boolean | undefined
 }
@@ -26,8 +31,20 @@ const REGISTRY_RULES = {
 } as const satisfies OptionRules<SessionRegistryOptions>
 
 /**
- * Manages sessions by ID and limits the total size of their replies. If a reply does not fit, replies already sent are
- * dropped, starting with the same session's. If none remain, that session is closed.
+ * Creates sessions, finds them by ID, and limits their number and the total size of their replies. A session leaves the
+ * registry when it closes. Sessions exist in one process only.
+ *
+ * @example
+ * ```ts
+ * import { EventBus } from 'resumable-bus'
+ * import { SessionRegistry } from 'resumable-bus/session'
+ *
+ * const sessions = new SessionRegistry({ maxSessions: 1000 })
+ * sessions.create({ id: 'ada:1', bus: new EventBus() })
+ *
+ * sessions.get('ada:1')?.reply({ done: true })
+ * process.once('SIGTERM', () => sessions.closeAll())
+ * ```
  */
 export class SessionRegistry {
   readonly #sessions = new Map<string, ResumableSession>()
@@ -35,7 +52,7 @@ export class SessionRegistry {
   readonly #owner: SessionOwner
   #hasWarned = false
 
-  /** Throws `TypeError` or `RangeError` for an invalid option. */
+  /** Creates an empty registry of sessions. Throws a `TypeError` or `RangeError` for an invalid option. */
   constructor(options: SessionRegistryOptions = {}) {
     const { maxSessions, maxReplyBytes, closeLargest } = readOptions(options, REGISTRY_RULES)
     this.#maxSessions = maxSessions
@@ -45,6 +62,7 @@ export class SessionRegistry {
     }
   }
 
+  /** The number of open sessions, attached or not. */
   get size(): number {
     return this.#sessions.size
   }
@@ -68,6 +86,7 @@ export class SessionRegistry {
     return session
   }
 
+  /** Returns the session with this ID, or undefined if there is none or it has closed. */
   get(id: string): ResumableSession | undefined {
     return this.#sessions.get(id)
   }
@@ -91,11 +110,12 @@ export class SessionRegistry {
     return session !== undefined
   }
 
+  /** Closes every session, like `session.close(reason)`. Their buses stay open, and the registry remains usable. */
   closeAll(reason?: string): void {
     for (const session of [...this.#sessions.values()]) session.close(reason)
   }
 
-  /** `closeAll()`. */
+  /** Calls `closeAll()` at the end of a `using` block. */
   [dispose](): void {
     this.closeAll()
   }

@@ -66,8 +66,35 @@ export let adopt: (session: ResumableSession, owner: SessionOwner) => void
 /** Why a session closes when a reply does not fit, and none that was sent is left to drop. */
 const TOO_MANY_REPLIES = 'reply_limit_exceeded'
 
-/** `Bus` types only the options: a session of any bus is assignable to `ResumableSession`. */
+/**
+ * Delivers a bus's events and the replies to requests to one client, in order, across disconnects.
+ *
+ * Attach a transport for each connection. After a disconnect, the session waits `graceMs` for the next one, which
+ * receives the missed events and unacknowledged replies. Otherwise it closes and aborts `signal`. Without replies, a
+ * bus and `serveSse` are enough.
+ *
+ * `Bus` types only the options: a session of any bus is assignable to `ResumableSession`.
+ *
+ * @example
+ * ```ts
+ * import { EventBus } from 'resumable-bus'
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ * import { sseTransport } from 'resumable-bus/node'
+ * import { ResumableSession } from 'resumable-bus/session'
+ *
+ * const bus = new EventBus()
+ * const session = new ResumableSession({ id: 'ada:1', bus, graceMs: 30_000 })
+ *
+ * // For each connection of the client:
+ * const cursor = parseCursor(req.headers['last-event-id'])
+ * session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ *
+ * bus.publish({ type: 'chunk', data: 'Hello' })
+ * session.reply({ requestId: 1, done: true })
+ * ```
+ */
 export class ResumableSession<Bus extends BusLike = BusLike> {
+  /** The `id` option, under which a registry finds this session. */
   readonly id: string
   readonly #options: CheckedSessionOptions
   readonly #replies: ReplyQueue
@@ -100,9 +127,10 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * A new session is detached. It has no timer before its first transport was lost, so its owner must close a session that
-   * nobody attaches to. On a closed bus, the session is closed from the start. Throws `TypeError` or `RangeError` naming the
-   * option.
+   * Creates a detached session, which delivers the bus's events and its own replies to one client across disconnects.
+   *
+   * `graceMs` starts only at a disconnect, so close a session to which no client ever attaches. On a closed bus, the
+   * session starts closed. Throws a `TypeError` or `RangeError` for an invalid option.
    */
   constructor(options: SessionOptions<Bus>) {
     const checked = checkSessionOptions(options as SessionOptions)
@@ -132,12 +160,21 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     if (bus.closed) this.#end('bus_closed')
   }
 
+  /**
+   * `'attached'` while it has a transport, and `'detached'` before the first one and between two. `'closed'` is final.
+   */
   get state(): 'detached' | 'attached' | 'closed' {
     if (this.#isClosed) return 'closed'
     return this.#delivery ? 'attached' : 'detached'
   }
 
-  /** Aborted by `cancel`, which installs a fresh one, and by the end of the session. The reason is an error with a `code`. */
+  /**
+   * Aborts on `cancel` and when the session closes, but not on a disconnect. `cancel` replaces it, so read it when each
+   * piece of work starts.
+   *
+   * The reason is the argument of `cancel`, if any. Otherwise it is an `AbortError` whose `code` is `'cancelled'`, the
+   * reason that `onClose` receives, or `'closed'`.
+   */
   get signal(): AbortSignal {
     return this.#controller.signal
   }
@@ -180,7 +217,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     return this.#install(delivery)
   }
 
-  /** Detaches the transport and closes it. Does nothing for a transport that is not attached. */
+  /** Closes the transport and starts the grace period, as after a disconnect. Does nothing if it is not attached. */
   detach(transport: TransportStream): void {
     if (this.#delivery && this.#delivery.transport === transport) this.#leave(this.#delivery)
   }
@@ -207,7 +244,10 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     return true
   }
 
-  /** Aborts the signal, calls `onCancel` and installs a fresh signal. Session, transport and replies stay. */
+  /**
+   * Aborts `signal` with `reason`, calls `onCancel`, and replaces `signal`. The session, its transport and its replies
+   * are unaffected. Does nothing on a closed session.
+   */
   cancel(reason?: unknown): void {
     if (this.#isClosed || this.signal.aborted) return
     this.#call(() => this.#controller.abort(reason ?? abortReason('cancelled')))
@@ -215,12 +255,15 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     if (!this.#isClosed) this.#controller = new AbortController()
   }
 
-  /** Closes the session immediately, and its transport after flushing, with the optional `reason`. Idempotent. */
+  /**
+   * Closes the session immediately and aborts `signal`. Events and replies not yet passed to the transport are
+   * discarded. The transport flushes and closes with `reason`, and the bus stays open. Idempotent.
+   */
   close(reason?: string): void {
     this.#end(reason)
   }
 
-  /** `close()`. */
+  /** Calls `close()` at the end of a `using` block. */
   [dispose](): void {
     this.#end()
   }

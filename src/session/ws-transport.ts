@@ -2,12 +2,17 @@ import { type TransportStream, transportClosedError } from '../stream/transport.
 import { check, wrongType } from '../util/check.ts'
 import { after } from '../util/timer.ts'
 
-/** The platform's `WebSocket`, or the socket of the `ws` package. */
+/** What this package needs of a WebSocket. A standard `WebSocket` and a socket of the `ws` package both qualify. */
 export interface WebSocketLike {
+  /** 0 while connecting, 1 when open, 2 while closing, 3 when closed. */
   readonly readyState: number
+  /** Bytes queued for sending. Above 64 KiB, backpressure applies, unless the socket calls `onSent`. */
   readonly bufferedAmount?: number
+  /** Sends a text frame. A socket with an `on` method is treated as one of `ws`, and must call `onSent`. */
   send(data: string, onSent?: (error?: Error | null) => void): void
+  /** Starts the closing handshake. A `close` event must follow. */
   close(code?: number, reason?: string): void
+  /** Registers a listener for the rest of the socket's life. */
   addEventListener(type: 'open' | 'close' | 'error', listener: () => void): void
 }
 
@@ -27,11 +32,23 @@ const MAX_REASON_BYTES = 123
 
 /**
  * Wraps a WebSocket as a session transport. Each message is a JSON text frame without its ID, so the client has a
- * cursor only if the messages include one.
+ * cursor only if the messages include one: add it in the session's `translate`.
  *
- * `send` resolves when the message is written (`ws`) or the send buffer is low (native WebSocket). It rejects with
- * `code: 'transport_closed'` if the socket is closing or closed. A close reason is sent with code 4000. Throws a
- * `TypeError` if `socket` is not a WebSocket.
+ * `send` resolves when the message is written (`ws`) or the send buffer is low (standard WebSocket). It rejects with
+ * `code: 'transport_closed'` if the socket is closing or closed. A close reason is sent with code 4000, truncated to
+ * 123 bytes; without one, the code is 1000. Throws a `TypeError` if `socket` is not a WebSocket.
+ *
+ * @example
+ * ```ts
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ * import { type ResumableSession, wsTransport } from 'resumable-bus/session'
+ * import type { WebSocket } from 'ws'
+ *
+ * function resume(session: ResumableSession, socket: WebSocket, url: URL): void {
+ *   const cursor = parseCursor(url.searchParams.get('cursor'))
+ *   session.attach(wsTransport(socket), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ * }
+ * ```
  */
 export function wsTransport(socket: WebSocketLike): TransportStream {
   for (const name of ['send', 'close', 'addEventListener'] as const) {

@@ -14,23 +14,27 @@
 import { after, now } from '../util/timer.ts'
 import { limitDuration } from './max-duration.ts'
 
-/** Why a stream ended. */
+/**
+ * Why a stream ended, as passed to `onClose`.
+ *
+ * - `'disconnected'`: the client left, or continues with another request, as after a poll or `maxDurationMs`.
+ * - `'aborted'`: the `signal` option aborted.
+ * - `'evicted'`: the client fell so far behind that its next event was no longer retained, or its replay held too many
+ *   old events in memory.
+ * - `'stalled'`: the client read nothing for `stallTimeoutMs`.
+ * - `'ended'`: the bus ended, and every event was written.
+ * - `'closed'`: the bus was closed.
+ * - `'limit'`: the bus had reached `maxSubscribers`.
+ * - `'error'`: the request was invalid, or the snapshot, the bus's backend or the response failed.
+ */
 export type EndReason =
-  /** The client has gone, or continues with another request, as after a poll or `maxDurationMs`. */
   | 'disconnected'
-  /** The option `signal` aborted. */
   | 'aborted'
-  /** The next event had left the ring, or the client held an old ring for too long. */
   | 'evicted'
-  /** The client took nothing for `stallTimeoutMs`. */
   | 'stalled'
-  /** The bus or the transport has ended, and the client was sent everything. */
   | 'ended'
-  /** The bus was closed. */
   | 'closed'
-  /** The bus had no place for another subscriber. */
   | 'limit'
-  /** The request was refused, or the bus or the response failed. */
   | 'error'
 
 /** Takes the chunks: a response, or the body of one. */

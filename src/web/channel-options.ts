@@ -24,31 +24,42 @@ export interface ChannelSource<Events = AnyEvents>
     | 'onOpen'
     | 'onClose'
   > {
-  /** May be a promise, as a `BusRegistry` returns for Redis. */
+  /**
+   * The bus whose events the channel carries. May be a promise, as a `BusRegistry` returns for Redis. If that rejects,
+   * or is pending 10 seconds after the resolver was called, the channel fails: see `onError`.
+   */
   bus: BusLike | PromiseLike<BusLike>
 }
 
 /**
- * Decides what a client gets for a name, which is untrusted text of 1 to 1,024 characters. Called for every channel on every
- * connection. Undefined, null or false refuses the channel.
+ * Decides what a client gets for a channel name, which is untrusted text of 1 to 1,024 characters. Authorize the client
+ * here: it is called for every channel on every connection.
+ *
+ * Undefined, null or false refuses the channel, and the client gets `channel_refused`. After an exception, the client
+ * retries the channel: see `onError`.
  */
 export type ChannelResolver = (name: string) => Resolution | PromiseLike<Resolution>
 
 // biome-ignore lint/suspicious/noExplicitAny: each channel may have events of another type.
 type Resolution = ChannelSource<any> | undefined | null | false
 
+/**
+ * Options for `serveChannels` and `channelsResponse`, which apply to the whole connection. The resolver returns the
+ * options of each channel, so `filter`, `snapshot` and `format` throw a `TypeError` here.
+ */
 export interface ServeChannelsOptions
   extends Pick<
     SseStreamOptions,
     'headers' | 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'maxDurationMs' | 'closeTimeoutMs'
   > {
-  /** Maximum channels per connection. Default: 1,000. A request for more gets a 400. */
+  /** Maximum channels per connection. A request for more gets a 400 with the code `too_many_channels`. Default: 1000. */
   maxChannels?: number | undefined
-  /** Ends the response. The client reconnects, and every channel is resolved again. */
+  /** Aborting ends the response. The client reconnects, and every channel is resolved again. */
   signal?: AbortSignal | undefined
   /**
-   * Called if the resolver throws, rejects, takes more than 10 seconds or returns something invalid. The client retries that
-   * channel, and never sees the error. Exceptions are ignored.
+   * Called if the resolver throws, rejects or returns something invalid, and with `code: 'resolver_timeout'` if it
+   * takes more than 10 seconds or the channel delays a poll. The client retries that channel, and never sees the error.
+   * Exceptions are ignored.
    */
   onError?: ((error: unknown, name: string) => void) | undefined
 }

@@ -23,15 +23,24 @@ export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } fr
 export type { SseTransportOptions } from './transport.ts'
 
 /**
- * Returns an SSE response that streams the bus (HTML Standard § 9.2): `retry:`, a cursor block if the client sent no
- * cursor, missed events, then live events.
+ * Returns an SSE response that streams the bus: `retry:`, a cursor block if the client sent no cursor, missed events,
+ * then live events.
  *
  * Subscribes synchronously, so the next published event is included. The status is 200, or 204 if the bus has ended and
- * the client is up to date, which stops an `EventSource`. See the options for 400 and 503. An invalid option throws a
- * `TypeError` or `RangeError` and leaves no subscription. Nothing is thrown later.
+ * the client is up to date, which stops an `EventSource`. OPTIONS also gets a 204. An invalid argument throws a
+ * `TypeError` or `RangeError` and leaves no subscription.
  *
  * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
  * client that reads nothing for `stallTimeoutMs` is disconnected.
+ *
+ * @example
+ * ```ts
+ * import { sseResponse } from 'resumable-bus/web'
+ *
+ * export function GET(request: Request): Response {
+ *   return sseResponse(bus, request, { filter: (event) => event.type === 'progress' })
+ * }
+ * ```
  */
 export function sseResponse<Events = AnyEvents>(
   bus: BusLike,
@@ -43,10 +52,25 @@ export function sseResponse<Events = AnyEvents>(
 }
 
 /**
- * Resolves with a response that carries every channel that `connectChannels` asks for. Route both GET and POST to it. See
- * `serveChannels` in `./node` for the contract.
+ * Resolves with one SSE response that streams any number of buses, for `connectChannels`. Route both GET and POST to
+ * it: a long list of channels is sent as a text body.
  *
- * Rejects only for an invalid argument, with a `TypeError` or `RangeError`.
+ * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like an
+ * `sseResponse` stream and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the
+ * others. The server stores nothing between requests.
+ *
+ * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Rejects
+ * only for an invalid argument, with a `TypeError` or `RangeError`.
+ *
+ * @example
+ * ```ts
+ * import { channelsResponse } from 'resumable-bus/web'
+ *
+ * export function GET(request: Request): Promise<Response> {
+ *   return channelsResponse((name) => (name === 'jobs' ? { bus } : undefined), request)
+ * }
+ * export const POST = GET
+ * ```
  */
 export async function channelsResponse(
   resolve: ChannelResolver,
@@ -59,9 +83,25 @@ export async function channelsResponse(
 }
 
 /**
- * Creates an SSE transport for a session. It does not read `Last-Event-ID`: parse that with `parseCursor` and pass it
- * to `session.attach`. HEAD and OPTIONS requests get no body and a closed transport. Throws a `TypeError` or
- * `RangeError` for an invalid option.
+ * Creates an SSE transport for a session, and the response to return for it. It does not read `Last-Event-ID`: parse
+ * that with `parseCursor` and pass it to `session.attach`.
+ *
+ * HEAD and OPTIONS requests get no body and a closed transport. Throws a `TypeError` or `RangeError` for an invalid
+ * argument.
+ *
+ * @example
+ * ```ts
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ * import type { ResumableSession } from 'resumable-bus/session'
+ * import { sseTransport } from 'resumable-bus/web'
+ *
+ * function stream(session: ResumableSession, request: Request): Response {
+ *   const cursor = parseCursor(request.headers.get('last-event-id'))
+ *   const { transport, response } = sseTransport(request, { epoch: bus.epoch })
+ *   session.attach(transport, { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ *   return response
+ * }
+ * ```
  */
 export function sseTransport(
   request: Request,

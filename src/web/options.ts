@@ -15,30 +15,44 @@ export type ResponseHeaders =
   | Readonly<Record<string, string | number | readonly string[] | undefined>>
   | Headers
 
+/** The argument of `onOpen`: where the client asked the stream to start. */
 export interface StreamOpened {
-  /** The cursor that the client sent, if valid. */
+  /** The cursor that the client sent. Undefined if it sent none, or an invalid one. */
   readonly cursor: Cursor | undefined
-  /** Whether the stream resumed from the client's cursor. */
+  /** Whether the client sent a valid cursor. Also true if the events after it are lost, and a resync follows. */
   readonly resumed: boolean
 }
 
+/** The argument of `onClose`: why the stream ended, and what was written. The client may have received less. */
 export interface StreamClosed {
+  /** What ended the stream first. */
   readonly reason: EndReason
-  /** Events and control frames written. */
+  /** The number of events and control frames written, without heartbeats and ephemeral events. */
   readonly frames: number
   /** Bytes of the body written, heartbeats included. */
   readonly bytes: number
-  /** The last ID written, in an event or a cursor block. */
+  /** The last ID written, in an event, a snapshot or a cursor block. Undefined if there was none. */
   readonly lastId: number | undefined
 }
 
 /**
  * Options for `sseResponse` and `serveSse`. Includes the `subscribe` options except the cursor, which the client sends,
- * and `onEvicted`, because a full queue does not evict a client that keeps reading.
+ * and `onEvicted`, because a full queue does not evict a client that continues to read.
+ *
+ * Callbacks run in the async context of the call that received these options.
  */
 export interface SseStreamOptions<Events = AnyEvents>
   extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted' | 'onEphemeral'> {
-  /** Ends this stream. An abort reason `{ code, error }` of two strings is written as `stream_error`. */
+  /**
+   * Where a client without a cursor starts: at the oldest retained event, or with the last n. Events that are no longer
+   * retained are not reported, so use `snapshot` for state. Cannot be combined with `snapshot`. Default: live events
+   * only.
+   */
+  from?: SubscribeOptions['from']
+  /**
+   * Aborting ends this stream, and discards its queued events. An abort reason `{ code, error }` of two strings is sent
+   * as `stream_error`. Clients reconnect unless that code is `'gone'`.
+   */
   signal?: AbortSignal | undefined
   /**
    * The state to send: a projection, or a sync or async function that returns `{ data, lastEventId, epoch? }`. The
@@ -52,65 +66,107 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   snapshot?: SnapshotOption | undefined
   /**
-   * Names what `snapshot` and `filter` depend on, such as the user's team or role; any string. If it differs from the view of the
-   * client's last connection, the client gets `state_resync_required` and a fresh snapshot. Only a hash of it is sent, in place of
-   * the epoch in the IDs. `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
+   * Names what `snapshot` and `filter` depend on, such as the user's team or role. If it differs from the view of the
+   * client's last connection, the client gets `state_resync_required` and a fresh snapshot. Only a hash of it is sent,
+   * in place of the epoch in the IDs.
+   *
+   * Throws a `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
    */
   view?: string | undefined
   /**
-   * `'epoch'` (default) writes `id: <epoch>:<id>`, so that a bus restart is detected. `'id'` writes the numeric ID
-   * alone. `false` writes no IDs or cursor blocks, so a reconnecting client receives only new events.
+   * The form of event IDs. Default: `'epoch'`.
+   *
+   * - `'epoch'` writes `id: <epoch>:<id>`, so that a bus restart is detected. Parse it with `parseCursor`.
+   * - `'id'` writes the number alone. After a restart, a client may skip events without notice.
+   * - `false` writes no IDs or cursor blocks, so a client loses the events published while it reconnects.
    */
   cursor?: 'epoch' | 'id' | false | undefined
   /**
-   * `false` omits the cursor blocks (`event: cursor` with empty data), for clients that parse the data of every block.
-   * The IDs stay. A client that has had no event yet then reconnects without a cursor. Default true.
+   * Whether to send `event: cursor` blocks with empty data, which move the client's cursor when no event does. Disable
+   * them for clients that parse every `data:` line as JSON. Those can then resume only after their first event, and
+   * cannot poll. Default: true.
    */
   cursorBlocks?: boolean | undefined
-  /** `'envelope'` (default): the whole frame as JSON; `'payload'`: its `data` alone. */
+  /**
+   * What the `data:` line contains: the whole frame as JSON, or with `'payload'` only the frame's `data`. `connectBus`
+   * requires envelopes. Default: `'envelope'`.
+   */
   data?: 'envelope' | 'payload' | undefined
-  /** Whether events have an `event:` line; default true for `'envelope'`, false for `'payload'`. */
+  /**
+   * Whether events have an `event:` line with their type. The types `error` and `open` never do, because they would
+   * reach an `EventSource`'s connection handlers. Default: true for envelopes, false for payloads.
+   */
   event?: boolean | undefined
   /**
-   * Heartbeat interval on an idle stream. Default: 8000 ms; 0 disables heartbeats. An opening comment announces the
-   * interval, which this package's clients use to detect dead connections.
+   * Milliseconds of idle time before a heartbeat. 0 disables heartbeats. An opening comment announces the interval,
+   * which this package's clients use to detect dead connections. Default: 8000.
    */
   heartbeatMs?: number | undefined
-  /** Sends heartbeats as events with this name, `{}` as data and no ID. Default: SSE comments. */
+  /**
+   * Sends heartbeats as events with this name, `{}` as data and no ID, so that an `EventSource` can observe them.
+   * Default: SSE comments.
+   */
   heartbeatEvent?: string | undefined
-  /** The `retry:` value in milliseconds, or `[min, max]` for a random one. Default: 3000; 0 omits the line. */
+  /**
+   * The reconnection delay sent as `retry:`, in milliseconds. With `[min, max]`, each response gets a random one. 0
+   * omits the line, so the client uses its own delay. Default: 3000.
+   */
   retryMs?: number | readonly [number, number] | undefined
   /**
-   * Disconnects a client that reads nothing for this long while data is pending. Default: 30,000 ms; 0 disables the
-   * timeout.
+   * Disconnects a client that reads nothing for this many milliseconds while data is pending. 0 means never, unlike in
+   * `closeTimeoutMs`. Default: 30,000.
    */
   stallTimeoutMs?: number | undefined
   /**
-   * Ends each response within this time, at a random point from 75% to 90% of it. This package's clients continue with a new
-   * request, unnoticed by their readers, and others reconnect as usual. A client that does not read is disconnected at the limit.
-   * 0 disables the limit. Default: none, or twice `stallTimeoutMs` on a host that may not report disconnects, such as h3 1.
+   * Ends each response within this many milliseconds, at a random point from 75% to 90% of them. This package's clients
+   * continue with a new request, unnoticed by their readers, and others reconnect as usual. A client that does not read
+   * is disconnected at the limit. 0 disables the limit. Default: none, or twice `stallTimeoutMs` on a host that may not
+   * report disconnects, such as h3 1.
    */
   maxDurationMs?: number | undefined
-  /** How long a client may take to read the rest when the bus closes; default 500 ms, 0 = destroyed immediately. */
+  /**
+   * Milliseconds that a client has to read the remaining events after the bus closes. It is then disconnected without
+   * them. 0 means immediately, unlike in `stallTimeoutMs`, and `Infinity` never. Default: 500.
+   */
   closeTimeoutMs?: number | undefined
-  /** Additional response headers. Connection-specific headers throw a `TypeError`. */
+  /**
+   * Additional response headers. They replace the defaults for `Content-Type`, `Cache-Control` and `X-Accel-Buffering`.
+   * `Connection`, `Keep-Alive`, `Transfer-Encoding`, `Content-Encoding` and `Content-Length` throw a `TypeError`.
+   */
   headers?: ResponseHeaders | undefined
-  /** Formats a frame as an SSE block, or returns undefined to skip it. Called for each frame of each stream. */
+  /**
+   * Returns a frame's complete SSE block, including its `id:` line and the final blank line, or undefined to skip it.
+   * Called for each frame of each stream, whereas the built-in formats encode an event once for all. Disables ephemeral
+   * events.
+   *
+   * An exception is reported as `callback_error`. For an event, the client gets `state_resync_required` instead.
+   */
   format?: ((frame: Frame<Events>) => string | undefined) | undefined
-  /** The query parameter that may hold the cursor if the header is missing; default `lastEventId`. */
+  /** The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. */
   lastEventIdParam?: string | undefined
-  /** A query parameter that may set `maxQueued`, from 16 to 2048; default none. Other values get a 400. */
+  /**
+   * A query parameter that lets the client set `maxQueued`, from 16 to 2048. Other values get a 400. Default: none.
+   *
+   * @deprecated Set `maxQueued` on the server. A client whose queue is full catches up from the ring buffer, so it has
+   * no need to choose the size.
+   */
   maxQueuedParam?: string | undefined
-  /** At the subscriber limit: `'frame'` (default) is a stream with one `stream_error`; `'status'` is 503. */
+  /**
+   * The response when the bus has reached `maxSubscribers`. Not a callback. Both ask the client to retry after about 15
+   * seconds. Default: `'frame'`.
+   *
+   * - `'frame'`: a 200 with one `stream_error`, whose code is `subscriber_limit_exceeded`.
+   * - `'status'`: a 503 with `Retry-After`. A native `EventSource` does not reconnect after it.
+   */
   onLimit?: 'frame' | 'status' | undefined
   /**
-   * Called after the headers and the stream preamble are written, and before a `snapshot` function. Exceptions are reported
-   * as `callback_error`.
+   * Called after the headers and the stream preamble are written, and before a `snapshot` function. Exceptions and
+   * rejections are reported as `callback_error`.
    */
   onOpen?: ((opened: StreamOpened) => void) | undefined
   /**
-   * Called once per response, when the stream ends, also if it never opened. Each poll is a response. Exceptions are reported
-   * as `callback_error`.
+   * Called once per response when the stream ends, also if it never opened, but not for HEAD and OPTIONS. Each poll is
+   * a response. Exceptions and rejections are reported as `callback_error`.
    */
   onClose?: ((closed: StreamClosed) => void) | undefined
 }

@@ -10,13 +10,20 @@ import type { OptionRules } from '../util/read-options.ts'
 import type { Bytes } from './encoder.ts'
 import { checkServerOptions, commentBlock, HEARTBEAT, type SseStreamOptions } from './options.ts'
 
+/** Options for `sseTransport`. With `maxDurationMs`, the session's `graceMs` must allow for a reconnect. */
 export interface SseTransportOptions
   extends Pick<SseStreamOptions, 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'maxDurationMs' | 'headers'> {
-  /** Written into each ID, `<epoch>:<id>`; default the bare ID. */
+  /**
+   * The epoch of the session's bus, written into each ID as `<epoch>:<id>`. Without it, a session that is recreated
+   * after a restart accepts stale cursors and silently skips messages. Default: numeric IDs.
+   */
   epoch?: string | undefined
-  /** `false` writes no IDs, and the transport has no `cursor`. */
+  /** `false` writes no IDs or cursor blocks, so the client reconnects without a cursor. Default: IDs are written. */
   cursor?: false | undefined
-  /** `false`: the transport has no `cursor`, so that a session writes no cursor blocks. */
+  /**
+   * Whether to send `event: cursor` blocks with empty data. Disable them for clients that parse every `data:` line as
+   * JSON. Only a later event then acknowledges a reply. Default: true.
+   */
   cursorBlocks?: boolean | undefined
 }
 
