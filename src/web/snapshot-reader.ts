@@ -195,7 +195,8 @@ export class SnapshotReader {
 
   /** Hands out the snapshot if `first` shows that no event is missing after it. */
   #join(snapshot: SerialisedSnapshot, first: Frame | undefined): Frame | undefined {
-    if (!first && !this.#events?.hasEnded) return undefined
+    // A failed replay says nothing about the snapshot's age, and ends the stream with its own error.
+    if (!first && (!this.#events?.hasEnded || this.error)) return undefined
     // A bus that is closed replays nothing.
     if (first ? first.type === 'state_resync_required' : !this.#isLatest(snapshot)) {
       this.#pause()
