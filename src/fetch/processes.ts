@@ -22,6 +22,7 @@ export class Processes {
   readonly #lastSeen = new Map<string, number>()
   #ownSigns = 0
   #bus: BusLike | undefined
+  #signs: SubscriptionReader | undefined
   #isBeating = false
 
   constructor(processId: string, open: () => BusLike | Promise<BusLike>) {
@@ -48,11 +49,11 @@ export class Processes {
     if (this.#runs.size === 0) {
       this.#isBeating = false
       this.#lastSeen.clear()
-      void this.#bus?.close({ drain: false })
-      this.#bus = undefined
+      this.#closeBus()
       return
     }
     try {
+      if (this.#signs?.hasEnded) this.#closeBus()
       this.#bus ??= this.#listen(await this.#open())
       await this.#bus.publish({ type: 'alive', data: this.#processId })
     } catch {
@@ -69,11 +70,16 @@ export class Processes {
       for (let sign = signs.next(); sign; sign = signs.next()) {
         if (sign.type === 'alive') this.#hear(sign.data as string)
       }
-      // The bus has ended. The next sign opens a new one.
-      if (signs.hasEnded && this.#bus === bus) this.#bus = undefined
     }
+    this.#signs = signs
     read()
     return bus
+  }
+
+  #closeBus(): void {
+    const bus = this.#bus
+    this.#bus = this.#signs = undefined
+    void bus?.close({ drain: false })
   }
 
   #hear(processId: string): void {

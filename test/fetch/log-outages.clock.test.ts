@@ -79,6 +79,75 @@ test.each([
   expect(await outcome(route(keyed({ range: 'bytes=1-' })))).toBe('503 unavailable')
 })
 
+test('drain settles a second later if the log does not respond, and tells the reader', async () => {
+  const log = backend(600_000)
+  const { calls, handler } = scripted()
+  const route = resumable(handler, { open: log.open })
+  const reader = textReader(await route(keyed()))
+  calls[0]?.write('half')
+  expect(await reader.next()).toBe('half')
+  log.isDown = true
+  const drained = route.drain(0)
+  await vi.advanceTimersByTimeAsync(1000)
+  await drained
+  expect(calls[0]?.request.signal.aborted).toBe(true)
+  await expect(reader.next()).rejects.toThrow('writer_lost')
+})
+
+/** One process runs a handler, and another has a reader of it. The first dies when `kill` is called. */
+async function twoProcesses(wrap: (id: string, bus: BusLike) => BusLike = (_, bus) => bus) {
+  const { open } = backend()
+  const { handler } = scripted()
+  let isDead = false
+  async function openMortal(id: string) {
+    const bus = await open(id)
+    return { ...bus, publish: (input) => (isDead ? new Promise(() => {}) : bus.publish(input)) } as BusLike
+  }
+  await resumable(handler, { open: openMortal })(keyed())
+  const response = await resumable(handler, { open: async (id) => wrap(id, await open(id)) })(keyed())
+  const onFailure = vi.fn()
+  response.text().catch(({ code }) => onFailure(code))
+  function kill() {
+    isDead = true
+  }
+  return { onFailure, kill }
+}
+
+test('a reader learns within ten seconds that the process of the handler has died', async () => {
+  const { onFailure, kill } = await twoProcesses()
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(onFailure).not.toHaveBeenCalled()
+  kill()
+  await vi.advanceTimersByTimeAsync(10_000)
+  expect(onFailure).toHaveBeenCalledWith('writer_lost')
+})
+
+test.each(['immediately', 'later'])(
+  'a process whose subscription to heartbeats fails %s closes that bus, and listens on a new one',
+  async (when) => {
+    const close = vi.fn()
+    let hasFailed = false
+    const { onFailure, kill } = await twoProcesses((id, bus) => {
+      if (id !== 'processes' || hasFailed) return bus
+      hasFailed = true
+      const subscribe: BusLike['subscribe'] = (options) =>
+        Object.assign(bus.subscribe(options), {
+          receive(_: unknown, reject: (error: unknown) => void) {
+            if (when === 'later') setTimeout(reject, 100, new Error('denied'))
+            else reject(new Error('denied'))
+          },
+        })
+      return { ...bus, subscribe, close }
+    })
+    await vi.advanceTimersByTimeAsync(60_000)
+    expect(close).toHaveBeenCalledOnce()
+    expect(onFailure).not.toHaveBeenCalled()
+    kill()
+    await vi.advanceTimersByTimeAsync(10_000)
+    expect(onFailure).toHaveBeenCalledWith('writer_lost')
+  },
+)
+
 test('failOpen does not call a handler again that has thrown', async () => {
   const handler = vi.fn(() => Promise.reject(new Error('failed')))
   await expect(resumable(handler, { open: backend().open, failOpen: true })(keyed())).rejects.toThrow(

@@ -1,8 +1,8 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { resumable } from '../../src/fetch/index.ts'
 import { createLogBus } from '../../src/log/index.ts'
 import { scripted } from '../support/fetch-answers.ts'
-import { command, keyed, MARK } from '../support/fetch-requests.ts'
+import { command, keyed, MARK, outcome } from '../support/fetch-requests.ts'
 import { MemoryServer } from '../support/memory-log.ts'
 import { until } from '../support/until.ts'
 
@@ -42,4 +42,19 @@ test('a run stores its bytes again after the backend has lost them', async () =>
 
 test('a run that ends before it notices the loss is not served as complete', async () => {
   expect(await resumeAfterLoss(false)).toBe('Delete the files\0')
+})
+
+test('a process that cannot replay the log of a run does not call the handler again', async () => {
+  const [server, processes] = [new MemoryServer(), new MemoryServer()]
+  const handler = vi.fn(() => new Response('text'))
+  const route = (replaced = {}) =>
+    resumable(handler, {
+      open: (id) => createLogBus(id === 'processes' ? processes.log() : { ...server.log(), ...replaced }),
+    })
+  const read = () => Promise.reject(Object.assign(new Error('denied'), { code: 'denied' }))
+  const [writer, reader] = [route(), route({ read })]
+  expect(await outcome(writer(keyed()))).toBe('200 text')
+  expect(await outcome(reader(keyed()))).toBe('410 writer_lost')
+  expect(handler).toHaveBeenCalledOnce()
+  await Promise.all([writer.drain(), reader.drain()])
 })

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { resumable, resumingFetch } from '../../src/fetch/index.ts'
-import { EventBus, type PublishInput } from '../../src/index.ts'
 import { createSqliteBus } from '../../src/sqlite/index.ts'
 import { codeOf, scripted, textReader } from '../support/fetch-answers.ts'
 import { fetchWire } from '../support/fetch-wire.ts'
@@ -15,10 +14,10 @@ const POST = { method: 'POST', body: 'question' }
 describe('drain', () => {
   test('settles at once where nothing is under way', async () => {
     const wrapped = resumable(() => new Response('done'))
-    await wrapped.drain()
+    await wrapped.drain(Infinity)
     const { fetch } = fetchWire(wrapped)
     expect(await (await resumingFetch({ fetch })(URL, POST)).text()).toBe('done')
-    await wrapped.drain()
+    await wrapped.drain(Infinity)
   })
 
   test('waits until an answer is written and read', async () => {
@@ -47,33 +46,6 @@ describe('drain', () => {
     await wrapped.drain(0)
     expect(calls[0]?.request.signal.aborted).toBe(true)
     expect(await codeOf(reader.next())).toBe('writer_lost')
-  })
-
-  test('settles though the shared log is away, and tells the reader', async () => {
-    const { calls, handler } = scripted()
-    let isAway = false
-    const open = () => {
-      const bus = new EventBus()
-      const publish = async (event: PublishInput) =>
-        isAway ? new Promise<never>(() => {}) : bus.publish(event)
-      return new Proxy(bus, {
-        get: (_, name) => {
-          if (name === 'publish') return publish
-          const value = Reflect.get(bus, name, bus)
-          return typeof value === 'function' ? value.bind(bus) : value
-        },
-      })
-    }
-    const wrapped = resumable(handler, { open })
-    const reader = textReader(
-      await wrapped(new Request(URL, { ...POST, headers: { 'idempotency-key': 'k' } })),
-    )
-    calls[0]?.write('half')
-    expect(await reader.next()).toBe('half')
-    isAway = true
-    await wrapped.drain(0)
-    expect(calls[0]?.request.signal.aborted).toBe(true)
-    await expect(reader.next()).rejects.toThrow('writer_lost')
   })
 
   test('refuses a time that is none', async () => {
