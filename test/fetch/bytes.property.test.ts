@@ -50,6 +50,6 @@ test('a body arrives byte for byte through any cuts, and the handler runs once',
       expect(Buffer.from(body)).toEqual(Buffer.concat(written))
       expect(runs).toBe(2)
     }),
-    { numRuns: 150, interruptAfterTimeLimit: 20_000 },
+    { numRuns: 150 },
   )
 }, 60_000)

@@ -52,7 +52,7 @@ async function ask(
   })
   const result = client('http://host/', { method: 'POST', body: body as BodyInit })
     .then(async (response) => `${response.status} ${await response.text()}`)
-    .catch((error) => (error.code ? `${error.status} ${error.code}` : error.message))
+    .catch((error) => (error.status ? `${error.status} ${error.code}` : `${error.code}: ${error.message}`))
   await vi.advanceTimersByTimeAsync(600_000)
   expect(vi.getTimerCount()).toBe(0)
   return { result: await result, starts: verbs.filter((verb) => verb === 'start').length }
@@ -91,7 +91,7 @@ test.each<[string, Step[], string, number]>([
 
 test('a server that stays silent is given up', async () => {
   expect(await ask([silence], { ping: silence })).toEqual({
-    result: 'no response within connectTimeoutMs',
+    result: 'connection_timeout: no response within connectTimeoutMs',
     starts: 1,
   })
 })

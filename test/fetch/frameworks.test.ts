@@ -11,29 +11,19 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../src/fetch/index.ts'
 import { toNodeHandler } from '../../src/node/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
+import { scripted, textReader } from '../support/fetch-answers.ts'
 import { wordsOf } from '../support/fetch-server.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
-const WORDS = wordsOf(300)
+const WORDS = wordsOf(50)
+const TEXT = WORDS.join('')
+const CUTS = 5
 
-/** An answer that takes a moment, and says what it was asked. */
-function slowAnswer() {
-  const calls: string[] = []
-  const handler = async (request: Request) => {
-    calls.push(await request.text())
-    const words = WORDS[Symbol.iterator]()
-    const body = new ReadableStream<Uint8Array>({
-      async pull(controller) {
-        await new Promise((resolve) => setTimeout(resolve, 1))
-        const { done, value } = words.next()
-        if (done) controller.close()
-        else controller.enqueue(new TextEncoder().encode(value))
-      },
-    })
-    return new Response(body, { headers: { 'content-type': 'text/event-stream' } })
-  }
-  return { calls, answer: resumable(handler) }
+/** A route whose response the test writes. */
+function scriptedRoute() {
+  const { calls, handler } = scripted({ headers: { 'content-type': 'text/event-stream' } })
+  return { calls, answer: vi.fn(resumable(handler)) }
 }
 
 async function listen(server: Server): Promise<number> {
@@ -46,46 +36,49 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port
 }
 
-/** Asks through a path whose connections are all cut every 60 ms. */
-async function askThroughCuts(port: number, send?: typeof fetch): Promise<{ text: string; cuts: number }> {
+/** Disconnects the client after each part of the response. A part that middleware held back would never arrive. */
+async function expectResumes(
+  { calls, answer }: ReturnType<typeof scriptedRoute>,
+  port: number,
+  send?: typeof fetch,
+): Promise<void> {
   const proxy = await chaosProxy(port)
-  const response = await resumingFetch({ fetch: send })(proxy.url, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: '{"question":1}',
-  })
-  let cuts = 0
-  const timer = setInterval(() => {
-    proxy.cut()
-    cuts++
-  }, 60)
-  const text = await response.text().finally(() => clearInterval(timer))
-  return { text, cuts }
+  const reader = textReader(
+    await resumingFetch({ fetch: send })(proxy.url, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: '{"question":1}',
+    }),
+  )
+  let text = ''
+  for (let part = 1; part <= CUTS + 1; part++) {
+    if (part > 1) proxy.cut()
+    for (const word of WORDS) calls[0]?.write(word)
+    while (text.length < part * TEXT.length) text += await reader.next()
+  }
+  calls[0]?.end()
+  expect([text, await reader.next()]).toEqual([TEXT.repeat(CUTS + 1), undefined])
+  expect(answer.mock.calls.length).toBeGreaterThan(CUTS)
+  expect(await Promise.all(calls.map(({ request }) => request.text()))).toEqual(['{"question":1}'])
 }
 
 test('Hono, with its compression', async () => {
-  const { calls, answer } = slowAnswer()
+  const route = scriptedRoute()
   const app = new Hono()
   app.use(compress())
-  app.post('/', (context) => answer(context.req.raw))
+  app.post('/', (context) => route.answer(context.req.raw))
   const server = serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' }) as Server
   await new Promise<void>((resolve) => (server.listening ? resolve() : server.once('listening', resolve)))
-  const { text, cuts } = await askThroughCuts(await listen(server))
-  expect(text).toBe(WORDS.join(''))
-  expect(cuts).toBeGreaterThan(1)
-  expect(calls).toEqual(['{"question":1}'])
+  await expectResumes(route, await listen(server))
 })
 
 test.each([true, false])('Express, with compression, and with express.json(): %s', async (parsesJson) => {
-  const { calls, answer } = slowAnswer()
+  const route = scriptedRoute()
   const app = express()
   app.use(compression({ threshold: 0 }))
   if (parsesJson) app.use(express.json())
-  app.post('/', toNodeHandler(answer))
-  const { text, cuts } = await askThroughCuts(await listen(createServer(app as RequestListener)))
-  expect(text).toBe(WORDS.join(''))
-  expect(cuts).toBeGreaterThan(1)
-  expect(calls).toEqual(['{"question":1}'])
+  app.post('/', toNodeHandler(route.answer))
+  await expectResumes(route, await listen(createServer(app as RequestListener)))
 })
 
 /** A `fetch` with a session of HTTP/2 for each request. */
@@ -113,13 +106,10 @@ const fetchOverHttp2 = async (input: string | URL | Request, init: RequestInit =
 }
 
 test('HTTP/2', async () => {
-  const { calls, answer } = slowAnswer()
-  const server = http2.createServer(toNodeHandler(answer))
+  const route = scriptedRoute()
+  const server = http2.createServer(toNodeHandler(route.answer))
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   onTestFinished(() => void server.close())
   const { port } = server.address() as AddressInfo
-  const { text, cuts } = await askThroughCuts(port, fetchOverHttp2 as typeof fetch)
-  expect(text).toBe(WORDS.join(''))
-  expect(cuts).toBeGreaterThan(1)
-  expect(calls).toEqual(['{"question":1}'])
+  await expectResumes(route, port, fetchOverHttp2 as typeof fetch)
 })

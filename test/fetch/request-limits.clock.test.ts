@@ -70,7 +70,11 @@ async function stalledReader(options: Parameters<typeof resumable>[1]) {
 test('a reader that never reads holds up another one for 15 seconds, and is told what it missed', async () => {
   const { route, stalled } = await stalledReader({ maxBytes: 10_000 })
   const other = (await route(keyed())).text()
-  await vi.advanceTimersByTimeAsync(15_000)
+  const onRead = vi.fn()
+  void other.then(onRead)
+  await vi.advanceTimersByTimeAsync(14_999)
+  expect(onRead).not.toHaveBeenCalled()
+  await vi.advanceTimersByTimeAsync(1)
   expect(await other).toHaveLength(50_000)
   await expect(stalled.next()).rejects.toMatchObject({ code: 'bytes_gone' })
 })

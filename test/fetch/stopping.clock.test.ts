@@ -47,8 +47,11 @@ describe('a stop that does not arrive', () => {
     const reader = textReader(await client(URL, POST))
     fates.push(...Array<RequestFate>(1000).fill({ loses: 'request' }))
     await reader.cancel()
-    await vi.advanceTimersByTimeAsync(120_000)
+    await vi.advanceTimersByTimeAsync(100_000)
+    const earlier = requests.length
+    await vi.advanceTimersByTimeAsync(20_000)
     const count = requests.length
+    expect(count).toBeGreaterThan(earlier)
     await vi.advanceTimersByTimeAsync(120_000)
     expect(requests).toHaveLength(count)
   })
@@ -163,17 +166,6 @@ describe('a run goes on', () => {
     expect([isStopped(calls[0]), requests.length]).toEqual([false, 1])
   })
 
-  test('with a signal that was aborted before the call, or before the body was read', async () => {
-    const { client, requests } = scene()
-    await expect(client(URL, { ...POST, signal: AbortSignal.abort() })).rejects.toThrow('aborted')
-    const abort = new AbortController()
-    const answer = client(new Request(URL, { ...POST, signal: abort.signal }))
-    abort.abort()
-    await expect(answer).rejects.toThrow('aborted')
-    await vi.advanceTimersByTimeAsync(1000)
-    expect(requests.length).toBeLessThan(2)
-  })
-
   test('where the same client reads it again in the same moment, and ends where it does not', async () => {
     const { calls, client } = scene({ nameOf: () => 'chat' })
     await client(URL, POST)
@@ -189,6 +181,17 @@ describe('a run goes on', () => {
     await vi.advanceTimersByTimeAsync(1000)
     await vi.waitFor(() => expect(isStopped(calls[0])).toBe(true))
   })
+})
+
+test('an abort before the call, or before its body was read, rejects and sends no stop', async () => {
+  const { client, requests } = scene()
+  await expect(client(URL, { ...POST, signal: AbortSignal.abort() })).rejects.toThrow('aborted')
+  const abort = new AbortController()
+  const answer = client(new Request(URL, { ...POST, signal: abort.signal }))
+  abort.abort()
+  await expect(answer).rejects.toThrow('aborted')
+  await vi.advanceTimersByTimeAsync(1000)
+  expect(requests.length).toBeLessThan(2)
 })
 
 test('a server that is not ours is sent no stop', async () => {

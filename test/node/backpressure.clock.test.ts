@@ -62,9 +62,14 @@ describe('a write that returns false', () => {
     const client = await server.open({ headers: { 'Last-Event-ID': '0' } })
     const { res } = await server.exchange()
     let most = 0
-    const watch = setInterval(() => {
+    let refusals = 0
+    const write = (res as ServerResponse).write.bind(res)
+    res.write = (chunk: Uint8Array) => {
+      const isReady = write(chunk)
       most = Math.max(most, res.writableLength)
-    }, 1)
+      if (!isReady) refusals++
+      return isReady
+    }
     client.stopReading()
     for (let n = 1; n <= 40; n++) {
       publishNotes(bus, 1, FRAME)
@@ -72,7 +77,7 @@ describe('a write that returns false', () => {
     }
     client.readOn()
     await until(() => client.transcript.ids.length === 40)
-    clearInterval(watch)
+    expect(refusals).toBeGreaterThan(0)
     expect(client.transcript.ids).toEqual(idsFrom(1, 40))
     expect(most).toBeLessThanOrEqual(1024 + WRITE_LIMIT + 1024)
   })

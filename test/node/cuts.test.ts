@@ -70,7 +70,7 @@ describe('a client that is cut 200 times, at any byte', () => {
     const server = await serveBus(bus)
     const seen: number[] = []
     let cursor = 'e1:0'
-    for (let cut = 0; cut < 50; cut++) {
+    for (let cut = 0; cut < 200; cut++) {
       const client = server.connect({ headers: { 'Last-Event-ID': cursor } })
       const { res } = await server.exchange(cut)
       for (let n = draw(20); n >= 0; n--) {

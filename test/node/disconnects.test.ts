@@ -19,6 +19,9 @@ import {
 } from '../support/http-surfaces.ts'
 import { settle, until, within } from '../support/until.ts'
 
+/** The first heartbeat, after 8 s, would reveal a disconnect that no event has reported. */
+const BEFORE_HEARTBEAT_MS = 7000
+
 function noted(options: SseOptions = {}) {
   const closes: CloseInfo[] = []
   return { closes, options: { ...options, onClose: (info: CloseInfo) => closes.push(info) } }
@@ -55,7 +58,7 @@ describe('the subscriber is freed at once, exactly once, when the client', () =>
     await leave(client, server)
     // The frame that is cut in the middle has to be there; all others need nothing to be published.
     if (_name.includes('frame')) publishNotes(bus, 1, 'x'.repeat(1000))
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
     await within((await server.exchange()).done, 'serveSse to settle')
     publishNotes(bus, 3)
     await settle()
@@ -70,7 +73,7 @@ describe('the subscriber is freed at once, exactly once, when the client', () =>
     const client = await server.open()
     await heard(client, (t) => t.cursors.length > 0)
     client.halfClose()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
     await until(() => client.closed)
     expect(closes.map(({ reason }) => reason)).toEqual(['disconnected'])
   })
@@ -82,7 +85,7 @@ describe('the subscriber is freed at once, exactly once, when the client', () =>
     const server = await serveBus(bus, options)
     const client = server.connect({ headers: { 'Last-Event-ID': '0' } }).cutAfter(500_000)
     await until(() => client.closed)
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
     await within((await server.exchange()).done, 'serveSse to settle')
     expect(closes.map(({ reason }) => reason)).toEqual(['disconnected'])
   })
@@ -96,7 +99,7 @@ describe('the subscriber is freed at once, exactly once, when the client', () =>
     const { res } = await server.exchange()
     await jam(bus, res)
     client.reset()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
     expect(closes.map(({ reason }) => reason)).toEqual(['disconnected'])
   })
 
@@ -108,9 +111,9 @@ describe('the subscriber is freed at once, exactly once, when the client', () =>
     const two = await http2Open(server.port)
     await until(() => bus.subscriberCount === 2)
     one.leave()
-    await until(() => bus.subscriberCount === 1, 'one subscriber', 1000)
+    await until(() => bus.subscriberCount === 1, 'one subscriber', BEFORE_HEARTBEAT_MS)
     two.session.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
     await until(() => closes.length === 2)
     expect(closes.map(({ reason }) => reason)).toEqual(['disconnected', 'disconnected'])
   })
@@ -130,7 +133,7 @@ describe('a request whose body was read', () => {
     await hearMarker(bus, client)
     expect(bus.subscriberCount).toBe(1)
     client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
   })
 
   it('after the adapter started is not one either', async () => {
@@ -155,7 +158,7 @@ describe('a request whose body was read', () => {
     })
     await heard(client, (t) => t.cursors.length > 0)
     client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
   })
 })
 
@@ -182,7 +185,7 @@ describe('a request whose body nobody reads', () => {
     await until(() => client.transcript.text.length > 0)
     expect(bus.subscriberCount).toBe(1)
     client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
   })
 
   it('is still there for a handler that reads it right after the stream began', async () => {
@@ -199,13 +202,14 @@ describe('a request whose body nobody reads', () => {
 
   it('fails for a fetch handler that reads it later, instead of being cut', async () => {
     const bus = makeBus()
-    const failures: unknown[] = []
-    const server = await handle((request) => {
-      setTimeout(() => request.text().catch((error: unknown) => failures.push(error)), 50)
-      return sseResponse(bus, request)
+    let request: Request | undefined
+    const server = await handle((given) => {
+      request = given
+      return sseResponse(bus, given)
     })
     await server.open(LARGE)
-    await until(() => failures.length === 1)
+    await new Promise(setImmediate)
+    await expect(request?.text()).rejects.toMatchObject({ code: 'body_discarded' })
   })
 })
 
@@ -257,8 +261,9 @@ describe('a stream that is over', () => {
   it('lets the next request of the same connection come, where the protocol has streams', async () => {
     const bus = makeBus()
     const server = await serveBus(bus, {}, { http2: true })
+    let client: Awaited<ReturnType<typeof http2Open>> | undefined
     for (let n = 0; n < 3; n++) {
-      const client = await http2Open(server.port)
+      client = await http2Open(server.port, {}, client?.session)
       await until(() => bus.subscriberCount === 1)
       client.leave()
       await until(() => bus.subscriberCount === 0)

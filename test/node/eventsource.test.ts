@@ -4,7 +4,7 @@ import { serveSse } from '../../src/node/index.ts'
 import { serve } from '../support/http-server.ts'
 import { makeBus, publishNotes, type SseOptions, serveBus } from '../support/http-surfaces.ts'
 import { idsFrom } from '../support/http-transcript.ts'
-import { settle, until } from '../support/until.ts'
+import { until } from '../support/until.ts'
 
 const CONTROL = [
   'state_resync_required',
@@ -63,8 +63,7 @@ describe('npm `eventsource`', () => {
     publishNotes(bus, 7)
     const server = await serveBus(bus, FAST)
     const client = listen(server.url())
-    await until(() => client.of('cursor').length === 1 || bus.subscriberCount === 1)
-    await settle(5)
+    await until(() => client.of('cursor').length === 1)
     server.exchanges[0]?.res.destroy()
     publishNotes(bus, 3)
     await until(() => client.ids().length === 3)

@@ -8,7 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 const SOURCE = join(import.meta.dirname, '../../src')
 
 /** Runs a script that imports from the sources in a process of its own. */
-async function run(script: string): Promise<{ code: number | null; output: string; ms: number }> {
+async function run(script: string): Promise<{ code: number | null; output: string }> {
   const folder = await mkdtemp(join(tmpdir(), 'exit-'))
   onTestFinished(() => rm(folder, { recursive: true, force: true }))
   const entry = join(folder, 'entry.mjs')
@@ -24,22 +24,19 @@ async function run(script: string): Promise<{ code: number | null; output: strin
   })
   const child = spawn(process.execPath, [outfile], { stdio: ['ignore', 'pipe', 'pipe'] })
   let output = ''
-  let start = performance.now()
   const note = (chunk: Buffer) => {
-    if (output === '') start = performance.now()
     output += chunk.toString()
   }
   child.stdout.on('data', note)
   child.stderr.on('data', note)
-  const overdue = setTimeout(() => child.kill(), 8000)
-  const code = await new Promise<number | null>((resolve) => child.on('exit', resolve))
-  clearTimeout(overdue)
-  return { code, output, ms: performance.now() - start }
+  onTestFinished(() => void child.kill())
+  const code = await new Promise<number | null>((resolve) => child.on('close', resolve))
+  return { code, output }
 }
 
 describe('a process', () => {
   it('exits by itself though a stream with heartbeats was never consumed', async () => {
-    const { code, output, ms } = await run(`
+    const { code, output } = await run(`
       import { EventBus } from 'SRC/index.ts'
       import { sseResponse, sseTransport } from 'SRC/web/index.ts'
       const bus = new EventBus()
@@ -49,11 +46,11 @@ describe('a process', () => {
         sseTransport(new Request('http://h/')),
       ]
       bus.publish({ type: 'note' })
-      console.log('end of script', bus.subscriberCount)
+      const timers = process.getActiveResourcesInfo().filter((name) => name === 'Timeout')
+      console.log('subscribers:', bus.subscriberCount, 'timers:', timers.length)
     `)
-    expect(output).toContain('end of script 2')
+    expect(output).toContain('subscribers: 2 timers: 0')
     expect(code).toBe(0)
-    expect(ms).toBeLessThan(1500)
   })
 
   it('exits after `bus.close()` and `server.close()`, with clients that would have stayed', async () => {
@@ -63,7 +60,7 @@ describe('a process', () => {
       import { EventBus } from 'SRC/index.ts'
       import { serveSse } from 'SRC/node/index.ts'
       const bus = new EventBus()
-      const server = createServer((req, res) => void serveSse(bus, req, res))
+      const server = createServer({ keepAliveTimeout: 600_000 }, (req, res) => void serveSse(bus, req, res))
       server.listen(0, '127.0.0.1', () => {
         for (let n = 0; n < 3; n++) {
           const socket = connect(server.address().port, '127.0.0.1')

@@ -5,12 +5,13 @@ import express from 'express'
 import fastify from 'fastify'
 import { Hono } from 'hono'
 import Koa from 'koa'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { serveSse, toNodeHandler } from '../../src/node/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
+import { streamOf } from '../support/fetch-wire.ts'
 import { ended, heard, RawClient } from '../support/http-client.ts'
 import { makeBus, publishNotes, WebStream } from '../support/http-surfaces.ts'
-import { elapsed, until, within } from '../support/until.ts'
+import { until, within } from '../support/until.ts'
 
 type Bus = ReturnType<typeof makeBus>
 
@@ -20,7 +21,14 @@ interface Framework {
   start(bus: Bus): Promise<{ port: number; close(): Promise<unknown> }>
 }
 
+/** The first heartbeat, after 8 s, would reveal a disconnect that no event has reported. */
+const BEFORE_HEARTBEAT_MS = 7000
+
+/** A connection that lingers keeps a server from closing for longer than any test waits. */
+const keepAliveTimeout = 600_000
+
 async function listening(server: Server) {
+  server.keepAliveTimeout = keepAliveTimeout
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   onTestFinished(() => {
     server.closeAllConnections()
@@ -55,7 +63,7 @@ const frameworks: Framework[] = [
   {
     name: 'Fastify 5',
     start: async (bus) => {
-      const app = fastify({ forceCloseConnections: false })
+      const app = fastify({ forceCloseConnections: false, keepAliveTimeout })
       app.route({
         method: ['GET', 'POST'],
         url: '/events',
@@ -152,7 +160,7 @@ describe.each(frameworks)('$name', ({ start }) => {
     publishNotes(bus, 2)
     await heard(client, (t) => t.ids.length === 2)
     client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
   })
 
   it('frees the subscriber of a client that goes', async () => {
@@ -161,21 +169,18 @@ describe.each(frameworks)('$name', ({ start }) => {
     const client = new RawClient(port, { path: '/events' })
     await heard(client, (t) => t.cursors.length > 0)
     client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', 1000)
+    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
   })
 
-  it('closes within a second of `bus.close()`', async () => {
+  it('closes after `bus.close()`, without waiting for keep-alive connections', async () => {
     const bus = makeBus()
     const { port, close } = await start(bus)
     const clients = [1, 2, 3].map(
       () => new RawClient(port, { path: '/events', headers: { Connection: 'keep-alive' } }),
     )
     for (const client of clients) await heard(client, (t) => t.cursors.length > 0)
-    const took = await elapsed(async () => {
-      bus.close()
-      await within(close(), 'the app to close')
-    })
-    expect(took).toBeLessThan(1000)
+    bus.close()
+    await within(close(), 'the app to close')
     for (const client of clients) await ended(client)
   })
 
@@ -247,6 +252,21 @@ describe('Express 5', () => {
     bus.close()
     await ended(stream)
   })
+})
+
+it('`toNodeHandler` adds no `drain` listener per write, which compression would never remove', async () => {
+  const onWarning = vi.fn()
+  process.on('warning', onWarning)
+  onTestFinished(() => void process.off('warning', onWarning))
+  const chunk = 'x'.repeat(100_000)
+  const app = express()
+  app.use(compression({ filter: () => true }))
+  app.use(toNodeHandler(() => new Response(streamOf(Array(20).fill(chunk)))))
+  const { port } = await listening(createServer(app))
+  const response = await fetch(`http://127.0.0.1:${port}/`, { headers: { 'Accept-Encoding': 'gzip' } })
+  expect(response.headers.get('content-encoding')).toBe('gzip')
+  expect((await response.text()).length).toBe(20 * chunk.length)
+  expect(onWarning).not.toHaveBeenCalled()
 })
 
 describe('Hono 4', () => {

@@ -7,6 +7,7 @@ import { serve } from '../support/http-server.ts'
 import {
   type AnyBus,
   type CloseInfo,
+  fakeClock,
   http2Open,
   makeBus,
   publishNotes,
@@ -24,8 +25,11 @@ describe.each([
   ],
 ])('`maxDurationMs` over HTTP/2 (%s)', (_, start) => {
   it('ends a response, and leaves its session open for the next', async () => {
+    const clock = fakeClock()
     const server = await start(makeBus(), { maxDurationMs: 200 })
     const first = await http2Open(server.port)
+    await heard(first, (t) => t.cursors.length > 0)
+    await clock.pass(180)
     await ended(first)
     const second = await http2Open(server.port, {}, first.session)
     await heard(second, (t) => t.cursors.length > 0)
@@ -33,11 +37,14 @@ describe.each([
   })
 
   it('ends the response of a client that does not read', async () => {
+    const clock = fakeClock()
     const bus = makeBus()
     publishNotes(bus, 50, 'x'.repeat(65_536))
     const server = await start(bus, { maxDurationMs: 200, stallTimeoutMs: 0, from: 'earliest' })
     const client = await http2Open(server.port)
     client.stream.pause()
+    // `toNodeHandler` gives the client another 500 ms after the body has failed.
+    await clock.pass(200 + 500)
     await within((await server.exchange()).done, 'the handler to settle')
     expect(bus.subscriberCount).toBe(0)
     client.stream.resume()

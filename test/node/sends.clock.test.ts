@@ -45,9 +45,9 @@ describe('sends that nobody waits for', () => {
     const { transport, outcomes, readEvery } = await overHttp2(1000)
     await readEvery(400)
     expect(transport.isClosed).toBe(false)
-    expect(outcomes).not.toContain('refused')
     transport.close()
     await within(transport.closed, '`closed`')
+    expect(outcomes).toEqual(Array(MESSAGES).fill('taken'))
   })
 
   it('are given to a client of HTTP/2 that reads slowly after a close, too', async () => {
@@ -55,6 +55,6 @@ describe('sends that nobody waits for', () => {
     transport.close()
     await readEvery(250)
     await within(transport.closed, '`closed`')
-    expect(outcomes).not.toContain('refused')
+    expect(outcomes).toEqual(Array(MESSAGES).fill('taken'))
   })
 })

@@ -17,20 +17,26 @@ import {
   serveBus,
 } from '../support/http-surfaces.ts'
 import { idsFrom } from '../support/http-transcript.ts'
-import { elapsed, settle, until, within } from '../support/until.ts'
+import { settle, until, within } from '../support/until.ts'
 
 const closeServer = (server: Server) => new Promise<void>((resolve) => server.close(() => resolve()))
 const keepAlive = { headers: { Connection: 'keep-alive' } }
+
+/** No timeout helps this server close: the library's clock stands still, and Node would let a connection linger for minutes. */
+async function serveWithoutTimeouts(bus: EventBus) {
+  const clock = fakeClock()
+  return { clock, server: await serveBus(bus, {}, { keepAliveTimeout: 600_000 }) }
+}
 
 describe('`bus.close()` and `server.close()`', () => {
   it.each([
     ['bus first', true],
     ['server first', false],
   ])(
-    'together return within a second, clients on keep-alive connections included (%s)',
+    'together return without a timeout, clients on keep-alive connections included (%s)',
     async (_name, busFirst) => {
       const bus = makeBus()
-      const server = await serveBus(bus)
+      const { server } = await serveWithoutTimeouts(bus)
       const clients = [
         await server.open(keepAlive),
         await server.open(keepAlive),
@@ -38,13 +44,10 @@ describe('`bus.close()` and `server.close()`', () => {
       ]
       for (const client of clients) await heard(client, (t) => t.cursors.length > 0)
       publishNotes(bus, 2)
-      const took = await elapsed(async () => {
-        if (busFirst) bus.close()
-        const closed = closeServer(server.server as Server)
-        if (!busFirst) bus.close()
-        await within(closed, 'server.close()')
-      })
-      expect(took).toBeLessThan(1000)
+      if (busFirst) bus.close()
+      const closed = closeServer(server.server as Server)
+      if (!busFirst) bus.close()
+      await within(closed, 'server.close()')
       for (const client of clients) {
         await ended(client)
         expect(client.transcript.ids).toEqual([1, 2])
@@ -52,20 +55,18 @@ describe('`bus.close()` and `server.close()`', () => {
     },
   )
 
-  it('return within a second though a client has stopped reading', async () => {
+  it('return after `closeTimeoutMs` though a client has stopped reading', async () => {
     const bus = makeBus({ maxQueued: 100_000 })
-    const server = await serveBus(bus)
+    const { clock, server } = await serveWithoutTimeouts(bus)
     const stuck = await server.open()
     await heard(stuck, (t) => t.cursors.length > 0)
     stuck.stopReading()
     const { res } = await server.exchange()
     await jam(bus, res)
-    const took = await elapsed(async () => {
-      const closed = closeServer(server.server as Server)
-      bus.close()
-      await within(closed, 'server.close()')
-    })
-    expect(took).toBeLessThan(1000)
+    const closed = closeServer(server.server as Server)
+    bus.close()
+    await clock.pass(500)
+    await within(closed, 'server.close()')
     expect(bus.subscriberCount).toBe(0)
   })
 
@@ -191,24 +192,23 @@ describe('`bus.close()` ends the response of a client that has stopped reading, 
 describe('the end of a stream', () => {
   it('closes an HTTP/1.1 connection, so that it does not linger as a keep-alive one', async () => {
     const bus = makeBus()
-    const server = await serveBus(bus)
+    const { server } = await serveWithoutTimeouts(bus)
     const client = await server.open(keepAlive)
     await heard(client, (t) => t.cursors.length > 0)
     bus.close()
     await over(client)
-    await until(() => client.closed, 'the connection to close', 1500)
+    await until(() => client.closed, 'the connection to close')
     expect(client.ended).toBe(true)
   })
 
-  it('comes within the bound for a hundred clients', async () => {
+  it('comes without a timeout for a hundred clients', async () => {
     const bus = makeBus()
-    const server = await serveBus(bus)
+    const { server } = await serveWithoutTimeouts(bus)
     const clients = await Promise.all(Array.from({ length: 100 }, () => server.open(keepAlive)))
     await until(() => bus.subscriberCount === 100)
     publishNotes(bus, 3)
     bus.close()
-    const took = await elapsed(() => within(closeServer(server.server as Server), 'server.close()'))
-    expect(took).toBeLessThan(1000)
+    await within(closeServer(server.server as Server), 'server.close()')
     for (const client of clients) await ended(client)
   })
 })

@@ -14,7 +14,7 @@ import {
   serveBus,
 } from '../support/http-surfaces.ts'
 import { idsFrom } from '../support/http-transcript.ts'
-import { elapsed, pause, settle, until, within } from '../support/until.ts'
+import { settle, until, within } from '../support/until.ts'
 
 const LARGE = 'x'.repeat(65_536)
 
@@ -25,6 +25,7 @@ function noted(options: SseOptions = {}) {
 
 describe('a client that stops reading', () => {
   const stuck = async (options: SseOptions) => {
+    const clock = fakeClock()
     const bus = makeBus()
     const { closes, options: all } = noted({ maxQueued: 100_000, heartbeatMs: 0, ...options })
     const server = await serveBus(bus, all)
@@ -33,12 +34,14 @@ describe('a client that stops reading', () => {
     client.stopReading()
     const { res } = await server.exchange()
     await jam(bus, res)
-    return { bus, client, closes, res, server }
+    return { bus, client, clock, closes, server }
   }
 
   it('is destroyed once nothing has moved for `stallTimeoutMs`', async () => {
-    const { bus, client, closes, server } = await stuck({ stallTimeoutMs: 100 })
-    await until(() => closes.length > 0)
+    const { bus, client, clock, closes, server } = await stuck({ stallTimeoutMs: 100 })
+    await clock.pass(99)
+    expect(closes).toEqual([])
+    await clock.pass(26)
     expect(closes.map(({ reason }) => reason)).toEqual(['stalled'])
     expect(bus.subscriberCount).toBe(0)
     await within((await server.exchange()).done, 'serveSse to settle')
@@ -57,7 +60,8 @@ describe('a client that stops reading', () => {
     await settle()
     await clock.pass(29_000)
     expect(closes).toEqual([])
-    await clock.pass(31_500)
+    // Progress is sampled four times per timeout.
+    await clock.pass(1000 + 7500)
     await within(done, 'serveSse to settle')
     expect(closes.map(({ reason }) => reason)).toEqual(['stalled'])
     expect(exchange.socket.destroyed).toBe(true)
@@ -80,10 +84,10 @@ describe('a client that stops reading', () => {
   })
 
   it('and whose queue is full meanwhile is destroyed within the same bound', async () => {
-    const { bus, client, closes } = await stuck({ stallTimeoutMs: 150, maxQueued: 64 })
+    const { bus, client, clock, closes } = await stuck({ stallTimeoutMs: 100, maxQueued: 64 })
     publishNotes(bus, 100, LARGE)
     expect(bus.stats().subscribers[0]?.queued).toBe(64)
-    await until(() => closes.length > 0)
+    await clock.pass(125)
     expect(closes[0]?.reason).toBe('stalled')
     expect(bus.subscriberCount).toBe(0)
     client.readOn()
@@ -92,32 +96,38 @@ describe('a client that stops reading', () => {
   })
 
   it('and whose few bytes fit the buffer is found out as well: a small write never returns false', async () => {
+    const clock = fakeClock()
     const bus = makeBus()
     const { closes, options } = noted({ stallTimeoutMs: 100, heartbeatMs: 0 })
     const exchange = fakeExchange({ open: false, highWaterMark: 1_000_000 })
     const done = serveSse(bus, exchange.req, exchange.res, options)
     publishNotes(bus, 1)
+    await clock.pass(125)
     await within(done, 'serveSse to settle')
     expect(closes.map(({ reason }) => reason)).toEqual(['stalled'])
   })
 
   it('is found out though heartbeats go on being written', async () => {
+    const clock = fakeClock()
     const bus = makeBus()
     const { closes, options } = noted({ stallTimeoutMs: 200, heartbeatMs: 20 })
     const exchange = fakeExchange({ open: false, highWaterMark: 1_000_000 })
     const done = serveSse(bus, exchange.req, exchange.res, options)
     publishNotes(bus, 1)
+    await clock.pass(250)
     await within(done, 'serveSse to settle')
     expect(closes.map(({ reason }) => reason)).toEqual(['stalled'])
   })
 
   it('when the response has been ended is found out too', async () => {
+    const clock = fakeClock()
     const bus = makeBus()
     const { closes, options } = noted({ stallTimeoutMs: 100, heartbeatMs: 0, closeTimeoutMs: 60_000 })
     const exchange = fakeExchange({ open: false })
     const done = serveSse(bus, exchange.req, exchange.res, options)
     publishNotes(bus, 2)
     bus.end()
+    await clock.pass(125)
     await within(done, 'serveSse to settle')
     expect(closes).toHaveLength(1)
     expect(exchange.socket.destroyed).toBe(true)
@@ -147,6 +157,7 @@ describe('a client that reads', () => {
   })
 
   it('a single frame for longer than the bound, but takes some of it all the time, is never destroyed', async () => {
+    const clock = fakeClock()
     const bus = makeBus()
     const { closes, options } = noted({ stallTimeoutMs: 3000, heartbeatMs: 0 })
     const server = await serveBus(bus, options)
@@ -154,14 +165,12 @@ describe('a client that reads', () => {
     await heard(client, (t) => t.cursors.length > 0)
     client.stopReading()
     publishNotes(bus, 1, 'x'.repeat(32 * 1_048_576))
-    const took = await elapsed(async () => {
-      for (let n = 0; n < 12; n++) {
-        // The system frees room for the server in steps of about so many bytes.
-        await client.readSome(1_572_864)
-        await pause(260)
-      }
-    })
-    expect(took).toBeGreaterThan(3000)
+    for (let n = 0; n < 12; n++) {
+      // The system frees room for the server in steps of about so many bytes.
+      await client.readSome(1_572_864)
+      await clock.pass(750)
+    }
+    expect(client.transcript.ids).toEqual([])
     expect(closes).toEqual([])
     client.destroy()
   })

@@ -42,9 +42,11 @@ describe('a transport on a Node response', () => {
   })
 
   it('is closed, and its response destroyed, when nothing has moved for `stallTimeoutMs`', async () => {
+    const clock = fakeClock()
     const { req, res, socket } = fakeExchange({ open: false, highWaterMark: 1024 })
     const transport = sseTransport(req, res, { stallTimeoutMs: 100, heartbeatMs: 0 })
     const sending = outcome(transport.send('x'.repeat(100_000), 1))
+    await clock.pass(100)
     await within(transport.closed, '`closed`')
     expect(socket.destroyed).toBe(true)
     expect(await within(sending, 'the send')).toBe('rejected')
@@ -157,7 +159,7 @@ describe('a transport on a Node response', () => {
     const server = await serve((req, res) => sseTransport(req, res).closed)
     const client = await server.open()
     client.halfClose()
-    await until(() => server.exchanges[0]?.settled === true, '`closed`', 1000)
+    await until(() => server.exchanges[0]?.settled === true, '`closed` before the first heartbeat', 7000)
   })
 })
 
@@ -174,8 +176,8 @@ describe('a transport whose response is written to by middleware', () => {
       return write(...given)
     }) as typeof res.write
     const outer = transport.send('outer') as Promise<void>
-    await within(outer, 'the outer send', 500)
-    await within(inner as unknown as Promise<void>, 'the inner send', 500)
+    await within(outer, 'the outer send')
+    await within(inner as unknown as Promise<void>, 'the inner send')
     await until(() => socket.received.payloads.length === 2)
     expect(socket.received.payloads).toEqual(['outer', 'inner'])
   })

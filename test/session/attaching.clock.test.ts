@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { busWith } from '../support/bus.ts'
 import { fakeTime, flushed, pass, Scene } from '../support/session.ts'
 import { FakeTransport } from '../support/session-transport.ts'
 
@@ -49,9 +50,11 @@ describe('attaching with a cursor', () => {
 
 describe('attaching without a cursor', () => {
   it('starts after the head when the session was created', async () => {
-    const scene = new Scene()
-    expect((await scene.attach()).taken).toEqual(['cursor 0'])
-    await scene.publish(2)
+    const bus = busWith(2)
+    const transport = await new Scene({ bus }).attach()
+    bus.publish({ type: 'tick' })
+    await flushed()
+    expect(transport.taken).toEqual(['cursor 2', 3])
   })
 
   it('gets what was published before the first transport, in order and with ids', async () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { ResumableSession, SessionRegistry, wsTransport } from '../../src/session/index.ts'
 import { busWith } from '../support/bus.ts'
 import { Scene } from '../support/session.ts'
@@ -6,6 +6,9 @@ import { FakeTransport } from '../support/session-transport.ts'
 
 const make = (options: object) => () =>
   new ResumableSession({ id: 's', bus: busWith(0), ...options } as never)
+
+const invalid = (name: string, message: string) =>
+  expect.objectContaining({ name, message, code: 'invalid_argument' })
 
 const HOOKS = ['translate', 'onDetach', 'onReclaim', 'onReplace', 'onExpire', 'onCancel', 'onClose']
 
@@ -28,7 +31,7 @@ describe('a session', () => {
       expect(make({ limits: { [name]: value } })).toThrow(name)
     }
     expect(make({ limits: { [name]: '1' } })).toThrow(
-      new TypeError(`${name} must be of type number, got string`),
+      invalid('TypeError', `${name} must be of type number, got string`),
     )
     for (const value of [1, Infinity, undefined]) expect(make({ limits: { [name]: value } })).not.toThrow()
   })
@@ -42,18 +45,21 @@ describe('a session', () => {
   })
 
   it('wants an id, a bus, limits and options', () => {
-    expect(make({ id: 7 })).toThrow(new TypeError('id must be of type string, got number'))
-    expect(make({ id: '' })).toThrow(new RangeError('id must not be empty'))
-    expect(make({ bus: null })).toThrow(new TypeError('bus must be of type object, got null'))
-    expect(make({ bus: {} })).toThrow(new TypeError('bus must be a bus, got object'))
-    expect(make({ limits: 1 })).toThrow(new TypeError('limits must be of type object, got number'))
+    expect(make({ id: 7 })).toThrow(invalid('TypeError', 'id must be of type string, got number'))
+    expect(make({ id: '' })).toThrow(invalid('RangeError', 'id must not be empty'))
+    expect(make({ bus: null })).toThrow(invalid('TypeError', 'bus must be of type object, got null'))
+    expect(make({ bus: {} })).toThrow(invalid('TypeError', 'bus must be a bus, got object'))
+    expect(make({ limits: 1 })).toThrow(invalid('TypeError', 'limits must be of type object, got number'))
     expect(() => new ResumableSession(undefined as never)).toThrow(TypeError)
   })
 
   it('leaves no trace on the bus where it is refused', () => {
-    const bus = busWith(0, { maxSubscribers: 1 })
-    expect(() => new ResumableSession({ id: 's', bus, graceMs: -1 })).toThrow(RangeError)
+    const bus = busWith(0)
+    const onClose = vi.fn()
+    expect(() => new ResumableSession({ id: 's', bus, onClose, graceMs: -1 })).toThrow(RangeError)
     expect(bus.subscriberCount).toBe(0)
+    bus.close()
+    expect(onClose).not.toHaveBeenCalled()
   })
 })
 

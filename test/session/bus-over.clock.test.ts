@@ -1,4 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
+import { ResumableSession } from '../../src/session/index.ts'
+import { collect } from '../support/garbage.ts'
 import { fakeTime, flushed, pass, Scene } from '../support/session.ts'
 import { FakeTransport } from '../support/session-transport.ts'
 
@@ -27,11 +29,16 @@ describe('a bus that closes', () => {
     expect(fresh.session.state).toBe('closed')
   })
 
-  it('is not listened to by a session that is over', () => {
-    const scene = new Scene()
-    scene.session.close('first')
-    scene.bus.close()
-    expect(scene.hooks).toEqual(['close first'])
+  it('is not listened to by a session that is over', async () => {
+    const { bus } = new Scene()
+    const closedSession = () => {
+      const session = new ResumableSession({ id: 's', bus })
+      session.close()
+      return new WeakRef(session)
+    }
+    const reference = closedSession()
+    await collect()
+    expect([reference.deref(), bus.closed]).toEqual([undefined, false])
   })
 
   it('before the session was made leaves it closed from the start', async () => {

@@ -57,7 +57,7 @@ describe('what a session keeps of replies', () => {
   })
 
   it('is freed by a cursor that confirms', async () => {
-    const scene = new Scene({ limits: { maxReplies: 1 } })
+    const scene = new Scene()
     await scene.attach()
     await scene.reply('R1')
     await scene.attach({ lastEventId: 1 })

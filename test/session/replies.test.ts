@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { FENCE, flushed, Scene } from '../support/session.ts'
+import { AsyncBus } from '../support/session-async-bus.ts'
 import { FakeTransport } from '../support/session-transport.ts'
 
 describe('a reply', () => {
@@ -186,7 +187,13 @@ describe('a reply', () => {
 
   it('that JSON cannot carry is refused at the door', () => {
     const { session } = new Scene()
-    expect(() => session.reply({ n: 1n })).toThrow(new TypeError('message must be JSON'))
+    expect(() => session.reply({ n: 1n })).toThrow(
+      expect.objectContaining({
+        name: 'TypeError',
+        message: 'message must be JSON',
+        code: 'invalid_argument',
+      }),
+    )
     expect(session.state).toBe('detached')
   })
 })
@@ -318,12 +325,15 @@ describe('a fence', () => {
   })
 
   it('of another session on the same bus is a moved cursor and confirms nothing', async () => {
-    const scene = new Scene()
-    const other = await scene.attach()
+    // The session's own fence stays pending on this bus.
+    const bus = new AsyncBus()
+    const scene = new Scene({ bus })
+    const first = await scene.attach()
     await scene.reply('R')
-    scene.bus.publish({ type: FENCE, data: null })
-    scene.bus.publish({ type: FENCE, data: { by: 'somebody', sending: 1 } })
+    bus.inner.publish({ type: FENCE, data: null })
+    bus.inner.publish({ type: FENCE, data: { by: 'somebody', sending: 1 } })
     await flushed()
-    expect(other.taken).toEqual(['cursor 0', 'R', 'cursor 1', 'cursor 2', 'cursor 3'])
+    expect(first.taken).toEqual(['cursor 0', 'R', 'cursor 1', 'cursor 2'])
+    expect((await scene.attach({ lastEventId: 2 })).shown).toEqual(['replay_complete', 'R'])
   })
 })

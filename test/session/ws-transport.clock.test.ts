@@ -1,12 +1,11 @@
 import { EventEmitter, once } from 'node:events'
 import type { AddressInfo } from 'node:net'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type WebSocket, WebSocketServer, WebSocket as WsClient } from 'ws'
 import { ResumableSession, type WebSocketLike, wsTransport } from '../../src/session/index.ts'
 import { busWith, publish } from '../support/bus.ts'
-import { settled } from '../support/reading.ts'
 import { fakeTime, flushed, pass, Scene } from '../support/session.ts'
-import { until, within } from '../support/until.ts'
+import { settle, until, within } from '../support/until.ts'
 
 /** The platform's socket: no callbacks, and a count of what it holds. */
 class PlatformSocket extends EventTarget implements WebSocketLike {
@@ -111,11 +110,10 @@ describe('over the `ws` package', () => {
     const big = 'x'.repeat(8_000_000)
     const send = Promise.resolve(transport.send(big))
     const more = Promise.resolve(transport.send(big))
-    more.catch(() => {})
-    await flushed()
-    expect(await settled(Promise.race([send.then(() => 'taken'), Promise.resolve('pending')]))).toEqual({
-      value: 'pending',
-    })
+    const onSettled = vi.fn()
+    more.then(onSettled, onSettled)
+    await settle()
+    expect(onSettled).not.toHaveBeenCalled()
     client.terminate()
     await expect(within(more, 'the send')).rejects.toMatchObject({ code: 'transport_closed' })
     await send.catch(() => {})

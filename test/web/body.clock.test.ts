@@ -207,7 +207,8 @@ describe('a body that nobody pulls', () => {
     await settle()
     await clock.pass(29_000)
     expect(bus.subscriberCount).toBe(1)
-    await clock.pass(31_500)
+    // Progress is sampled four times per timeout.
+    await clock.pass(1000 + 7500)
     expect(bus.subscriberCount).toBe(0)
     await until(() => stream.closes.length > 0)
     expect(stream.closes.map(({ reason }) => reason)).toEqual(['stalled'])

@@ -259,7 +259,7 @@ describe.each(surfaces)('with a heartbeat ($name)', ({ open }) => {
     await clock.pass(7900)
     await settle()
     expect(stream.transcript.cursors).toEqual(['e1:0'])
-    await clock.pass(8200)
+    await clock.pass(100)
     await heard(stream, (t) => t.cursors.length === 2)
     expect(stream.transcript.cursors).toEqual(['e1:0', 'e1:4'])
     expect(stream.transcript.comments).toEqual([])

@@ -31,8 +31,12 @@ describe.each(surfaces)('a bus that closes ($name)', ({ open }) => {
     const bus = makeBus()
     const stream = await open(bus)
     await heard(stream, (t) => t.cursors.length > 0)
+    publishNotes(bus, 4)
+    // The first event went straight to the waiting reader.
+    expect(bus.stats().subscribers).toMatchObject([{ queued: 3 }])
     bus.close({ drain: false })
     await ended(stream)
+    expect(stream.transcript.ids).toEqual([1])
   })
 
   it('answers a request that comes later with 200 and the end', async () => {
@@ -90,10 +94,11 @@ describe.each(surfaces)('a bus that has ended ($name)', ({ open }) => {
     const bus = makeBus()
     const stream = await open(bus)
     await heard(stream, (t) => t.cursors.length > 0)
-    publishNotes(bus, 1)
+    publishNotes(bus, 4)
     bus.end()
     bus.close({ drain: false })
     await ended(stream)
+    expect(stream.transcript.ids).toEqual([1])
     expect(stream.transcript.control('stream_ended')).toEqual([])
   })
 

@@ -33,9 +33,7 @@ describe.each(surfaces)('`onOpen` ($name)', ({ open }) => {
     const { opens, options } = hooks()
     const stream = await open(bus, options, cursor === 'none' ? {} : resuming(cursor))
     await heard(stream, (t) => t.cursor !== undefined)
-    expect(opens).toHaveLength(1)
-    expect(opens[0]).toMatchObject({ resumed })
-    expect(opens[0]).toHaveProperty('cursor')
+    expect(opens).toEqual([{ resumed, cursor: resumed ? { epoch: 'e1', id: 1 } : undefined }])
   })
 
   it('that throws does no harm', async () => {
@@ -66,8 +64,8 @@ describe.each(surfaces)('`onClose` is called once ($name)', ({ open }) => {
     await settle()
     expect(closes).toHaveLength(1)
     expect(closes[0]).toMatchObject({ reason: 'closed', lastId: 3, bytes: stream.transcript.bytes })
-    // `retry:` may be counted as a frame or not; the three events and replay_complete are.
-    expect([4, 5]).toContain(closes[0]?.frames)
+    // Three events and `replay_complete`.
+    expect(closes[0]?.frames).toBe(4)
   })
 
   const ending: [CloseInfo['reason'], (bus: ReturnType<typeof makeBus>) => Promise<CloseInfo[]>][] = [
@@ -199,6 +197,8 @@ describe.each(surfaces)('`onClose` is called once ($name)', ({ open }) => {
     await heard(stream, (t) => t.cursors.length > 0)
     bus.close()
     await ended(stream)
+    await until(() => bus.diagnostics.length > 0)
+    expect(bus.diagnostics).toMatchObject([{ type: 'callback_error', error: { message: 'hook failed' } }])
     expect(bus.subscriberCount).toBe(0)
   })
 })

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { sseResponse } from '../../src/web/index.ts'
+import { channelsResponse, sseResponse, sseTransport } from '../../src/web/index.ts'
 import { badOptions, complaint } from '../support/http-bad-options.ts'
 import { makeBus, type SseOptions, WebStream, webRequest } from '../support/http-surfaces.ts'
+import { suggestionsOf } from '../support/session-input.ts'
 import { settle } from '../support/until.ts'
 
 const thrown = (work: () => unknown): unknown => {
@@ -44,16 +45,19 @@ describe('`sseResponse` throws for', () => {
   })
 
   it('bad options also where a cursor, the limit or the end of the bus would have decided', () => {
-    const bus = makeBus({ maxSubscribers: 1 })
-    bus.close()
-    expect(thrown(() => sseResponse(bus, webRequest(), { heartbeatMs: -1 }))).toMatchObject(
-      complaint('heartbeatMs', 'RangeError'),
-    )
-    expect(
-      thrown(() =>
-        sseResponse(bus, webRequest({ headers: { 'Last-Event-ID': '0' } }), { from: 'latest' } as never),
-      ),
-    ).toMatchObject(complaint('from', 'RangeError'))
+    const [open, full, ended, closed] = [makeBus(), makeBus({ maxSubscribers: 1 }), makeBus(), makeBus()]
+    const other = full.subscribe()
+    ended.end()
+    closed.close()
+    for (const bus of [open, full, ended, closed]) {
+      for (const bad of [{ heartbeatMs: -1 }, { maxQueued: 0 }, { from: 'latest' }]) {
+        const request = webRequest({ headers: { 'Last-Event-ID': '0' } })
+        expect(thrown(() => sseResponse(bus, request, bad as SseOptions))).toMatchObject(
+          complaint(Object.keys(bad).join(), 'RangeError'),
+        )
+      }
+    }
+    void other.return()
   })
 })
 
@@ -81,4 +85,16 @@ describe('`sseResponse` takes', () => {
       stream.leave()
     }
   })
+})
+
+it('a misspelled option is compared with the options of the function that got it', () => {
+  const bus = makeBus()
+  const typos = { fillter: 1, epochs: 1, maxChanels: 1 } as object
+  const suggestions = [
+    () => sseResponse(bus, webRequest(), typos),
+    () => sseTransport(webRequest(), typos),
+    () => channelsResponse(() => ({ bus, ...typos }), webRequest({ path: '/?channels=[["a"]]' }), typos),
+  ].map(suggestionsOf)
+  bus.close()
+  expect(suggestions).toEqual([['filter'], ['epoch'], ['maxChannels', 'filter']])
 })

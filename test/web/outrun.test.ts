@@ -125,6 +125,7 @@ describe('a replay that live traffic outran goes on, on the same response', () =
     publishNotes(bus, 60, KB)
     expectOutrun(bus)
     await client.pullUntil(() => client.transcript.control('replay_complete').length > 0)
+    expect(asked.sort((a, b) => a - b)).toEqual(idsFrom(1, 460))
     expect(client.transcript.ids).toEqual(idsFrom(1, 460).filter((id) => id % 2 === 0))
     expectOneCompleteReplay(client.transcript)
     await client.leave()

@@ -112,8 +112,7 @@ describe('the entries `.` and `./web`', () => {
         await read()
         bus.publish({ type: 'note', data: 1 })
         while (!text.includes('e1:1')) await read()
-        while (!text.includes(': ')) await read()
-        while (!/^:/m.test(text)) await read()
+        while (!/^: heartbeat$/m.test(text)) await read()
         bus.close()
         for (;;) { const { done } = await reader.read(); if (done) return text }
       })()`,

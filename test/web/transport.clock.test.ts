@@ -184,7 +184,7 @@ describe.each(ways)('an SSE transport ($name)', ({ open }) => {
     await clock.pass(7900)
     await settle()
     expect(stream.transcript.comments).toEqual([])
-    await clock.pass(8200)
+    await clock.pass(100)
     await heard(stream, (t) => t.comments.length > 0)
   })
 
