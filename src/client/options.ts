@@ -2,7 +2,7 @@
 
 import type { AnyEvents, EphemeralOf, EventOf } from '../core/event.ts'
 import { bindContext } from '../util/async-context.ts'
-import { type OptionRules, readOptions } from '../util/read-options.ts'
+import { checkOptions, type OptionRules } from '../util/read-options.ts'
 import { CONNECT_TIMEOUT_MS, NOT_FOUND_GRACE_MS, type SseRetry } from './retry-policy.ts'
 
 /** One SSE block, as `EventSource` would dispatch it. */
@@ -177,17 +177,14 @@ const BUS_RULES = {
 export const SSE_OPTIONS = /* @__PURE__ */ Object.assign({}, REQUEST_RULES, STREAM_RULES)
 export const BUS_STREAM_OPTIONS = /* @__PURE__ */ Object.assign({}, SSE_OPTIONS, BUS_RULES)
 
-/** The functions below warn of no misspellings. Only the public function knows which options it takes. */
-const NO_SUGGESTIONS = {}
-
 /** Throws `TypeError` naming the option. */
 export function checkRequestOptions(options: SseOptions) {
-  return readOptions(options, REQUEST_RULES, NO_SUGGESTIONS)
+  return checkOptions(options, REQUEST_RULES)
 }
 
 /** Checks what `ConnectBusOptions` adds. Throws `TypeError` naming the option. */
 export function checkBusStreamOptions(options: ConnectBusOptions) {
-  const checked = readOptions(options, BUS_RULES, NO_SUGGESTIONS)
+  const checked = checkOptions(options, BUS_RULES)
   return { ...checked, onEphemeral: bindContext(checked.onEphemeral) }
 }
 
@@ -195,7 +192,7 @@ export type StreamOptions = ReturnType<typeof checkStreamOptions>
 
 /** Binds the callbacks to the caller's async context. Throws `TypeError` or `RangeError` naming the option. */
 export function checkStreamOptions(options: SseOptions) {
-  const checked = readOptions(options, STREAM_RULES, NO_SUGGESTIONS)
+  const checked = checkOptions(options, STREAM_RULES)
   return {
     ...checked,
     connectTimeoutMs: checked.connectTimeoutMs || Infinity,

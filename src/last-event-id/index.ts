@@ -64,6 +64,7 @@ export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor
  * match [A-Za-z0-9_-]{1,64}.
  */
 export function formatCursor(cursor: CursorInput): string {
+  if (cursor === null || cursor === undefined) throw invalidArgument('cursor must be { id, epoch? }')
   const { id, epoch } = cursor
   if (typeof id !== 'number') throw invalidArgument('id must be a number')
   if (epoch !== undefined && typeof epoch !== 'string') throw invalidArgument('epoch must be a string')

@@ -87,7 +87,7 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
   const { epoch, data = 'envelope', event = data === 'envelope' } = check('options', options, 'object')
   if (data !== 'envelope' && data !== 'payload') throw invalidArgument("data must be 'envelope' or 'payload'")
   if (typeof event !== 'boolean') throw invalidArgument('event must be a boolean')
-  const type = checkText('type', frame.type, ONE_LINE)
+  const type = checkText('type', frame?.type, ONE_LINE)
   if (frame.id !== undefined) checkCursor(frame.id, epoch)
   const checked = type === frame.type ? frame : ({ ...frame, type } as Frame)
   return frameBlock(checked, cacheOf(frame), { epoch, data, event })
@@ -103,7 +103,8 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
  * @throws TypeError with `code: 'invalid_argument'` if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not
  * match [A-Za-z0-9_-]{1,64}.
  */
-export function formatSseCursor({ id, epoch }: CursorInput): string {
+export function formatSseCursor(cursor: CursorInput): string {
+  const { id, epoch } = check('cursor', cursor, 'object')
   checkCursor(id, epoch)
   return cursorBlock(id, epoch)
 }

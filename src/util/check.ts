@@ -100,8 +100,3 @@ export function option<
     ? (fallback as F)
     : (check(name, value, kind, min, max) as Exclude<O[Name], undefined>)
 }
-
-/** The option `drain` of a `close`, which is true by default. */
-export function drains(options: { drain?: boolean | undefined }): boolean {
-  return option(options, 'drain', 'boolean', true)
-}

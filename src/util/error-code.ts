@@ -94,6 +94,8 @@ export type ErrorCode =
   | 'session_taken_over'
   | 'session_expired'
   | 'cancelled'
+  | 'bus_closed'
+  | 'bus_ended'
   | 'transport_closed'
   | 'unauthorized'
   | 'forbidden'

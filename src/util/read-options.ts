@@ -17,6 +17,8 @@ interface Rule<Value> {
 /** The name, check and default of every option of a type. The compiler keeps such a table complete. */
 export type OptionRules<Options> = { readonly [Name in keyof Options]-?: Rule<Options[Name]> }
 
+type AnyRules = Readonly<Record<string, Rule<unknown>>>
+
 type CheckedOptions<Options, Rules> = {
   readonly [Name in keyof Rules & keyof Options]: Rules[Name] extends
     | { default: unknown }
@@ -31,12 +33,21 @@ type CheckedOptions<Options, Rules> = {
  *
  * `known` has all options of the public function, if it takes more than these. It must be a constant.
  */
-export function readOptions<Options extends object, Rules extends Readonly<Record<string, Rule<unknown>>>>(
+export function readOptions<Options extends object, Rules extends AnyRules>(
   options: Options,
   rules: Rules,
   known: object = rules,
 ): CheckedOptions<Options, Rules> {
-  warnOfMisspelledOptions(check('options', options, 'object'), known)
+  warnOfMisspelledOptions(options, known)
+  return checkOptions(options, rules)
+}
+
+/** `readOptions` without the warnings, for code that reads only a part of the options. */
+export function checkOptions<Options extends object, Rules extends AnyRules>(
+  options: Options,
+  rules: Rules,
+): CheckedOptions<Options, Rules> {
+  check('options', options, 'object')
   const checked: Record<string, unknown> = {}
   for (const name in rules) {
     checked[name] = readOption(name, (options as Record<string, unknown>)[name], rules[name] as Rule<unknown>)

@@ -100,8 +100,9 @@ describe('the source', () => {
     expect(asked).toEqual([])
   })
 
-  test('uses the console only to warn of misspelled options', () => {
+  test('uses the console only to warn of calls that silently do nothing', () => {
     expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
+      'session/registry.ts',
       'util/misspelled-options.ts',
     ])
   })

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { isControlFrame } from '../../src/core/event.ts'
 import type { Frame } from '../../src/index.ts'
-import { formatSseFrame, type SseFrameOptions } from '../../src/sse/index.ts'
+import { formatCursor } from '../../src/last-event-id/index.ts'
+import { formatSseCursor, formatSseFrame, type SseFrameOptions } from '../../src/sse/index.ts'
 import { shown } from '../support/shown.ts'
 import { onlyEvent, read, shifty } from '../support/sse-stream.ts'
 
@@ -300,4 +301,10 @@ describe('bad options are refused by name', () => {
     )
     expect(formatSseFrame(frame({ id: 7 }), undefined)).toBe(formatSseFrame(frame({ id: 7 })))
   })
+})
+
+it.each([null, undefined])('%s in place of a frame or a cursor is an invalid argument', (missing) => {
+  for (const format of [formatSseFrame, formatSseCursor, formatCursor]) {
+    expect(() => format(missing as never)).toThrow(expect.objectContaining({ code: 'invalid_argument' }))
+  }
 })
