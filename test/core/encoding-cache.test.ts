@@ -1,6 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
-import { cacheOf, envelopeJson, payloadJson, stamp } from '../../src/core/encoding-cache.ts'
+import { cacheOf, envelopeJson, payloadJson, sizeOf, stamp } from '../../src/core/encoding-cache.ts'
+import { type BusEvent, EventBus } from '../../src/index.ts'
+import { sseResponse } from '../../src/web/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 const stamped = <E extends object>(event: E): E => {
@@ -81,6 +83,19 @@ describe('the JSON of an event', () => {
     }
     expect(toJSON).toHaveBeenCalledTimes(1)
   })
+
+  it.each(['envelope', 'payload'] as const)(
+    'is the same in both forms after it was sent as %s',
+    async (data) => {
+      const bus = new EventBus()
+      const event = bus.publish({ type: 'é', data: { text: 'ü' }, traceId: 'ß' }) as BusEvent
+      bus.end()
+      await sseResponse(bus, new Request('http://localhost/'), { from: 'earliest', data }).text()
+      const json = JSON.stringify(event)
+      expect([envelopeJson(event), payloadJson(event)]).toEqual([json, '{"text":"ü"}'])
+      expect(sizeOf(event)).toBe(Buffer.byteLength(json))
+    },
+  )
 
   it("calls no toJSON that is a key of the publisher's own", () => {
     const event = { id: 1, v: 1, type: 'a', data: 1, toJSON: () => 'mine' }

@@ -36,6 +36,15 @@ describe('a subscription reader', () => {
     expect(reader.subscription.queued).toBe(3)
   })
 
+  it('has a position before an event that has arrived but was not taken', () => {
+    const { bus, reader } = reading()
+    publish(bus, 1)
+    expect([reader.next()?.id, reader.next(), reader.position]).toEqual([1, undefined, 1])
+    publish(bus, 1)
+    expect([reader.subscription.position, reader.position]).toEqual([2, 1])
+    expect([reader.next()?.id, reader.position]).toEqual([2, 2])
+  })
+
   it('is called back at the end, after everything that was left', () => {
     const { bus, onReady, reader, rest } = reading()
     publish(bus, 2)

@@ -22,7 +22,7 @@ const BUS_TESTS = [
 
 /** The tests for each folder of `src`. None needs a server. */
 const TESTS = {
-  core: [...BUS_TESTS, 'test/sse/', 'test/log/', 'test/web/'],
+  core: [...BUS_TESTS, 'test/sse/', 'test/log/', 'test/web/', 'test/sqlite/unusable', 'test/state/'],
   log: ['test/log/', 'test/conformance/memory-log', 'test/registry/', 'test/state/'],
   client: ['test/client/', 'test/state/store'],
   registry: BUS_TESTS,
