@@ -2,8 +2,6 @@
 
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import * as client from '../../src/client/index.ts'
@@ -16,9 +14,6 @@ import * as redis from '../../src/redis/index.ts'
 import * as state from '../../src/state/index.ts'
 import { scripted } from '../support/fetch-answers.ts'
 import { command, keyed, MARK } from '../support/fetch-requests.ts'
-import { describeWithDatabases, poolOf } from '../support/postgres-bus.ts'
-import { separateClient } from '../support/redis-bus.ts'
-import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { Follower, last, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
@@ -26,27 +21,33 @@ const current = { core, client, fetch: runs, node, postgres, redis, state }
 type Package = typeof current
 type Open = (version: Package, key: string) => Promise<LogBus>
 
-const versions = { current, old: {} as Package }
-const ORDERS = [
+export const ORDERS = [
   ['old', 'current'],
   ['current', 'old'],
 ] as const
 
-let folder: string
-beforeAll(async () => {
-  // Within `node_modules`, so that Node loads it as it is.
-  const cache = join(import.meta.dirname, '../../node_modules/.cache')
-  mkdirSync(cache, { recursive: true })
-  folder = mkdtempSync(join(cache, 'e65251c-'))
-  execFileSync('tar', ['-xzf', join(import.meta.dirname, 'fixtures/e65251c/package.tar.gz'), '-C', folder])
-  for (const entry of Object.keys(current)) {
-    const file = join(folder, 'dist', `${entry === 'core' ? 'index' : entry}.js`)
-    Object.assign(versions.old, { [entry]: await import(file) })
-  }
-})
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+/** Unpacks and imports the old version before the tests. */
+export function useVersions(): Record<'old' | 'current', Package> {
+  const versions = { current, old: {} as Package }
+  let folder: string
+  beforeAll(async () => {
+    // Within `node_modules`, so that Node loads it as it is.
+    const cache = join(import.meta.dirname, '../../node_modules/.cache')
+    mkdirSync(cache, { recursive: true })
+    folder = mkdtempSync(join(cache, 'e65251c-'))
+    execFileSync('tar', ['-xzf', join(import.meta.dirname, 'fixtures/e65251c/package.tar.gz'), '-C', folder])
+    for (const entry of Object.keys(current)) {
+      const file = join(folder, 'dist', `${entry === 'core' ? 'index' : entry}.js`)
+      Object.assign(versions.old, { [entry]: await import(file) })
+    }
+  })
+  afterAll(() => rmSync(folder, { recursive: true, force: true }))
+  return versions
+}
 
-function testSharing(start: () => Promise<Open>): void {
+export function testSharing(start: () => Promise<Open>): void {
+  const versions = useVersions()
+
   async function opener(): Promise<Open> {
     const open = await start()
     return async (version, key) => {
@@ -101,55 +102,3 @@ function testSharing(start: () => Promise<Open>): void {
     })
   })
 }
-
-describeOnRedis('processes of both versions on Redis', () => {
-  testSharing(async () => {
-    const { url } = await RedisServer.start()
-    return (version, key) => version.redis.createRedisBus({ client: separateClient(url), key })
-  })
-})
-
-describeWithDatabases('processes of both versions on PostgreSQL', (databases) => {
-  testSharing(async () => {
-    const url = await databases.create()
-    return (version, key) => version.postgres.createPostgresBus({ pool: poolOf(url), key })
-  })
-})
-
-describe.each(ORDERS)('a client of the %s version and a server of the %s one', (clientName, serverName) => {
-  test.each([
-    { source: 'stream', longPolling: false },
-    { source: 'stream', longPolling: true },
-    { source: 'channel', longPolling: false, method: 'GET' },
-    { source: 'channel', longPolling: false, method: 'POST' },
-    { source: 'channel', longPolling: true, method: 'POST' },
-  ] as const)('keep a store exact across disconnects: %o', async ({ source, ...options }) => {
-    const [page, app] = [versions[clientName], versions[serverName]]
-    const counting = { initial: 0, reduce: (count: number) => count + 1 }
-    const bus = new app.core.EventBus()
-    const snapshot = app.state.createProjection(bus, counting)
-    // The old server ignores `maxDurationMs`.
-    const endpoint = { retryMs: 1, maxDurationMs: 1000 }
-    const server = createServer((req, res) =>
-      source === 'stream'
-        ? app.node.serveSse(bus, req, res, { ...endpoint, snapshot })
-        : app.node.serveChannels(() => ({ bus, snapshot }), req, res, endpoint),
-    )
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-    onTestFinished(() => server.close().closeAllConnections())
-    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-    using channels = page.client.connectChannels(url, options)
-    const store =
-      source === 'stream'
-        ? page.state.createStore(url, { ...counting, ...options })
-        : page.state.createStore(channels.channel('room'), counting)
-    onTestFinished(() => store.close())
-    await store.ready
-    for (const count of [1, 2]) {
-      server.closeAllConnections()
-      bus.publish({ type: 'tick' })
-      await until(() => store.getSnapshot() >= count)
-      expect(store.getSnapshot()).toBe(count)
-    }
-  })
-})

@@ -3,39 +3,31 @@
 import { cpSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { resumable } from '../../src/fetch/index.ts'
 import type { BusLike, Frame } from '../../src/index.ts'
-import { createPostgresBus } from '../../src/postgres/index.ts'
-import { createRedisBus } from '../../src/redis/index.ts'
-import { createSqliteBus } from '../../src/sqlite/index.ts'
 import { createProjection } from '../../src/state/index.ts'
-import { poolOf, sql } from '../support/postgres-bus.ts'
-import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
-import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
-import { TestDatabase } from '../support/sqlite-database.ts'
 import e65251c from './fixtures/e65251c/written.json'
 import writtenToPostgres from './fixtures/postgres-v1/written.json'
 import written from './fixtures/v1/written.json'
 
-type Open = (key: string, options?: { ringSize: number }) => Promise<BusLike>
+export type Open = (key: string, options?: { ringSize: number }) => Promise<BusLike>
 
 const MARK = '98765432109876543210'
 
-function copyFixtures(version: string): string {
+export function copyFixtures(version: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-v1-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
   cpSync(join(import.meta.dirname, 'fixtures', version), folder, { recursive: true })
   return folder
 }
 
-function closedAfterTest(bus: BusLike): BusLike {
+export function closedAfterTest(bus: BusLike): BusLike {
   onTestFinished(async () => void (await bus.close()))
   return bus
 }
 
-async function replayOf(bus: BusLike, epoch: string): Promise<Frame[]> {
+export async function replayOf(bus: BusLike, epoch: string): Promise<Frame[]> {
   const frames: Frame[] = []
   for await (const frame of bus.subscribe({ lastEventId: 0, epoch })) {
     if (frame.type === 'replay_complete') break
@@ -131,7 +123,8 @@ function testRepeatedRequests(
   })
 }
 
-describe.each([
+/** `folder` and `dump` are below `fixtures`. */
+export const VERSIONS = [
   {
     version: 'the first versions',
     folder: 'v1',
@@ -139,46 +132,13 @@ describe.each([
     stored: { ...written, ...writtenToPostgres },
   },
   { version: 'e65251c', folder: 'e65251c', dump: 'e65251c', stored: e65251c },
-])('data of $version', ({ folder, dump, stored }) => {
-  function testBackend(backend: keyof typeof stored, load: () => Promise<Open>): void {
-    testStoredData(stored[backend], load)
-    if (stored === e65251c) testRepeatedRequests(stored[backend], load)
-  }
+]
 
-  describe('in SQLite', () => {
-    testBackend('sqlite', async () => {
-      const database = new TestDatabase(join(copyFixtures(folder), 'bus.sqlite'))
-      onTestFinished(() => database.close())
-      return async (key, options) => closedAfterTest(createSqliteBus({ ...database.source, key, ...options }))
-    })
-  })
-
-  describeOnRedis('in Redis', () => {
-    testBackend('redis', async () => {
-      const { url } = await RedisServer.start('--dir', copyFixtures(folder))
-      const client = createClient({ url })
-      return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
-    })
-  })
-
-  describeOnPostgres('in PostgreSQL', () => {
-    async function load(): Promise<Open> {
-      const server = await PostgresServer.start()
-      await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures', dump, 'bus.dump')])
-      // As if the tables had always been here. A restore would start new epochs.
-      await sql(server.url, 'update resumable_bus.settings set origin = default')
-      const pool = poolOf(server.url)
-      return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
-    }
-
-    testBackend('postgres', load)
-
-    test('events from SQL are there, also one that had no ID yet', async () => {
-      const bus = await (await load())('sql')
-      expect(await replayOf(bus, bus.epoch)).toMatchObject([
-        { id: 1, data: 1 },
-        { id: 2, data: 2 },
-      ])
-    })
-  })
-})
+export function testBackend(
+  stored: (typeof VERSIONS)[number]['stored'],
+  backend: 'sqlite' | 'redis' | 'postgres',
+  load: () => Promise<Open>,
+): void {
+  testStoredData(stored[backend], load)
+  if (stored === e65251c) testRepeatedRequests(stored[backend], load)
+}
