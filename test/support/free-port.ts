@@ -1,19 +1,24 @@
 import { createServer } from 'node:net'
+import { availableParallelism } from 'node:os'
 
-/** A port that was handed out looks free until its server has started, and while that is down. */
-const handedOut = new Set<number>()
+/** Below the range that the system gives to connections, so that a port is still free at a restart. */
+const FIRST = 20_000
+const COUNT = 10_000
 
-/** Out of the range that the system gives to connections, so that it is still free at a restart. */
+// A port looks free until its server has started, and while that is down. So each worker cycles through a share of its own.
+const SHARES = availableParallelism() + 1
+const SHARE_SIZE = Math.floor(COUNT / SHARES)
+const share = Number(process.env.VITEST_POOL_ID ?? 0) % SHARES
+let next = Math.floor(Math.random() * SHARE_SIZE)
+
 export async function freePort(): Promise<number> {
   for (;;) {
-    const port = 20_000 + Math.floor(Math.random() * 10_000)
+    const port = FIRST + share * SHARE_SIZE + (next++ % SHARE_SIZE)
     const isFree = await new Promise<boolean>((resolve) => {
       const probe = createServer()
       probe.once('error', () => resolve(false))
       probe.listen(port, '127.0.0.1', () => probe.close(() => resolve(true)))
     })
-    if (!isFree || handedOut.has(port)) continue
-    handedOut.add(port)
-    return port
+    if (isFree) return port
   }
 }
