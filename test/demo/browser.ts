@@ -5,6 +5,27 @@ import { describe } from 'vitest'
 import { Panel, StorePanel } from './panel.ts'
 
 export const CHROMIUM_PATH = process.env.CHROMIUM_PATH ?? '/usr/bin/chromium'
+
+const DISABLED_FEATURES = [
+  // Even when headless, each window would render the popups of its address bar, which costs more than most test pages.
+  'WebUIOmniboxPopup',
+  'WebUIOmniboxAimPopup',
+  // Only the last `--disable-features` counts, so these repeat Playwright's.
+  'AimEnabled',
+  'AvoidCorsURLLoaderRestartOnRedirect',
+  'AvoidUnnecessaryBeforeUnloadCheckSync',
+  'DestroyProfileOnBrowserClose',
+  'HttpsFirstBalancedModeAutoEnable',
+  'HttpsUpgrades',
+  'LensOverlay',
+  'MediaRouter',
+  'NetworkTimeServiceQuerying',
+  'OptimizationHints',
+  'PaintHolding',
+  'PreconnectToSearch',
+  'ThirdPartyStoragePartitioning',
+]
+
 export const CHROMIUM_ARGS = [
   '--headless',
   '--no-sandbox',
@@ -35,7 +56,7 @@ export async function launchBrowser({ args = [], ...options }: LaunchOptions = {
   return chromium.launch({
     ...options,
     executablePath: CHROMIUM_PATH,
-    args: [...args, ...CHROMIUM_ARGS],
+    args: [...args, ...CHROMIUM_ARGS, `--disable-features=${DISABLED_FEATURES}`],
   })
 }
 
