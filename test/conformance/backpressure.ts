@@ -92,6 +92,7 @@ export function backpressure({ open, busWith }: World): void {
       expect(await reports.first('client_evicted')).toEqual([{ type: 'client_evicted', data }])
       expect(await rest(subscription)).toEqual([1, evicted(data), DONE])
       expect(bus.stats().evicted).toBe(1)
+      expect(reports.types).toEqual(['client_evicted'])
     })
 
     it('frees the slot and the abort listener at once, whether anybody reads or not', async () => {
@@ -187,7 +188,8 @@ export function backpressure({ open, busWith }: World): void {
       const told = resync('ring_evicted', 4, 21)
       expect(await read(subscription, 15)).toEqual(ofBus(bus, [...range(1, 4), told, ...range(21, 30)]))
       expect(bus.stats()).toMatchObject({ evicted: 0, resyncs: 1 })
-      expect(await reports.first('state_resync_required')).toHaveLength(1)
+      await reports.first('state_resync_required')
+      expect(reports.types).toEqual(['state_resync_required'])
     })
 
     it('stands behind what it was given or filtered, also while it is behind', async () => {

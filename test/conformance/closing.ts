@@ -107,6 +107,7 @@ export function closing({ open, busWith }: World): void {
       expect(await bus.publish({ type: 'tick' })).toBeUndefined()
       expect(await bus.publish({ type: '' })).toBeUndefined()
       expect([bus.lastEventId, bus.stats().rejected]).toEqual([2, 0])
+      expect(reports.types).toEqual([])
     })
 
     it('twice, and after close(), is nothing more', async () => {

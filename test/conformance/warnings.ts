@@ -120,10 +120,17 @@ export function warnings({ open, busWith }: World): void {
     it('comes at 75 % of the byte cap', async () => {
       const { bus } = await open({ maxQueuedBytes: 800 })
       const subscription = bus.subscribe()
-      await publishBytes(bus, 300, 299, 60)
-      const bytes = { queuedBytes: 659, maxQueuedBytes: 800 }
+      await publishBytes(bus, 300, 240, 60)
+      const bytes = { queuedBytes: 600, maxQueuedBytes: 800 }
       const told = warning({ queueSize: 3, maxQueued: 256, lastEventId: 3, ...bytes })
       expect(await read(subscription, 4)).toEqual([1, 2, 3, told])
+    })
+
+    it('does not come one byte below that', async () => {
+      const { bus } = await open({ maxQueuedBytes: 800 })
+      bus.subscribe()
+      await publishBytes(bus, 300, 299)
+      expect(bus.stats().warned).toBe(0)
     })
 
     it('re-arms at 37.5 % of the byte cap', async () => {
@@ -144,7 +151,8 @@ export function warnings({ open, busWith }: World): void {
 
   describe('warnings: false', () => {
     it('suppresses the warning, and its report, and nothing else', async () => {
-      const bus = await busWith(2)
+      const reports = new Reports()
+      const bus = await busWith(2, reports)
       const subscription = bus.subscribe({ lastEventId: 0, maxQueued: 1, warnings: false })
       await publish(bus, 2)
       expect(await rest(subscription)).toEqual([
@@ -156,6 +164,8 @@ export function warnings({ open, busWith }: World): void {
         DONE,
       ])
       expect(bus.stats()).toMatchObject({ warned: 0, evicted: 1 })
+      await reports.first('client_evicted')
+      expect(reports.types).toEqual(['client_evicted'])
     })
   })
 

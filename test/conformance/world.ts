@@ -131,6 +131,11 @@ export class Reports {
     this.#wake()
   }
 
+  /** The types of all so far. */
+  get types(): Diagnostic['type'][] {
+    return this.#heard.map(({ type }) => type)
+  }
+
   /** The first `count` of one type, as soon as there are so many. */
   async first<Type extends Diagnostic['type']>(type: Type, count = 1): Promise<Report<Type>[]> {
     for (;;) {

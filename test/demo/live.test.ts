@@ -14,7 +14,7 @@ describeInBrowser('the live page', () => {
       await pages.start()
     })
 
-    it('is live as soon as it is open, several events a second', async () => {
+    it('is live once it is open, with every kind of figure', async () => {
       const page = await pages.open()
       await page.native.waitForState('live')
       await page.native.waitForRows(12)

@@ -75,16 +75,18 @@ function closedAfterTest(server: Server): Server {
   return server
 }
 
-/** Passes requests on to a port, and answers 502 while nobody listens there. */
-function passOn({ method, url, headers }: IncomingMessage, res: ServerResponse, port: number): void {
+/** Passes requests on to the service, and answers 502 while it is down. */
+function passOn({ method, url, headers }: IncomingMessage, res: ServerResponse, service: Service): void {
+  const { port } = service
   const upstream = request({ host: '127.0.0.1', port, method, path: url, headers }, (answer) => {
     res.writeHead(answer.statusCode ?? 500, answer.headers).flushHeaders()
     answer.on('error', () => res.destroy())
     answer.pipe(res)
   })
   upstream.on('error', () => {
-    if (res.headersSent) res.destroy()
-    else res.writeHead(502).end()
+    if (res.headersSent) return void res.destroy()
+    service.badGateways++
+    res.writeHead(502).end()
   })
   res.on('close', () => upstream.destroy())
   upstream.end()
@@ -95,6 +97,8 @@ class Service {
   bus = new EventBus()
   port = 0
   token: string | undefined
+  /** How often the gateway has answered 502 in its place. */
+  badGateways = 0
   #server!: Server
 
   constructor() {
@@ -163,7 +167,7 @@ export class Outage {
         if (req.url === '/client.js') res.setHeader('content-type', 'text/javascript').end(script)
         else if (req.url === '/token') res.end(service.token)
         else if (req.url === '/') res.setHeader('content-type', 'text/html').end(html)
-        else passOn(req, res, service.port)
+        else passOn(req, res, service)
       }),
     )
     let isDead = false

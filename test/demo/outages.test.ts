@@ -5,12 +5,17 @@
 
 import type { Browser } from 'playwright-core'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { pause } from '../support/until.ts'
+import { pause, until } from '../support/until.ts'
 import { describeInBrowser, launchBrowser } from './browser.ts'
 import { Outage } from './outage.ts'
 
 const isLong = Boolean(process.env.LONG_OUTAGES)
-const seconds = (short: number, long: number) => pause(1000 * (isLong ? long : short))
+
+/** Publishes events that the page cannot get. A long outage also lasts its full time. */
+async function missEvents({ service }: Outage, seconds: number): Promise<void> {
+  for (let n = 0; n < 10; n++) service.bus.publish({ type: 'tick' })
+  if (isLong) await pause(1000 * seconds)
+}
 
 describeInBrowser('a page is right again, without a gap and without an option,', () => {
   let browser: Browser
@@ -32,18 +37,19 @@ describeInBrowser('a page is right again, without a gap and without an option,',
   it('after a sleep, in which its path has died', async () => {
     const outage = await Outage.open(browser)
     outage.loseThePath()
-    await seconds(0.5, 60)
+    await missEvents(outage, 60)
     outage.bringThePathBack()
     // The lid is opened: timers that are due fire.
     if (!isLong) await outage.page.clock.fastForward(60_000)
     await expectRight(outage, ['events'])
   })
 
-  it('after 40 s offline', async () => {
+  it('after being offline', async () => {
     const outage = await Outage.open(browser)
     await outage.context.setOffline(true)
     outage.loseThePath()
-    await seconds(0.5, 40)
+    await outage.page.waitForFunction(() => !navigator.onLine)
+    await missEvents(outage, 40)
     outage.bringThePathBack()
     await outage.context.setOffline(false)
     await expectRight(outage, ['events'])
@@ -58,7 +64,8 @@ describeInBrowser('a page is right again, without a gap and without an option,',
   it('after a restart of the service behind a gateway that answers 502', async () => {
     const outage = await Outage.open(browser)
     await outage.service.stop()
-    await seconds(1, 15)
+    await until(() => outage.service.badGateways > 0, 'a 502', 30_000)
+    await missEvents(outage, 15)
     await outage.service.start()
     await expectRight(outage, ['events', 'state_resync_required', 'events from 1'])
   })

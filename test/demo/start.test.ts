@@ -141,6 +141,7 @@ describe('the server', () => {
     const { url } = demo
     const store = await (await fetch(`${url}/dist/state.js`)).text()
     const imported = [...store.matchAll(/from '\.(\/[^']+)'/g)].map(([, path]) => `${url}/dist${path}`)
+    expect(imported).not.toEqual([])
     for (const address of imported) expect((await fetch(address)).status, address).toBe(200)
     for (const path of ['node.js', 'state.d.ts', 'chunk-NONE.js', '../package.json']) {
       expect(await statusOf(`${url}/dist/${path}`, 'GET', {}), path).toBe(404)

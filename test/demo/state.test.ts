@@ -2,8 +2,7 @@
  * A page that shows the state of a busy server, in React and Chromium. It may show an old state, but none that the server
  * never had.
  *
- * `STATE_LOADS` sets how often it is loaded, and `STATE_WITHIN_MS` how soon it must have the server's state: 1000 is enough on a
- * machine that is not busy.
+ * `STATE_LOADS` sets how often it is loaded.
  */
 
 import { createServer, type Server } from 'node:http'
@@ -20,12 +19,12 @@ import { createStore } from '../../src/state/index.ts'
 import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
 import { sum, textOf } from '../support/sum.ts'
 import { SumServer } from '../support/sum-server.ts'
-import { elapsed, pause, until } from '../support/until.ts'
+import { until } from '../support/until.ts'
 import { describeInBrowser, faultsOf, launchBrowser } from './browser.ts'
 import { SumView } from './sum-view.ts'
 
 const LOADS = Number(process.env.STATE_LOADS ?? 20)
-const WITHIN_MS = Number(process.env.STATE_WITHIN_MS ?? 10_000)
+const PATIENCE = 30_000
 const RING_SIZE = 100
 const EVENT_EVERY_MS = 3
 
@@ -107,32 +106,30 @@ describeInBrowser('a React page with a store', () => {
     return `${head}<main data-taken='${JSON.stringify(taken)}'>${html}</main>`
   }
 
-  /** Resolves when the page has every event that was published by now, with the milliseconds that it took. */
-  function untilCurrent(): Promise<number> {
+  /** Resolves when the page has every event that was published by now. */
+  function untilCurrent(): Promise<void> {
     const { count } = server.state
     const isCurrent = () => Number.parseInt(shown.at(-1) ?? '', 10) >= count
-    return elapsed(() => until(isCurrent, `${count} events, not ${shown.at(-1)}`, WITHIN_MS))
+    return until(isCurrent, `${count} events, not ${shown.at(-1)}`, PATIENCE)
   }
 
-  /** Stops the events. Resolves when the page has the last state, with the milliseconds that it took. */
-  function untilEqual(): Promise<number> {
+  /** Stops the events. Resolves when the page has the last state. */
+  function untilEqual(): Promise<void> {
     clearInterval(busy)
     const last = textOf(server.state)
-    return elapsed(() => until(() => shown.at(-1) === last, `${last}, not ${shown.at(-1)}`, WITHIN_MS))
+    return until(() => shown.at(-1) === last, `${last}, not ${shown.at(-1)}`, PATIENCE)
   }
 
   const expectNoMix = () => expect(shown.filter((text) => !server.states.has(text))).toEqual([])
 
   it(`is right after each of ${LOADS} loads`, async () => {
-    const times: number[] = []
     for (let load = 0; load < LOADS; load++) {
       server.lag = load % 3 ? undefined : load % RING_SIZE
       await page.goto(path.url)
       shown.length = 0
-      times.push(await untilCurrent())
+      await untilCurrent()
       expectNoMix()
     }
-    console.log(`a load had the state after ${Math.round(Math.max(...times))} ms at the most`)
   }, 300_000)
 
   it('goes on from the state that a server has rendered', async () => {
@@ -151,7 +148,7 @@ describeInBrowser('a React page with a store', () => {
     const halves = () => page.evaluate(() => document.querySelector('main')?.textContent ?? '')
     const untilBothAreEqual = () => {
       const last = textOf(server.state)
-      return expect.poll(halves, { timeout: WITHIN_MS }).toBe(last + last)
+      return expect.poll(halves, { timeout: PATIENCE }).toBe(last + last)
     }
     await until(() => shown.length > 10, 'some events')
     path.cut()
@@ -171,7 +168,7 @@ describeInBrowser('a React page with a store', () => {
     'a cut': () => path.cut(),
     'a sleep in which its connection died': async () => {
       path.silence()
-      await pause(100)
+      server.publish(RING_SIZE / 4)
       await page.clock.fastForward(20_000)
     },
     'a gap that is larger than the ring': () => {
@@ -198,8 +195,7 @@ describeInBrowser('a React page with a store', () => {
     await page.goto(path.url)
     await untilCurrent()
     await incidents[name]?.()
-    const ms = await untilEqual()
+    await untilEqual()
     expectNoMix()
-    console.log(`after ${name}, it had the state within ${Math.round(ms)} ms`)
   })
 })

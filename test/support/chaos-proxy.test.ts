@@ -109,7 +109,7 @@ describe('a cut', () => {
         const cut = new Cut(place, 3)
         const first = cut.in(bytes.subarray(0, split))
         const at = first ?? split + (cut.in(bytes.subarray(split)) ?? bytes.length)
-        expect(at).toBeGreaterThanOrEqual(Math.min(whole, at))
+        expect(at).toBeGreaterThanOrEqual(whole)
         // Only what is told by its neighbours can be missed at the very end of a piece.
         if (Math.abs(split - whole) > 1) expect(at).toBe(whole)
       }

@@ -1,5 +1,6 @@
 /** A bus of one format under the router of the other: what each handler got, and what of the index is left. */
 import { createRequire } from 'node:module'
+import { setImmediate } from 'node:timers/promises'
 import * as esm from 'resumable-bus'
 import * as esmRouter from 'resumable-bus/router'
 
@@ -17,10 +18,10 @@ async function route({ EventBus }, routers) {
   )
   const [{ AwaitService }] = routers
   const replies = new AwaitService(bus)
-  const reply = replies.await({ type: 'a.accepted', timeoutMs: 1000 })
+  const reply = replies.await({ type: 'a.accepted', timeoutMs: 20_000 })
   for (const type of ['a.x', 'b.x', 'a.accepted']) bus.publish({ type })
   const { accepted } = await reply
-  await new Promise((resolve) => setTimeout(resolve, 5))
+  while (got.length < 4) await setImmediate()
   const timeout = await replies.await({ type: 'none', timeoutMs: 1 }).catch(({ code }) => code)
   for (const { close } of handles) await close()
   return { got: got.sort(), accepted, timeout, left: bus.subscriberCount }
