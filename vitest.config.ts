@@ -1,4 +1,7 @@
-import { defineConfig } from 'vitest/config'
+import { availableParallelism } from 'node:os'
+import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
+import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { VALKEY } from './test/runtimes/installed.ts'
 
 /** Lua and SQL files are imported as their text, as in the build. */
 const scripts = {
@@ -7,91 +10,105 @@ const scripts = {
     /\.(lua|sql)$/.test(id) ? `export default ${JSON.stringify(code)}` : undefined,
 }
 
-/** Real clients through hundreds of cuts, and processes that die: seconds each. */
-const LONG_FETCH_TESTS = 'test/fetch/{clients,processes}.test.ts'
+/** Folders whose tests use the built package. */
+const BUILT_TESTS = 'test/{package,runtimes,demo,hosts,agents}/**'
 
-/** Folders with a project of their own. */
-const OTHER_FOLDERS = 'test/{package,runtimes,demo,hosts,agents}/**'
+/** Files that start Redis or PostgreSQL, without their extension. */
+const SERVER_TESTS = ['test/{redis,postgres}/**/*', 'test/**/*{redis,postgres}', 'test/fetch/processes']
+
+/** The Redis tests whose result can depend on the server's implementation. */
+const VALKEY_TESTS = [
+  'test/{conformance,compatibility}/*redis.test.ts',
+  'test/redis/{announcements,cluster,failover,hosts,late-batches,pages,refusals,sentinel}.test.ts',
+]
+
+/** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */
+const LONG_TESTS = /\/test\/(conformance\/postgres|redis\/cluster|hosts\/(install|next)|demo\/live\.)/
+
+/** Vitest's own order relies on the durations of an earlier run, which a fresh clone does not have. */
+class LongFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification) => (LONG_TESTS.test(moduleId) ? 0 : 1)
+    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b))
+  }
+}
+
+type Options = NonNullable<TestProjectInlineConfiguration['test']>
+
+const project = (name: string, options: Options): TestProjectInlineConfiguration => ({
+  extends: true,
+  test: { name, ...options },
+})
+
+const SHARED_PROCESS = { setupFiles: ['test/support/shared-process.ts'] }
 
 /**
  * Files that fake the clock or count timers get their own process. In a shared one, a heartbeat or retry left by an earlier file
  * would schedule its next timer in the middle of such a test.
  */
-const CLOCK_TESTS = 'test/**/*.clock.test.ts'
+function withClockProject(name: string, files: string[], { exclude = [], ...options }: Options) {
+  const named = (extension: string) => files.map((file) => file + extension)
+  return [
+    project(name, {
+      ...options,
+      ...SHARED_PROCESS,
+      include: named('.test.ts'),
+      exclude: [...exclude, '**/*.clock.test.ts'],
+    }),
+    project(`${name}-clock`, { ...options, include: named('.clock.test.ts'), exclude, isolate: true }),
+  ]
+}
 
-/** Files that start Redis or PostgreSQL. */
-const SERVER_TESTS = ['test/{redis,postgres,compatibility}/**', 'test/**/*{redis,postgres}.test.ts']
+const BUILT = {
+  globalSetup: ['test/package/support/pack.ts'],
+  testTimeout: 120_000,
+  hookTimeout: 120_000,
+}
 
-/** Files that take about three seconds or more. */
-const SLOW_TESTS = [
-  'test/*/{cuts,socket-cuts,chaos}.*',
-  'test/acp/{back-pressure,bad-input,client-history,client-retries}.*',
-  'test/core/garbage.*',
-  'test/fetch/frameworks.*',
-  'test/log/model.*',
-  'test/mcp/{bounds,sdk}.*',
-  'test/node/{channel-memory,stalls}.*',
-  'test/sqlite/{kills,life,losses,sharing,size}.*',
-]
+/** Groups run one after the other, so that a compiler or a browser cannot starve a server into a failover. */
+const SERVER_GROUP = { sequence: { groupOrder: 1 } }
+const INTEGRATION_GROUP = { sequence: { groupOrder: 2 } }
 
-/** `--mode fast` is `npm run test:fast`. */
-const excludedFromUnit = (mode: string): string[] => [
-  OTHER_FOLDERS,
-  LONG_FETCH_TESTS,
-  ...(mode === 'fast' ? [...SERVER_TESTS, ...SLOW_TESTS] : []),
-]
-
-export default defineConfig(({ mode }) => ({
+export default defineConfig({
   plugins: [scripts],
   test: {
-    // Vitest leaves one core free by default: of two, that is half. Many tests wait for a server most of the time.
-    maxWorkers: '100%',
+    // Tests spend about a third of their time waiting for sockets, timers and child processes.
+    maxWorkers: availableParallelism() + 1,
     // Files share their worker and its modules: a new process for each takes longer than most files.
     isolate: false,
-    // The limit is for tests that hang. On a busy machine, sound ones take more than the default of five seconds.
-    testTimeout: 30_000,
+    // The limits are for tests that hang. On a busy machine, sound ones take longer than the defaults.
+    testTimeout: 60_000,
+    hookTimeout: 60_000,
+    sequence: { sequencer: LongFirst },
+    coverage: {
+      include: ['src/**/*.ts'],
+      reporter: ['text', 'html'],
+      reportsDirectory: 'node_modules/.cache/coverage',
+      reportOnFailure: true,
+    },
     projects: [
-      {
-        extends: true,
-        test: {
-          name: 'unit',
-          include: ['test/**/*.test.ts'],
-          exclude: [...excludedFromUnit(mode), CLOCK_TESTS],
-          setupFiles: ['test/support/clock-guard.ts'],
-        },
-      },
-      {
-        extends: true,
-        test: { name: 'unit-clock', include: [CLOCK_TESTS], exclude: excludedFromUnit(mode), isolate: true },
-      },
-      {
-        extends: true,
-        test: {
-          name: 'package',
-          include: ['test/package/**/*.test.ts'],
-          testTimeout: 120_000,
-          hookTimeout: 120_000,
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: 'all',
-          include: [
-            'test/runtimes/**/*.test.ts',
-            'test/demo/**/*.test.ts',
-            'test/hosts/*.test.ts',
-            LONG_FETCH_TESTS,
-          ],
-          testTimeout: 120_000,
-          hookTimeout: 120_000,
-          fileParallelism: false,
-        },
-      },
-      {
-        extends: true,
-        test: { name: 'agents', include: ['test/agents/**/*.test.ts'], fileParallelism: false },
-      },
+      ...withClockProject('unit', ['test/**/*'], {
+        exclude: [BUILT_TESTS, ...SERVER_TESTS.map((file) => `${file}{,.clock}.test.ts`)],
+      }),
+      project('package', { ...BUILT, include: ['test/package/**/*.test.ts'] }),
+      ...withClockProject('server', SERVER_TESTS, { ...SERVER_GROUP, exclude: [BUILT_TESTS] }),
+      project('valkey', {
+        ...SERVER_GROUP,
+        ...SHARED_PROCESS,
+        include: VALKEY_TESTS,
+        env: { REDIS_SERVER: VALKEY, REDIS_URL: '' },
+      }),
+      project('integration', {
+        ...BUILT,
+        ...INTEGRATION_GROUP,
+        include: ['test/{runtimes,demo,hosts}/*.test.ts'],
+      }),
+      project('agents', {
+        globalSetup: BUILT.globalSetup,
+        include: ['test/agents/*.test.ts'],
+        fileParallelism: false,
+        sequence: { groupOrder: 3 },
+      }),
     ],
   },
-}))
+})

@@ -10,7 +10,7 @@ import { describeBus } from './suite.ts'
 /** Of a server that runs already. Without it one is started. */
 const { REDIS_URL } = process.env
 
-const describeHere = REDIS_URL === undefined ? describeOnRedis : describe
+const describeHere = REDIS_URL ? describe : describeOnRedis
 
 const clients: Record<string, (url: string) => RedisClient> = {
   redis: (url) => createClient({ url }),
@@ -22,7 +22,7 @@ describeHere('Redis', () => {
   let logs = 0
 
   beforeAll(async () => {
-    if (REDIS_URL === undefined) server = await RedisServer.startForFile()
+    if (!REDIS_URL) server = await RedisServer.startForFile()
   })
 
   afterAll(() => server?.end())

@@ -2,10 +2,7 @@ import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { ROOT, usePackedProject } from './support/project.ts'
-
-// For its check that what was built is what stands in `src`.
-usePackedProject()
+import { ROOT } from './support/project.ts'
 
 test('the job system of examples/router accepts, rejects, reports progress, cancels, and leaves nothing', async () => {
   const program = join(ROOT, 'examples/router/main.mjs')

@@ -3,7 +3,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-const INSTALL = 'npm ci --prefix test/runtimes && node test/runtimes/install-conda.mjs'
+const INSTALL = 'node test/runtimes/install.mjs'
 
 const manifest = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8')) as {
   nodes: string[]
@@ -31,8 +31,6 @@ export function binaryOf(name: string): string {
   return join(import.meta.dirname, `${BINARIES.get(name)}`)
 }
 
-export const REDIS_6_2 = binaryOf('redis-6.2')
-export const REDIS_8 = binaryOf('redis-8')
 export const VALKEY = binaryOf('valkey')
 
 const missing = [...BINARIES.keys()].filter((name) => !existsSync(binaryOf(name)))

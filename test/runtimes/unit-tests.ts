@@ -4,14 +4,8 @@ import { promisify } from 'node:util'
 import { expect } from 'vitest'
 
 const ROOT = join(import.meta.dirname, '../..')
-const VITEST = [
-  join(ROOT, 'node_modules/vitest/vitest.mjs'),
-  'run',
-  '--project',
-  'unit',
-  '--project',
-  'unit-clock',
-]
+/** One worker, because the calling test has only one worker's share of the machine. */
+const VITEST = [join(ROOT, 'node_modules/vitest/vitest.mjs'), 'run', '--project=unit*', '--maxWorkers=1']
 
 interface Report {
   readonly success: boolean
@@ -24,15 +18,10 @@ interface Report {
   }[]
 }
 
-/** Runs unit tests in another runtime or environment, asserts that all pass, and returns their names. */
-export async function runUnitTests(
-  binary: string,
-  files: readonly string[],
-  env: NodeJS.ProcessEnv = {},
-): Promise<string[]> {
+/** Runs unit tests in another runtime, asserts that all pass, and returns their names. */
+export async function runUnitTests(binary: string, files: readonly string[]): Promise<string[]> {
   const { stdout } = await promisify(execFile)(binary, [...VITEST, '--reporter', 'json', ...files], {
     cwd: ROOT,
-    env: { ...process.env, ...env },
     maxBuffer: 2 ** 26,
   }).catch((error) => error as { stdout: string })
   const report = JSON.parse(stdout.slice(stdout.indexOf('{'))) as Report

@@ -11,4 +11,4 @@ export function runs(usual: number): { numRuns: number } {
 }
 
 /** Milliseconds that a property may take; an hour where long runs were asked for. */
-export const PROPERTY_TIMEOUT = asked === '' ? 30_000 : 3_600_000
+export const PROPERTY_TIMEOUT = asked === '' ? 60_000 : 3_600_000

@@ -1,21 +1,19 @@
 /** The package as a user gets it: packed by npm and unpacked into a project of its own, without a registry. */
 
 import { execFile } from 'node:child_process'
-import { cp, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll } from 'vitest'
+import { afterAll, beforeAll, inject } from 'vitest'
+import type { PackedFile } from './pack.ts'
+
+export type { PackedFile }
 
 const execute = promisify(execFile)
 
 /** The checkout that these tests stand in. */
 export const ROOT = join(import.meta.dirname, '../../..')
-
-export interface PackedFile {
-  readonly path: string
-  readonly size: number
-}
 
 export interface Manifest {
   readonly [field: string]: unknown
@@ -55,23 +53,14 @@ export function usePackedProject(): () => Project {
     if (project !== undefined) await rm(project.directory, { recursive: true, force: true })
   })
   return () => {
-    if (project === undefined) throw new Error('the package is packed in beforeAll')
+    if (project === undefined) throw new Error('the package is unpacked in beforeAll')
     return project
   }
 }
 
 export async function createProject(): Promise<Project> {
-  await requireFreshBuild()
+  const { tarball, files } = inject('packed')
   const directory = await mkdtemp(join(tmpdir(), 'resumable-bus-'))
-  const packed = await execute(
-    'npm',
-    ['pack', '--json', '--ignore-scripts', '--pack-destination', directory],
-    {
-      cwd: ROOT,
-    },
-  )
-  const [{ filename, files }] = JSON.parse(packed.stdout) as [{ filename: string; files: PackedFile[] }]
-  const tarball = join(directory, filename)
   const packageDirectory = join(directory, 'node_modules/resumable-bus')
   await mkdir(packageDirectory, { recursive: true })
   await execute('tar', ['-xzf', tarball, '-C', packageDirectory, '--strip-components=1'])
@@ -125,17 +114,4 @@ export async function runJson<Result>(project: Project, ...args: string[]): Prom
   // Node ends in silence where a promise that a CommonJS program waits for never settles.
   if (stdout === '') throw new Error(`${args[0]} ended without a result\n${stderr}`)
   return JSON.parse(stdout) as Result
-}
-
-/** A test of an old build would prove nothing about the source beside it. */
-async function requireFreshBuild(): Promise<void> {
-  const built = await stat(join(ROOT, 'dist/node.d.cts')).catch(() => undefined)
-  if (built === undefined) throw new Error('dist is missing or incomplete: run `npm run build` first')
-  for (const file of await readdir(join(ROOT, 'src'), { recursive: true, withFileTypes: true })) {
-    if (!file.isFile()) continue
-    const path = join(file.parentPath, file.name)
-    if ((await stat(path)).mtimeMs > built.mtimeMs) {
-      throw new Error(`${path} is newer than dist: run \`npm run build\` first`)
-    }
-  }
 }

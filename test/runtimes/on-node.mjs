@@ -1,0 +1,47 @@
+/**
+ * Runs the unit and server tests on another version of Node.js, against the newest Redis and PostgreSQL. The default Node.js
+ * tests the system's servers, so two runs cover both versions of each.
+ *
+ *   node test/runtimes/on-node.mjs 24 [arguments of Vitest]
+ */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { chmodSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { delimiter, dirname, join } from 'node:path'
+
+const [version, ...args] = process.argv.slice(2)
+const here = import.meta.dirname
+const root = join(here, '../..')
+const programs = join(here, 'node_modules')
+
+/** Returns the program's path. It must exist: falling back to the system's would test the wrong version. */
+function install(name, path, folder = programs) {
+  const env = { ...process.env, PROGRAMS_FOLDER: folder }
+  execFileSync(process.execPath, [join(here, 'install-conda.mjs'), name], {
+    env,
+    stdio: ['ignore', 'ignore', 'inherit'],
+  })
+  if (!existsSync(join(folder, path))) throw new Error(`${name} is not installed`)
+  return join(folder, path)
+}
+
+/** Under root, PostgreSQL runs as another user, who may have no access to this checkout. An installation cannot be moved. */
+function postgresFolder() {
+  if (process.getuid?.() !== 0) return programs
+  const folder = mkdtempSync('/tmp/resumable-bus-programs-')
+  process.once('exit', () => rmSync(folder, { recursive: true }))
+  chmodSync(folder, 0o755)
+  return folder
+}
+
+if (!version) throw new Error('name a version of Node.js, such as 24')
+const node = install(`node-${version}`, `.nodes/${version}/bin/node`)
+const env = {
+  ...process.env,
+  PATH: dirname(node) + delimiter + process.env.PATH,
+  REDIS_SERVER: install('redis-8', '.servers/redis-8/bin/redis-server'),
+  POSTGRES_SERVER: install('postgres-18', '.servers/postgres-18/bin/postgres', postgresFolder()),
+  REDIS_URL: '',
+  DATABASE_URL: '',
+}
+const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--project=unit*', '--project=server*', ...args]
+process.exitCode = spawnSync(node, vitest, { cwd: root, env, stdio: 'inherit' }).status ?? 1
