@@ -141,7 +141,8 @@ function refused({ EventBus }) {
       attempt()
       return 'none'
     } catch (error) {
-      return error.code ?? `${error.name} about ${/lastEventId|ringSize|epoch/.exec(error.message)}`
+      if (error.code !== 'invalid_argument') return error.code
+      return `${error.name} about ${/lastEventId|ringSize|epoch/.exec(error.message)}`
     }
   })
   const next = bus.publish({ type: 'fine' }).id
