@@ -82,7 +82,7 @@ export default defineConfig({
     sequence: { sequencer: LongFirst },
     coverage: {
       include: ['src/**/*.ts'],
-      reporter: ['text', 'html'],
+      reporter: ['text', 'text-summary', 'html'],
       reportsDirectory: 'node_modules/.cache/coverage',
       reportOnFailure: true,
     },
