@@ -43,7 +43,8 @@ export class Clients {
     client.isSilent = false
     client.subscription = undefined
     path.once('close', () => {
-      if (client.path === path) client.subscription = undefined
+      // After a reset, `client.path` is already cleared.
+      if (client.response === response) client.subscription = undefined
     })
     path.onBrowserGone(() => {
       if (client.path !== path) return

@@ -9,7 +9,7 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs'
-import { request } from 'node:http'
+import { type IncomingMessage, request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -93,6 +93,16 @@ describe('the server', () => {
       expect(await body).toMatch(/^retry: \d+\n\n: heartbeat \d+\n\nid: .*\nevent: cursor\ndata:\n\n/)
     },
   )
+
+  it('forgets a client whose connection is reset', async () => {
+    demo = await startDemo({ input: 'pipe' })
+    const { socket } = await new Promise<IncomingMessage>((resolve) => {
+      request(`${demo?.url}/events?client=a`, resolve).end()
+    })
+    expect((await demo.stats()).subscribers).toHaveLength(1)
+    socket.resetAndDestroy()
+    await vi.waitFor(async () => expect((await demo?.stats())?.subscribers).toEqual([]), PATIENCE)
+  })
 
   it('takes the next port where its own is taken, and says that one', async () => {
     const first = await startDemo({ port: '' })
