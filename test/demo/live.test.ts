@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
 import { describeInBrowser } from './browser.ts'
-import { expectWhole, lines, runsFrom, usePages } from './pages.ts'
+import { expectWhole, lines, runsFrom, untilRead, usePages } from './pages.ts'
 import { idsByEpoch } from './panel.ts'
 
 describeInBrowser('the live page', () => {
@@ -134,6 +134,7 @@ describeInBrowser('the live page', () => {
 
     it('shows each line as it comes, says when the input ends, and serves on what is retained', async () => {
       pages.demo.send(...lines(1, 3))
+      await untilRead(pages.demo, 3)
       const page = await pages.open()
       await page.native.waitForData('line 3')
       pages.demo.send('line 4')

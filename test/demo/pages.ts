@@ -1,6 +1,7 @@
 /** One demo and the pages that watch it, for each test afresh, and ended after it. */
 import type { Browser } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
+import { untilAsync } from '../support/until.ts'
 import { DemoPage, launchBrowser } from './browser.ts'
 import { type Demo, type DemoOptions, endAll, startDemo } from './demo.ts'
 import { contiguous, idsByEpoch, type Panel } from './panel.ts'
@@ -63,6 +64,10 @@ export function usePages(): Pages {
 
 export const lines = (from: number, to: number) =>
   Array.from({ length: to - from + 1 }, (_, index) => `line ${from + index}`)
+
+/** The demo reads its input at its own pace, so a page may open before the last line is published. */
+export const untilRead = (demo: Demo, count: number) =>
+  untilAsync(async () => (await demo.stats()).source.lines === count, `${count} lines to be read`, 60_000)
 
 /** Nothing lost, nothing twice, by the page's own counts and by the ids that each panel shows. */
 export async function expectWhole({ panels }: DemoPage): Promise<void> {

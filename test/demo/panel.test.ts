@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { describeInBrowser } from './browser.ts'
-import { expectWhole, lines, runsFrom, usePages } from './pages.ts'
+import { expectWhole, lines, runsFrom, untilRead, usePages } from './pages.ts'
 
 /** How many lines fill the ring and push everything before them out. */
 const RING = 8000
@@ -21,6 +21,7 @@ describeInBrowser('the panel of createStore', () => {
   it('has the state at once, also of events that the ring has lost', async () => {
     const demo = await pages.start({ input: 'pipe' })
     demo.send(...lines(1, RING + 50))
+    await untilRead(demo, RING + 50)
     const page = await pages.open()
     await page.store.waitForTally(RING + 50)
     demo.send('one more')
