@@ -40,13 +40,6 @@ export function within<T>(promise: PromiseLike<T>, what: string, withinMs = 10_0
   })
 }
 
-/** Real milliseconds that a piece of work took. */
-export async function elapsed(work: () => PromiseLike<unknown>): Promise<number> {
-  const start = now()
-  await work()
-  return now() - start
-}
-
 /** Real time, where it is itself what a test is about: a client that takes its time. */
 export const pause = (ms: number) => new Promise<void>((resolve) => later(resolve, ms))
 
