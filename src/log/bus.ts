@@ -415,9 +415,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     if (!this.#ended) await this.#queue.end()
   }
 
-  /** This bus has read the end of the log. */
+  /** This bus has read the end of the log. Idempotent. */
   #finish(): void {
-    if (this.#ended) return
     this.#ended = true
     this.#tail.setIdle(true)
     this.#core.closeAll(true)

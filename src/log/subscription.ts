@@ -14,10 +14,9 @@ import { BusSubscription, type RetainedEvents } from '../core/subscription.ts'
 import type { LogTail, Restart } from './tail.ts'
 
 export class LogSubscription extends BusSubscription {
-  isHeld = false
   /** The epoch of the last live event, and of the next one. */
   liveEpoch: string
-  #isPlaced: boolean
+  #placement: 'pending' | 'held' | 'placed' = 'pending'
   /** The resync frames in the queue, oldest first, each with the last ID before its gap. */
   #unreadGaps: Map<Frame, number> | undefined
   readonly #core: BusCore
@@ -29,19 +28,22 @@ export class LogSubscription extends BusSubscription {
     super(core, options, head, retained)
     const { lastEventId, last, label } = options
     this.liveEpoch = epoch
-    this.#isPlaced = lastEventId === undefined && last === undefined
     this.#core = core
     this.#label = label
+    if (lastEventId === undefined && last === undefined) this.#placement = 'placed'
     // Only now, since the first subscriber is what makes a bus find out that it is stale.
-    if (!this.#isPlaced && (tail.isStale || (lastEventId ?? 0) > head)) this.#hold()
+    else if (tail.isStale || (lastEventId ?? 0) > head) this.#hold()
+  }
+
+  get isHeld(): boolean {
+    return this.#placement === 'held'
   }
 
   /** Its replay begins after `cursor`. If it was held, it is live from the event after `head` on. */
   place(cursor: number, head: number): void {
     if (this.isHeld) this.start(cursor, head)
     else this.lastDeliveredId = cursor
-    this.isHeld = false
-    this.#isPlaced = true
+    this.#placement = 'placed'
   }
 
   /** The bus continues elsewhere in the log, or in another epoch. A resync frame after the queue announces it. */
@@ -49,7 +51,7 @@ export class LogSubscription extends BusSubscription {
     // Its replay will start from the cursor, and announce what is gone.
     if (this.isBehind) return
     this.liveEpoch = restart.epoch
-    if (!this.#isPlaced && this.queued === 0) {
+    if (this.#placement !== 'placed' && this.queued === 0) {
       this.#hold()
       return
     }
@@ -80,7 +82,7 @@ export class LogSubscription extends BusSubscription {
   }
 
   #hold(): void {
-    this.isHeld = true
+    this.#placement = 'held'
     this.skipTo(Infinity)
   }
 }

@@ -28,7 +28,7 @@ class Sweep {
   }
 
   add(member: Swept): void {
-    if (!this.#due.has(member)) this.#due.set(member, this.#tick + this.#ticksPerPeriod)
+    this.#due.set(member, this.#tick + this.#ticksPerPeriod)
   }
 
   /** Returns whether that was the last member, which stops the sweep. */
@@ -54,7 +54,7 @@ class Sweep {
 
 const sweeps = /* @__PURE__ */ new Map<number, Sweep>()
 
-/** Does nothing for a member, or if the period is `Infinity`. */
+/** Does nothing if the period is `Infinity`. */
 export function joinSweep(member: Swept, periodMs: number): void {
   if (periodMs === Infinity) return
   const sweep = sweeps.get(periodMs) ?? new Sweep(periodMs)
