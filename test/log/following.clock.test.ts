@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import type { LogEntry } from '../../src/log/index.ts'
+import type { LogEntry, LogFollower } from '../../src/log/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { complete, DONE, EPOCH, range, resync } from '../support/frames.ts'
 import {
@@ -97,6 +97,29 @@ describe('a notification', () => {
     for (let n = 0; n < 10; n++) await settle()
     expect([bus.lastEventId, log.read.mock.calls]).toEqual([count + 1, reads])
   })
+})
+
+test.each<[string, (follower: LogFollower, server: QuietServer) => void]>([
+  ['a change', (follower) => follower.onChange()],
+  ['an entry that is no event', (follower, server) => follower.onEntries(server.write(1, { json: '{' }))],
+  ['an entry after a hole', (follower, server) => follower.onEntries(server.write(2).slice(1))],
+  [
+    'too many entries',
+    (follower, server) => {
+      for (const count of [2001, 1]) follower.onEntries(server.write(count))
+    },
+  ],
+])('a catchUp that waits for its sync outlasts the notification of %s', async (_, notify) => {
+  const { bus, log, server, follower } = await open()
+  // The sync that is in flight fails, so notifications are not handled before the next one.
+  const reply = holdReply(log.sync)
+  follower.onChange()
+  await settle()
+  const outcome = outcomeOf(bus.catchUp())
+  notify(follower, server)
+  await reply(failure('unknown'))
+  for (let n = 0; n < 10; n++) await settle()
+  expect([outcome, bus.lastEventId]).toStrictEqual([{ value: undefined }, server.data.lastId])
 })
 
 describe.each(['notifications', 'pages'])('a backlog in %s', (source) => {
@@ -296,7 +319,7 @@ describe('a gap', () => {
     server.write(1)
     await bus.catchUp()
     await settle()
-    expect(frames).toEqual([1, resync('ring_evicted', 1, 3), 3])
+    expect([frames, bus.earliestAvailableId]).toEqual([[1, resync('ring_evicted', 1, 3), 3], 3])
     expect(reports).toEqual([
       { type: 'event_rejected', ...rejection },
       expect.objectContaining({ type: 'state_resync_required' }),
@@ -321,6 +344,21 @@ describe('a gap', () => {
       [6, 1],
     ])
     expect([bus.stats().resyncs, reports]).toMatchObject([2, [{ label: 'tab' }, { label: 'tab' }]])
+  })
+
+  test('counts as delivered for a subscriber that is evicted after its frame', async () => {
+    const { bus, server } = await open()
+    const subscription = bus.subscribe({ maxQueued: 1, warnings: false })
+    await bus.publish(TICK)
+    server.write(3)
+    server.trimTo(4)
+    await bus.catchUp()
+    expect(await readAll(subscription)).toMatchObject([
+      1,
+      resync('ring_evicted', 1, 4),
+      { type: 'client_evicted', droppedAfter: 3 },
+      DONE,
+    ])
   })
 
   test('of a new epoch moves the position of a subscriber back', async () => {

@@ -123,6 +123,16 @@ describe('catchUp', () => {
     await expect(bus.catchUp()).rejects.toBe(error)
   })
 
+  test('is not sent again after its timeout', async () => {
+    const { bus, log } = await open({ timeoutMs: 50 })
+    const reply = holdReply(log.sync)
+    const outcome = outcomeOf(bus.catchUp())
+    await pass(50)
+    await reply()
+    await pass(5000)
+    expect([Object.keys(outcome), log.sync.mock.calls.length]).toEqual([['error'], 1])
+  })
+
   test('fails at once when the bus closes', async () => {
     const { bus, follower } = await open()
     const cause = failure('unknown')
@@ -248,7 +258,10 @@ describe('close', () => {
   test('closes the driver once, and ignores its error', async () => {
     const { bus, log } = await open()
     log.close.mockRejectedValue(failure('fatal'))
-    await Promise.all([bus.close(), bus.close(), bus.close({ drain: false })])
+    const closing = bus.close()
+    expect(bus.close()).toBe(closing)
+    expect(bus.close({ drain: false })).toBe(closing)
+    await closing
     expect(log.close).toHaveBeenCalledOnce()
   })
 
@@ -272,6 +285,15 @@ describe('close', () => {
     follower.onAvailable()
     await pass(5000)
     expect([bus.lastEventId, bus.stats().ringBytes, log.sync.mock.calls, reports]).toEqual([1, 0, [], []])
+  })
+
+  test('stops the safety check, even if a listener remains', async () => {
+    const { bus, log } = await open({ checkIntervalMs: 1000 })
+    const subscription = bus.subscribe()
+    subscription.onBusEvent?.(() => {})
+    await subscription.return()
+    await bus.close()
+    expect([log.setIdle.mock.calls, vi.getTimerCount()]).toEqual([[[false], [true]], 0])
   })
 
   test('delivers nothing of a page that was in flight', async () => {

@@ -84,6 +84,25 @@ describe('a replay', () => {
     expect(frames).toEqual([2, complete(1, 2), 3])
   })
 
+  test.each<SubscribeOptions>([{ lastEventId: 0 }, { from: 'earliest' }])(
+    'from %j is empty on an empty log, whatever arrives before its cursor is checked',
+    async (options) => {
+      const { bus, log, server, follower } = await open()
+      const reply = holdReply(log.sync)
+      const frames = await readAll(bus.subscribe(options))
+      follower.onEntries(server.write(1))
+      await reply()
+      expect(frames).toEqual([complete(0), 1])
+    },
+  )
+
+  test('serves overlapping reads from one page', async () => {
+    const { bus, log } = await openAfter(3)
+    const subscription = bus.subscribe({ lastEventId: 0 })
+    const results = await Promise.all(range(1, 3).map(() => subscription.next()))
+    expect([results.map(({ value }) => value?.id), log.read.mock.calls]).toEqual([[1, 2, 3], [[0, 3]]])
+  })
+
   test('retries a page after 100 ms, doubling up to a second, beyond timeoutMs', async () => {
     const { bus, log, real } = await openAfter(1, { timeoutMs: 200 })
     const times = failAll(log.read, failure('unknown'))
@@ -141,12 +160,14 @@ describe('a replay', () => {
 
 describe('a cursor', () => {
   test('ahead of the bus waits for it, and gets only later events', async () => {
-    const { bus, server } = await openAfter(1)
+    const { bus, log, server } = await openAfter(1)
     server.write(4)
+    const reply = holdReply(log.read)
     const subscription = bus.subscribe({ lastEventId: 3 })
-    await settle()
-    expect(subscription.lastDeliveredId).toBe(3)
-    expect(await readAcrossComplete(subscription)).toEqual([4, 5])
+    const frames = await readAll(subscription)
+    expect([frames, subscription.position]).toEqual([[complete(0)], 3])
+    await reply()
+    expect(frames).toEqual([complete(0), 4, 5])
   })
 
   test('ahead of the log gets a resync, the whole log and live events', async () => {
