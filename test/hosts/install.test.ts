@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { cp, writeFile } from 'node:fs/promises'
+import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test, vi } from 'vitest'
@@ -10,12 +10,13 @@ import { BUILD_MS, describeOnNode24, execute, fencesIn, serve, temporaryFolder }
 vi.setConfig({ testTimeout: BUILD_MS })
 
 const PNPM = join(import.meta.dirname, 'node_modules/@pnpm/exe.linux-x64/pnpm')
+const YARN_1 = join(import.meta.dirname, 'node_modules/yarn/bin/yarn.js')
 
 /** A repository with the working tree as its only commit, so that uncommitted changes are tested too. */
-async function createRepository(): Promise<string> {
+async function createRepository(source = ROOT): Promise<string> {
   const folder = await temporaryFolder()
   const git = (...args: string[]) => execute(folder, 'git', ...args)
-  await cp(ROOT, folder, {
+  await cp(source, folder, {
     recursive: true,
     filter: (path) => !/\/(\.git|\.next|node_modules|dist)$/.test(path),
   })
@@ -80,6 +81,32 @@ describeOnNode24('installing the package', () => {
       await execute(app, command, 'add', url)
       await expectQuickStartToRun(app)
     })
+  })
+
+  // A stand-in for the build, since Yarn would download every development dependency again.
+  test('with Yarn 1 from a git URL runs the build', async () => {
+    const { name, version, main, files, scripts } = project().manifest
+    const source = await temporaryFolder()
+    const write = (path: string, value: object) => writeFile(join(source, path), JSON.stringify(value))
+    await mkdir(join(source, 'builder'))
+    await write('package.json', {
+      name,
+      version,
+      main,
+      files,
+      scripts,
+      devDependencies: { tsup: 'file:./builder' },
+    })
+    await write('builder/package.json', { name: 'tsup', version: '1.0.0', bin: 'build.sh' })
+    await writeFile(
+      join(source, 'builder/build.sh'),
+      `#!/bin/sh\nmkdir -p dist && echo 'exports.isBuilt = true' > ${main}`,
+    )
+    const url = `git+${pathToFileURL(await createRepository(source))}`
+
+    const app = await createApp()
+    await execute(app, 'node', YARN_1, 'add', '--non-interactive', '--cache-folder', join(app, '.cache'), url)
+    expect(await execute(app, 'node', '-p', "require('resumable-bus').isBuilt")).toBe('true\n')
   })
 
   test('in a clone builds nothing', async () => {

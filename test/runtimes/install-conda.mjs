@@ -1,5 +1,5 @@
 /**
- * Installs the versions of Node.js and the servers that the tests use, from conda-forge, into `node_modules` beside this file. Those
+ * Installs the versions of Node.js, the servers and the tools that the tests use, from conda-forge, into `node_modules` beside this file. Those
  * that are there already stay. Without conda it installs nothing, and the tests say what they miss.
  *
  *   node test/runtimes/install-conda.mjs [name …]    such as node-22 or valkey; by default all that package.json names
@@ -10,7 +10,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 
-const { nodes, servers } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
+const { nodes, servers, tools } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
 const { PROGRAMS_FOLDER = join(import.meta.dirname, 'node_modules') } = process.env
 const folderOf = (...path) => join(PROGRAMS_FOLDER, ...path)
 
@@ -21,7 +21,7 @@ const programs = [
     folder: folderOf('.nodes', version),
     binary: 'node',
   })),
-  ...Object.entries(servers).map(([name, spec]) => ({
+  ...Object.entries({ ...servers, ...tools }).map(([name, spec]) => ({
     name,
     spec,
     folder: folderOf('.servers', name),

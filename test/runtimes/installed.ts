@@ -8,6 +8,7 @@ const INSTALL = 'node test/runtimes/install.mjs'
 const manifest = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8')) as {
   nodes: string[]
   servers: Record<string, string>
+  tools: Record<string, string>
 }
 
 /** `node-22` and so on: the newest Node.js of that version. */
@@ -21,7 +22,7 @@ const BINARIES = new Map([
   ['deno', 'node_modules/@deno/linux-x64-glibc/deno'],
   ['workerd', 'node_modules/@cloudflare/workerd-linux-64/bin/workerd'],
   ...manifest.nodes.map((version) => [`node-${version}`, `node_modules/.nodes/${version}/bin/node`] as const),
-  ...Object.entries(manifest.servers).map(
+  ...Object.entries({ ...manifest.servers, ...manifest.tools }).map(
     ([name, spec]) => [name, `node_modules/.servers/${name}/bin/${programOf(spec)}`] as const,
   ),
 ])
