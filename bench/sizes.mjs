@@ -10,6 +10,11 @@ export default {
   prepare,
   rows: [
     { title: 'Core', unit: 'B', subject: { name: 'index' } },
+    ...['EventBus', 'BoundedAsyncQueue', 'isControlFrame'].map((name) => ({
+      title: `… only \`${name}\``,
+      unit: 'B',
+      subject: { name: 'index', exported: `{ ${name} }` },
+    })),
     { title: '`./sse`', unit: 'B', subject: { name: 'sse' } },
     { title: '`./last-event-id`', unit: 'B', subject: { name: 'last-event-id' } },
     { title: '`./web`', unit: 'B', subject: { name: 'web' } },

@@ -73,7 +73,9 @@ describe('the core entry', () => {
 
   it('makes a bus in a page without a secure context, which has no randomUUID', () => {
     const { EventBus } = imported({
-      crypto: { getRandomValues: (bytes: Uint8Array) => globalThis.crypto.getRandomValues(bytes) },
+      crypto: {
+        getRandomValues: (bytes: Uint8Array<ArrayBuffer>) => globalThis.crypto.getRandomValues(bytes),
+      },
     })
     const bus = new EventBus()
     expect(bus.epoch).toMatch(/^[A-Za-z0-9_-]{1,64}$/)

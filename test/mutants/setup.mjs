@@ -12,3 +12,11 @@ afterEach(({ task }) => {
   task.meta.probes = [...reached]
   reached.clear()
 })
+
+// A change may make a client ignore its test's `fetch`, and request the made-up URL for real.
+globalThis.realFetch ??= fetch
+globalThis.fetch = async (input, init) => {
+  const { hostname, port } = new URL(input.url ?? input)
+  if (hostname !== '127.0.0.1' || port === '') throw new TypeError('not a server of the tests')
+  return globalThis.realFetch(input, init)
+}

@@ -9,7 +9,7 @@ import { serveSse } from '../../src/node/index.ts'
 import type { BusOptions } from './bus.ts'
 import { type Draw, drawFate, drawFrom } from './chaos-plan.ts'
 import { type ChaosProxy, chaosProxy, turn } from './chaos-proxy.ts'
-import { until } from './until.ts'
+import { pause, until } from './until.ts'
 
 const asked = process.env.CHAOS_CUTS ?? ''
 
@@ -202,15 +202,18 @@ export async function chaos(
         restarts++
         await origin.restart(proxy)
       }
-      if (!books.some((own) => isBehind(own, window))) origin.publish(1 + draw(burst))
-      await turn()
+      if (books.some((own) => isBehind(own, window))) await pause(1)
+      else {
+        origin.publish(1 + draw(burst))
+        await turn()
+      }
       signal.throwIfAborted()
     }
     calm = true
     origin.publish(1)
     while (books.some((own) => isBehind(own, 0))) {
       if (performance.now() > deadline) throw new Error('the last events do not come')
-      await turn()
+      await pause(1)
       signal.throwIfAborted()
     }
   }
