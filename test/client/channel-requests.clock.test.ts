@@ -1,8 +1,9 @@
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { connectBus, connectChannels } from '../../src/client/index.ts'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { type ConnectChannelsOptions, connectBus, connectChannels } from '../../src/client/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
 import { ChannelSite, Recording } from '../support/channels.ts'
 import { pass } from '../support/client-server.ts'
+import { ENDPOINT, Script } from './scripted.ts'
 
 let site: ChannelSite
 beforeEach(() => {
@@ -83,4 +84,70 @@ test("a channel that was alone on its connection waits for the server's `retryMs
   connectBus(site.connect().channel('a'), { onRetry })
   await pass(0)
   expect(onRetry.mock.calls[0]?.[0].delayMs).toBeGreaterThanOrEqual(20_000)
+})
+
+describe('the request of a channel', () => {
+  async function request(options: ConnectChannelsOptions, url = ENDPOINT) {
+    const server = new Script()
+    const events = connectChannels(url, { fetch: server.fetch, ...options })
+    onTestFinished(events.close)
+    connectBus(events.channel('a'))
+    await pass(0)
+    const types = () => server.requests.map(({ headers }) => headers.get('content-type')?.split(';')[0])
+    return { server, events, types }
+  }
+
+  test.each([
+    [4096, 'GET'],
+    [4097, 'POST'],
+  ])('with a URL of %i characters is a %s', async (length, method) => {
+    const query = `?${new URLSearchParams({ channels: '[["a",""]]' })}`
+    const { server } = await request({}, ENDPOINT.padEnd(length - query.length, 'x'))
+    expect(server.last.method).toBe(method)
+  })
+
+  test('releases the body of a 403 before it tries JSON', async () => {
+    const { server } = await request({ method: 'POST' })
+    const refused = server.last.answer('forbidden', { status: 403 })
+    await pass(0)
+    expect([refused.cancelled, server.requests.length]).toEqual([true, 2])
+  })
+
+  test.each([null, {}])('tries JSON after a 403 with the body %j', async (body) => {
+    const fetch = vi.fn(async () => ({ status: 403, headers: new Headers(), body }) as Response)
+    await request({ method: 'POST', fetch })
+    expect(fetch).toHaveBeenCalledTimes(2)
+  })
+
+  test('keeps no content type that has not worked', async () => {
+    const { server, types } = await request({ method: 'POST' })
+    await server.refuse(500)
+    await server.untilNext()
+    await server.refuse(403)
+    await server.refuse(500)
+    await server.untilNext()
+    expect(types()).toEqual(['text/plain', 'text/plain', 'application/json', 'text/plain'])
+  })
+
+  test('does not try JSON after a network error within one origin', async () => {
+    const { server, types } = await request({ method: 'POST' })
+    server.last.fail()
+    await pass(0)
+    expect(types()).toEqual(['text/plain'])
+  })
+
+  test('does not try JSON after it was aborted', async () => {
+    vi.stubGlobal('location', new URL('http://app.test/'))
+    const { server, events, types } = await request({ method: 'POST' })
+    events.close()
+    server.last.fail()
+    await pass(0)
+    expect(types()).toEqual(['text/plain'])
+  })
+
+  test('asks another origin for a poll without a preflight', async () => {
+    vi.stubGlobal('location', new URL('http://app.test/'))
+    const { server } = await request({ longPolling: true })
+    expect([server.pollMs, ...server.last.headers.keys()]).toEqual([250, 'accept'])
+  })
 })

@@ -19,8 +19,10 @@ test.each<[string, string, (options: object) => unknown]>([
   ['heartbeat', 'heartbeatMs', (options) => sseTransport(head, options)],
 ])('%s gives one warning that suggests %s', (typo, intended, call) => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
-  onTestFinished(() => warn.mockRestore())
+  const fetch = vi.spyOn(globalThis, 'fetch').mockRejectedValue(new TypeError('unexpected request'))
+  onTestFinished(() => void vi.restoreAllMocks())
   call({ [typo]: 1, unrelated: 1 })
   call({ [typo]: 1 })
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`"${intended}"`)]])
+  expect(fetch).not.toHaveBeenCalled()
 })
