@@ -54,12 +54,12 @@ export class BlockParser {
    * data itself is measured when the block ends, so that the limit does not depend on the chunks.
    */
   readonly #maxUnfinishedLength: number
-  /** The parser holds no more than this many characters. */
+  /** The number of characters since the last blank line. The parser holds no more than that. */
   #unfinishedLength = 0
+  /** A blank line may begin in one chunk and end in the next. */
+  #lastCharacter = ''
   /** The id of the block that has just ended, as long as no data came with it. */
   #idWithoutData: string | undefined
-  /** A block has ended in the present chunk. */
-  #hasBlockEnded = false
   /** The last character of a block that is being skipped; empty while none is. */
   #skipped = ''
 
@@ -74,12 +74,10 @@ export class BlockParser {
       onId: (id) => {
         this.#endCursorBlock()
         this.#idWithoutData = id
-        this.#hasBlockEnded = true
       },
       onEvent: ({ id, event, data }) => {
         if (id === undefined) this.#endCursorBlock()
         else this.#idWithoutData = undefined
-        this.#hasBlockEnded = true
         if (this.#skipped || data.length > maxBufferSize) handler.onTooLarge(id, event, data)
         else handler.onBlock(id, event, data)
       },
@@ -96,14 +94,12 @@ export class BlockParser {
   }
 
   #parse(text: string): void {
-    this.#hasBlockEnded = false
     this.#parser.feed(text)
     this.#endCursorBlock()
-    this.#unfinishedLength = text.length + (this.#hasBlockEnded ? 0 : this.#unfinishedLength)
-    if (this.#unfinishedLength <= this.#maxUnfinishedLength) return
-    // So far this was an estimate. Blocks without an id and data end unnoticed, and a chunk may hold many blocks.
-    const lastBlankLine = Math.max(...['\n\n', '\n\r', '\r\r'].map((ends) => text.lastIndexOf(ends)))
-    if (lastBlankLine >= 0) this.#unfinishedLength = text.length - lastBlankLine - 2
+    const recent = this.#lastCharacter + text
+    const unfinished = afterLastBlankLine(recent)
+    this.#lastCharacter = recent.slice(-1)
+    this.#unfinishedLength = unfinished === recent ? this.#unfinishedLength + text.length : unfinished.length
     if (this.#unfinishedLength > this.#maxUnfinishedLength) this.#cut(text)
   }
 
@@ -134,3 +130,13 @@ export class BlockParser {
 
 /** Two ends of lines in a row. Lines end with LF, CR or CRLF, so CR and LF together are only one. */
 const BLANK_LINE = /\n\n|[\r\n]\r/
+
+/** Returns the whole text if it has no blank line. */
+function afterLastBlankLine(text: string): string {
+  let rest = text
+  for (const ends of ['\n\n', '\n\r', '\r\r']) {
+    // `includes` is much faster than `lastIndexOf` at finding nothing, as in the middle of a large block.
+    if (rest.includes(ends)) rest = rest.slice(rest.lastIndexOf(ends) + 2)
+  }
+  return rest
+}

@@ -128,6 +128,11 @@ async function expectAtEveryCut(bytes: Uint8Array, whole: Awaited<ReturnType<typ
 }
 
 describe('the same stream', () => {
+  test('keeps a character that is cut after the byte 0x80', async () => {
+    const bytes = utf8('data: …\n\n')
+    expect((await read(bytes.slice(0, 8), bytes.slice(8))).blocks).toMatchObject([{ data: '…' }])
+  })
+
   const text = [
     '\ufeffretry: 5000\r\n: comment — with dash\r\n\r\n',
     'id: e:1\r\nevent: tick\r\ndata: grüße 🎈\r\ndata: second\r\n\r\n',
@@ -247,6 +252,30 @@ describe('a block with more data than maxBufferSize', () => {
     expect((await readWith(10, blocks + comments)).data.length).toBe(200)
     const chunks = (comments + blocks).match(/[\s\S]{1,14}/g) ?? []
     expect(await readWith(10, ...chunks)).toMatchObject({ skipped: [], data: { length: 200 } })
+  })
+
+  test.each([
+    ['events in one chunk', ['data: a\n\n'.repeat(115)]],
+    ['comments in chunks of their own', Array(207).fill(':hb\n\n')],
+    ['comments whose blank lines are split', [':hb\n', ...Array(206).fill('\n:hb\n'), '\n']],
+  ])('is not a small one that arrives in parts after %s', async (_, before: string[]) => {
+    const { data, skipped } = await readWith(10, ...before, 'id: 1\ndata: sm', 'all\n\n')
+    expect([data.at(-1), skipped]).toEqual(['small', []])
+  })
+
+  test.each(['', ':\n\n', ':\r\r', ':\n\r'])(
+    'includes one whose unfinished text exceeds twice the limit plus 1,024 characters, after %j',
+    async (before) => {
+      const unfinished = (length: number) => `${before}${'data: a\n:'.padEnd(length)}`
+      expect((await readWith(10, unfinished(1044), '\n\n')).data).toEqual(['a'])
+      const { data, skipped } = await readWith(10, unfinished(1045), '\n\ndata: b', '\n\n')
+      expect([data, skipped.length]).toEqual([['b'], 1])
+    },
+  )
+
+  test('is skipped to a blank line that is split between two chunks', async () => {
+    const { data } = await readWith(10, `data: ${'x'.repeat(2000)}\n`, '\ndata: b\n\n')
+    expect(data).toEqual(['b'])
   })
 
   test('is never handed out in part, also where short lines make more text than data', async () => {
