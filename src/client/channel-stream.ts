@@ -120,7 +120,7 @@ export class ChannelStream<T> extends BaseStream<T> {
 
   onConnectionLost(): void {
     this.#openedAt = Infinity
-    if (this.readyState === 1) this.onDisconnected()
+    this.onDisconnected()
   }
 
   onConnectionRetry(retry: SseRetry): void {
