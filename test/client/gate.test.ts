@@ -317,3 +317,34 @@ describe('a resync frame that says nothing', () => {
     expect(gate.resynced('any:4').map(({ id }) => id)).toEqual([5])
   })
 })
+
+describe('a snapshot that was not announced', () => {
+  it('opens the gate, and voids the load that still runs', async () => {
+    const { onResync, fail } = loads()
+    const gate = createResyncGate({ onResync })
+    gate.push(resync())
+    expect([gate.push(SNAPSHOT), gate.shut]).toEqual([[SNAPSHOT], false])
+    await fail(0)
+    expect(brief(gate.push(event(0)))).toEqual([0])
+  })
+
+  it('passes after an announced one was dropped', () => {
+    const gate = createResyncGate({ onResync() {} })
+    gate.push({ ...resync(), data: { ...resync().data, snapshot: true } } as Frame)
+    expect([gate.push(SNAPSHOT), gate.push(SNAPSHOT)]).toEqual([[], [SNAPSHOT]])
+  })
+
+  it('passes as the first frame', () => {
+    expect(createResyncGate({ onResync() {} }).push(SNAPSHOT)).toEqual([SNAPSHOT])
+  })
+})
+
+it.each([
+  [resync(5), overflow(5)],
+  [{ v: 1, type: 'state_resync_required' } as Frame, overflow(0, '')],
+])('an overflow of control frames repeats the position of the last resync (%#)', (frame, expected) => {
+  const gate = createResyncGate({ maxHeld: 1, passthrough: () => false })
+  gate.push(frame)
+  gate.push(COMPLETE)
+  expect(gate.push(COMPLETE)).toEqual([expected])
+})

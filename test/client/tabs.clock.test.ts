@@ -488,12 +488,11 @@ describe('a stream without a connection of its own', () => {
 
   test('reads the replay of a server that predates polls to its end, and then disconnects', async () => {
     const { server } = await polling()
-    await server.send(eventText(1), controlFrame)
+    await server.send(eventText(1), 'event: ping\ndata: {}\n\n')
     expect(server.last.aborted).toBe(false)
     await server.send(REPLAYED)
     expect(server.last.aborted).toBe(true)
   })
-  const controlFrame = 'event: ping\ndata: {}\n\n'
 
   test('reads a poll to its end, so that the socket can be reused', async () => {
     const { server } = await polling()
