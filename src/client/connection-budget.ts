@@ -84,7 +84,7 @@ class ConnectionBudget {
         if (isSlow === (member.slowSince !== undefined)) return
         // The fraction breaks ties between tabs whose timers fire together.
         member.slowSince = isSlow ? Date.now() + Math.random() : undefined
-        if (this.#members.has(member)) this.#allocate()
+        this.#allocate()
       },
       release: () => {
         if (!this.#members.delete(member)) return
@@ -143,7 +143,7 @@ class ConnectionBudget {
   }
 
   #close(): void {
-    if (budgets.get(this.#origin) === this) budgets.delete(this.#origin)
+    budgets.delete(this.#origin)
     this.#suspend()
     for (const cleanup of this.#cleanups) cleanup()
   }

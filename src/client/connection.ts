@@ -67,7 +67,7 @@ export class SseConnection {
   /** The last frame was read. */
   hasEnded = false
   wasEvicted = false
-  /** The reason that the last frame gave, unless the stream ends with it as done. */
+  /** The reason that the last frame gave. */
   endError: Error | undefined
   readonly #exchange = new Exchange()
   readonly #requests: StreamRequests

@@ -65,14 +65,13 @@ export class FrameBuffer<T> {
         this.#onWanted = resolve
       })
     }
-    if (this.#reads.size > 0) this.#clear()
+    this.dropRead()
   }
 
   /** Frees the values if all of them were handed out, and returns whether they were. */
   dropRead(): boolean {
     if (this.#unreadCount > 0) return false
-    if (this.#readCount > 0) this.#clear()
-    this.#lastReadCursor = this.cursor
+    this.#clear()
     return true
   }
 

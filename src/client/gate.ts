@@ -253,7 +253,6 @@ class Gate<Events> {
     // The state that is loaded next contains the events that were not handed out yet.
     this.#released = this.takeReleased().filter((released) => this.#passes(released))
     this.#released.push(frame)
-    this.#load = undefined
     this.#dropsSnapshot = data.snapshot === true && this.#onResync !== undefined
     if (this.#onResync) void this.#reload(this.#onResync, frame)
   }

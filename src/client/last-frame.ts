@@ -14,8 +14,8 @@ export interface StreamEnding {
   /** The stream completes instead of reconnecting. */
   readonly isFinal: boolean
   readonly wasEvicted: boolean
-  /** The reason, unless the stream completes. */
-  readonly error: Error | undefined
+  /** The reason to report if the stream reconnects. */
+  readonly error: Error
 }
 
 /** Whether a frame without an id is the last one of its connection. */
@@ -33,5 +33,5 @@ export function endingOf(type: string, { code, error, reason }: EndDetails, onEv
   const message = typeof details === 'string' ? `${type}: ${details}` : type
   // The server's application may have chosen a code of its own.
   const errorCode = (typeof code === 'string' ? code : type) as ErrorCode
-  return { isFinal, wasEvicted, error: isFinal ? undefined : createError(errorCode, message) }
+  return { isFinal, wasEvicted, error: createError(errorCode, message) }
 }

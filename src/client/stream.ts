@@ -278,7 +278,7 @@ export class ResumingStream<T> extends BaseStream<T> {
   async #pause(connection: SseConnection, error: unknown): Promise<void> {
     const { hasWorked, wasEvicted, retryAfterMs, status, url } = connection
     const failure = { error, hasWorked, wasEvicted, retryAfterMs, status }
-    if ((await this.#retries.wait(failure, this.#stopped.signal)) || this.isOver) return
+    if (await this.#retries.wait(failure, this.#stopped.signal)) return
     this.end(
       error instanceof SseHttpError ? error : new SseHttpError('maxRetries exceeded', status, url, '', error),
     )
