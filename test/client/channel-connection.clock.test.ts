@@ -377,6 +377,14 @@ describe('a channel that the server ends', () => {
     expect(a.reader.outcome).toMatchObject({ code: 'channel_failed', channel: 'a', cause: { code: 'busy' } })
   })
 
+  test('completes if it is closed just as it runs out of retries', async () => {
+    const { server, events, join } = connect({ maxRetries: 0 })
+    const stream = connectBus(events.channel('a'))
+    join('b', { onOpen: stream.close })
+    await server.send(to(0, FAILED), to(1, OPEN))
+    expect(await stream.next()).toEqual({ done: true, value: undefined })
+  })
+
   test('does not return if it is closed while it waits', async () => {
     const { server, a } = await connectTwo()
     await server.send(to(0, END))
@@ -489,6 +497,13 @@ describe('an unread channel', () => {
     await stream.next()
     await server.send(sized(3), sized(4))
     expect([server.last.aborted, stream.cursor]).toEqual([false, 'e1:2'])
+  })
+
+  test('has the cursor before its first unread frame', async () => {
+    const { server, events } = connect()
+    const stream = connectBus(events.channel('a'))
+    await server.send(to(0, OPEN, cursorText('e1:4'), eventText(5)))
+    expect(stream.cursor).toBe('e1:4')
   })
 
   test('does not resume for a read that the same chunk satisfies', async () => {

@@ -160,6 +160,20 @@ describe('a source that ends', () => {
     expect(await ready(stream)).toEqual([6, 'done'])
   })
 
+  it('waits for the latest load, although an earlier one finishes', async () => {
+    const { onResync, finish } = loads()
+    const stream = createResyncGate({ onResync }).through(new Feed().push(resync(), resync(), event(6)).end())
+    expect(await ready(stream)).toEqual(['ring_evicted', 'ring_evicted'])
+    await finish(0, 5)
+    await finish(1, 5)
+    expect(await ready(stream)).toEqual([6, 'done'])
+  })
+
+  it('is not asked to return', async () => {
+    const source = new Feed().end()
+    expect([await ready(createResyncGate().through(source)), source.returned]).toEqual([['done'], 0])
+  })
+
   it('while a load runs that brings nothing ends with it', async () => {
     const { onResync, finish } = loads()
     const gate = createResyncGate({ onResync })

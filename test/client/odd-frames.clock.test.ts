@@ -150,6 +150,15 @@ describe('a stream_error', () => {
   })
 })
 
+test('the cursor covers a cursor block after the last frame that was read', async () => {
+  const server = new Script()
+  const stream = connectSse(ENDPOINT, { fetch: server.fetch })
+  void stream.next()
+  await server.send(eventText(1), cursorText('e1:4'))
+  expect(stream.cursor).toBe('e1:4')
+  stream.close()
+})
+
 test('an event named cursor makes a connection healthy', async () => {
   const { server, retries } = scripted()
   await server.finish(eventText(1, 'e1', 'cursor'))

@@ -89,6 +89,10 @@ test('what may be one of two types is refused by the names of both', () => {
   const refused = (url: unknown, options: object) => () =>
     connectSse(url as string, { fetch, ...options } as SseOptions)
   expect(refused(7, {})).toThrow('url must be of type string or URL, got number')
+  expect(refused('http://test/', { headers: 7 })).toThrow(
+    'headers must be of type function or object, got number',
+  )
+  expect(refused(null, {})).toThrow('url must be of type string or URL')
   expect(refused('http://test/', { lastEventId: true })).toThrow(
     'lastEventId must be of type string or number, got boolean',
   )

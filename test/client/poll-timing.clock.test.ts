@@ -117,6 +117,13 @@ describe('a poll', () => {
     expect(server.pollMs).toBe(250)
   })
 
+  test('that is cut off does not end the fallback', async () => {
+    const { server } = await fallenBack()
+    await server.finish(': poll\n\n')
+    await server.untilNext()
+    expect(server.pollMs).toBe(250)
+  })
+
   test('is followed by a stream if the server predates polls', async () => {
     const { server } = await fallenBack()
     await server.finish(cursorText('e1:0'))

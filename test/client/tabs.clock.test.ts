@@ -236,6 +236,13 @@ describe('a tab', () => {
     expect([claims.at(-1)?.streams, server.requests.length, late.server.requests.length]).toEqual([2, 2, 1])
   })
 
+  test('that is suspended does not revive a stream that is closed at the same time', async () => {
+    const [first, second] = [await openOne(), await openOne()]
+    first.server.last.init.signal?.addEventListener('abort', second.stream.close)
+    browser.dispatch('freeze')
+    expect([first.stream.readyState, second.stream.readyState]).toEqual([0, 2])
+  })
+
   test('does not keep Node.js alive under a simulated DOM', async () => {
     const unref = vi.fn()
     vi.stubGlobal(
