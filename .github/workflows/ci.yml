@@ -27,4 +27,5 @@ jobs:
           init-shell: none
       # Node 20 comes with npm 10, which cannot install Vite 8.
       - run: npm install --global npm@11
-      - run: .ci/run
+      # Firefox refuses to run as root if the home directory belongs to another user, as the runner's does.
+      - run: HOME=/root .ci/run

@@ -7,7 +7,7 @@ import { readOptions } from '../util/read-options.ts'
 import { ChannelStream } from './channel-stream.ts'
 import { Demultiplexer } from './demultiplexer.ts'
 import {
-  BUS_STREAM_OPTIONS,
+  CONNECTION_OPTIONS,
   type ConnectBusOptions,
   checkBusStreamOptions,
   checkStreamOptions,
@@ -69,7 +69,7 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * ```
  */
 export function connectChannels(url: string | URL, options: ConnectChannelsOptions = {}): ChannelConnection {
-  readOptions(options, METHOD_RULE, BUS_STREAM_OPTIONS)
+  readOptions(options, METHOD_RULE, CONNECTION_OPTIONS)
   rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)

@@ -32,6 +32,6 @@ export function endingOf(type: string, { code, error, reason }: EndDetails, onEv
   // Not all that JSON can say can be made into text.
   const message = typeof details === 'string' ? `${type}: ${details}` : type
   // The server's application may have chosen a code of its own.
-  const errorCode = (typeof code === 'string' ? code : type) as ErrorCode
+  const errorCode = (code ?? type) as ErrorCode
   return { isFinal, wasEvicted, error: createError(errorCode, message) }
 }

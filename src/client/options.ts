@@ -176,6 +176,11 @@ const BUS_RULES = {
 // Bundlers cannot drop an object with a spread.
 export const SSE_OPTIONS = /* @__PURE__ */ Object.assign({}, REQUEST_RULES, STREAM_RULES)
 export const BUS_STREAM_OPTIONS = /* @__PURE__ */ Object.assign({}, SSE_OPTIONS, BUS_RULES)
+/** Those of `connectChannels`. */
+export const CONNECTION_OPTIONS = /* @__PURE__ */ (() => {
+  const { body, lastEventId, cursorParam, onEphemeral, onError, ...shared } = BUS_STREAM_OPTIONS
+  return shared
+})()
 
 /** Throws `TypeError` naming the option. */
 export function checkRequestOptions(options: SseOptions) {

@@ -168,7 +168,9 @@ export async function assertProperty<Scenario>(
   await assert(property, settings as unknown as Parameters<[Scenario]>).catch((error) => {
     if (failure) return
     const hint = 'If it skipped too many scenarios, check for `fc.pre` or empty `events`'
-    throw invalidArgument(`${name}: fast-check stopped. ${hint}.\n${error?.message}`, error)
+    throw createError('invalid_argument', `${name}: fast-check stopped. ${hint}.\n${error?.message}`, {
+      cause: error,
+    })
   })
   if (!failure) return
   const { steps, error, scenario } = failure

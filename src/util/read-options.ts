@@ -49,7 +49,7 @@ export function checkOptions<Options extends object, Rules extends AnyRules>(
 ): CheckedOptions<Options, Rules> {
   check('options', options, 'object')
   const checked: Record<string, unknown> = {}
-  for (const name in rules) {
+  for (const name of Object.keys(rules)) {
     checked[name] = readOption(name, (options as Record<string, unknown>)[name], rules[name] as Rule<unknown>)
   }
   return checked as CheckedOptions<Options, Rules>

@@ -316,7 +316,10 @@ function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): 
 
 /** `retry:`, or nothing for 0. Out of a range each client draws its own, so that not all come back at once. */
 export function retryBlock(retryMs: SseStreamOptions['retryMs'] = 3000): string {
-  const [min, max] = typeof retryMs === 'object' && retryMs ? retryMs : [retryMs, retryMs]
+  const [min, max] =
+    typeof retryMs === 'object' && retryMs?.[Symbol.iterator]
+      ? retryMs
+      : [retryMs as number, retryMs as number]
   check('retryMs', min, 'number', 0, Number.MAX_SAFE_INTEGER)
   check('retryMs', max, 'number', min, Number.MAX_SAFE_INTEGER)
   const drawn = min + Math.floor(Math.random() * (max - min + 1))

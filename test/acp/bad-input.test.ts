@@ -231,3 +231,9 @@ describe('arbitrary frames', () => {
       RUNS,
     ))
 })
+
+it.each([createAcpHttpStream, createAcpWebSocketStream])('%o refuses null for its options', (create) => {
+  expect(() => create('http://127.0.0.1/', null as never)).toThrow(
+    expect.objectContaining({ code: 'invalid_argument' }),
+  )
+})

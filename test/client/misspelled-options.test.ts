@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { connectBus, connectSse, createResyncGate } from '../../src/client/index.ts'
+import { connectBus, connectChannels, connectSse, createResyncGate } from '../../src/client/index.ts'
 import { resumingFetch } from '../../src/fetch/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { createStore } from '../../src/state/index.ts'
@@ -12,6 +12,7 @@ const head = new Request(URL, { method: 'HEAD' })
 test.each<[string, string, (options: object) => unknown]>([
   ['lastEventID', 'lastEventId', (options) => connectBus(URL, { signal, ...options })],
   ['header', 'headers', (options) => connectSse(URL, { signal, ...options })],
+  ['retryms', 'retryMs', (options) => connectChannels(URL, { signal, lastEventID: 1, ...options })],
   ['onresync', 'onResync', createResyncGate],
   ['lazzy', 'lazy', (options) => createStore(URL, { signal, initial: 0, reduce: () => 0, ...options })],
   ['onabort', 'onAbort', resumingFetch],

@@ -26,6 +26,7 @@ export const badOptions: readonly (readonly [string, unknown, string])[] = [
   ['retryMs', Number.NaN, 'RangeError'],
   ['retryMs', '3000', 'TypeError'],
   ['retryMs', null, 'TypeError'],
+  ['retryMs', { min: 1, max: 2 }, 'TypeError'],
   ['retryMs', [1000], 'TypeError'],
   ['retryMs', [1000, '2000'], 'TypeError'],
   ['retryMs', [2000, 1000], 'RangeError'],

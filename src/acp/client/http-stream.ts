@@ -1,6 +1,7 @@
 /* The client of ACP over HTTP. */
 
 import { checkUrl } from '../../client/internal.ts'
+import { check } from '../../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { httpWire } from './http-connection.ts'
@@ -59,7 +60,7 @@ const HTTP_OPTIONS: OptionNames<AcpHttpStreamOptions> = {
  * ```
  */
 export function createAcpHttpStream(url: string | URL, options: AcpHttpStreamOptions = {}): AcpClientStream {
-  warnOfMisspelledOptions(options, HTTP_OPTIONS)
+  warnOfMisspelledOptions(check('options', options, 'object'), HTTP_OPTIONS)
   const settings = checkClientOptions(checkUrl(url, options.fetch), options)
   return new AcpClient(settings, httpWire(settings)).stream
 }

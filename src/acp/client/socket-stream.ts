@@ -81,7 +81,7 @@ export function createAcpWebSocketStream(
   url: string | URL,
   options: AcpWebSocketStreamOptions = {},
 ): AcpClientStream {
-  warnOfMisspelledOptions(options, SOCKET_OPTIONS)
+  warnOfMisspelledOptions(check('options', options, 'object'), SOCKET_OPTIONS)
   const settings = checkClientOptions(socketUrl(url), options)
   const WebSocket = option(options, 'WebSocket', 'function') ?? globalThis.WebSocket
   if (!WebSocket)
