@@ -35,7 +35,7 @@ export interface ChannelConnection {
    * name is valid Unicode of 1 to 1,024 characters.
    */
   readonly channel: (name: string) => Channel
-  /** Completes the streams of all channels, now and in future, and drops their unread frames. */
+  /** Completes the streams of all channels, now and in the future, and drops their unread frames. */
   readonly close: () => void
   /** Calls `close`, at the end of a `using` block. */
   [Symbol.dispose](): void
@@ -63,7 +63,7 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * const events = connectChannels('/events', { signal })
  *
  * async function follow(name: string) {
- *   for await (const frame of connectBus(events.channel(name))) console.log(name, frame)
+ *   for await (const frame of connectBus(events.channel(name), { lastEventId: 0 })) console.log(name, frame)
  * }
  * await Promise.all([follow('inbox'), follow('room:7')])
  * ```

@@ -51,7 +51,8 @@ export interface SseOptions {
   credentials?: RequestInit['credentials'] | undefined
   /**
    * The position to resume after: the `cursor` of an earlier stream, or an integer ≥ 0. On a bus, 0 replays all
-   * retained events. A string must be one line without NUL. Default: none, so a bus sends only live events.
+   * retained events, after `state_resync_required` if earlier ones are gone. A string must be one line without NUL.
+   * Default: none, so a bus sends only live events.
    */
   lastEventId?: number | string | undefined
   /**

@@ -192,7 +192,7 @@ export type PublishInput<Events = AnyEvents> = string extends keyof Events
  * ```ts
  * import { isControlFrame } from 'resumable-bus'
  *
- * for await (const frame of bus.subscribe({ lastEventId: 0 })) {
+ * for await (const frame of bus.subscribe({ lastEventId: 0, onEvicted: 'resume' })) {
  *   if (!isControlFrame(frame)) console.log(frame.id, frame.data)
  *   else if (frame.type === 'state_resync_required') console.log('events were lost')
  * }

@@ -7,7 +7,8 @@ export type OpenLog = (id: string) => BusLike | Promise<BusLike>
 export interface ResumableOptions<Req extends Request = Request, Rest extends unknown[] = unknown[]> {
   /**
    * Identifies the user who sent a request. Only the owner can read or stop a run, and each owner has separate keys and names. If
-   * it returns nothing, only the call that started the run has access. It must not read the body.
+   * it returns nothing, only the call that started the run has access: the handler still runs, so authenticate requests yourself.
+   * It must not read the body.
    *
    * Default: the call that started the run has access, and so do requests with identical credential headers.
    */

@@ -48,8 +48,13 @@ export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): n
  * ```ts
  * import { parseCursor } from 'resumable-bus/last-event-id'
  *
- * const cursor = parseCursor(request.headers.get('last-event-id'))
- * const subscription = bus.subscribe({ lastEventId: cursor?.id, epoch: cursor?.epoch })
+ * function subscribe(request: Request) {
+ *   const header = request.headers.get('last-event-id')
+ *   const cursor = parseCursor(header)
+ *   // Without a cursor, the client would get only live events, and not learn what it missed.
+ *   if (header && !cursor) return new Response('invalid Last-Event-ID', { status: 400 })
+ *   return bus.subscribe({ lastEventId: cursor?.id, epoch: cursor?.epoch, onEvicted: 'resume' })
+ * }
  * ```
  */
 export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor | undefined {

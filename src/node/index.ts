@@ -127,7 +127,8 @@ export function serveSse<Events = AnyEvents>(
  * import { serveChannels } from 'resumable-bus/node'
  *
  * const rooms = new BusRegistry()
- * const mayRead = (name: string) => name.startsWith('public:') // replace with your authorization
+ * // Check that the room exists and that the user may read it: `get` creates a bus for any name.
+ * const mayRead = (name: string) => ['lobby', 'support'].includes(name)
  *
  * server.on('request', (req, res) =>
  *   serveChannels((name) => (mayRead(name) ? { bus: rooms.get(name) } : undefined), req, res),

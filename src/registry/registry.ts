@@ -29,8 +29,8 @@ export interface BusRegistryOptions<Made> {
   /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
   create?: ((name: string) => Made) | undefined
   /**
-   * Milliseconds without subscribers or new events after which a bus is released, possibly losing its history.
-   * Default: 300,000. 0 means never, as does `Infinity`.
+   * Milliseconds without subscribers or new events after which a bus is released. An `EventBus` then loses its events,
+   * unless your code still references it. Default: 300,000. 0 means never, as does `Infinity`.
    */
   idleMs?: number | undefined
   /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
@@ -148,7 +148,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
 
   /**
    * Closes the named bus and removes it. Its subscribers can still read queued frames. Returns false if there is no
-   * such bus, or if it was released; a released bus is closed too.
+   * such bus. It also closes a released bus, but returns false for it.
    */
   delete(name: string): boolean {
     const named = this.#active.get(name) ?? this.#released.get(name)?.deref()

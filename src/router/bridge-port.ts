@@ -71,7 +71,8 @@ export interface PortBridge {
 }
 
 /**
- * Forwards live events to a port or worker. The peer selects them by posting a `PortRequest`; nothing is replayed.
+ * Forwards live events to a port or worker. The peer selects them by posting a `PortRequest`. Events published before
+ * that arrives are not forwarded.
  *
  * The bridge takes one subscriber slot, however many subscriptions the peer has. It posts inside `publish` and queues
  * nothing, so it is never evicted. Ports have no backpressure: close the port if the peer stalls.

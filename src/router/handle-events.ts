@@ -128,9 +128,11 @@ export interface HandlerSubscription {
  * handlers together fall behind. A slow handler does not delay other subscribers and is never evicted: it catches up
  * from its queue and then the ring buffer, and events no longer retained are reported as a gap.
  *
- * It stops on `close()`, on abort, or after the last event of an ended bus. The result is already `closed` if the
- * signal is aborted or the bus is closed. Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid
- * option, and `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`.
+ * It stops on `close()`, on abort, or after the last event of an ended bus. Until then it is a subscriber, so a
+ * `BusRegistry` does not release its bus. The result is already `closed` if the signal is aborted or the bus is closed.
+ *
+ * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid option, and
+ * `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`.
  *
  * @example
  * ```ts

@@ -157,14 +157,14 @@ export class EventRouter<Bus extends BusLike = BusLike> {
  * ```ts
  * import { startRouter } from 'resumable-bus/router'
  *
- * const router = startRouter(bus, {
+ * startRouter(bus, {
  *   handlers: [
  *     { pattern: 'job.*', handle: (event) => console.log(event.type) },
  *     { pattern: { system: 'billing' }, handle: (event) => console.log(event.data) },
  *   ],
  *   onError: console.error,
+ *   signal,
  * })
- * process.once('SIGTERM', () => router.stop())
  * ```
  */
 export function startRouter<Bus extends BusLike, const Patterns extends readonly RoutePattern[]>(

@@ -43,7 +43,6 @@ const REGISTRY_RULES = {
  * sessions.create({ id: 'ada:1', bus: new EventBus() })
  *
  * sessions.get('ada:1')?.reply({ done: true })
- * process.once('SIGTERM', () => sessions.closeAll())
  * ```
  */
 export class SessionRegistry {

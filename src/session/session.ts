@@ -225,7 +225,8 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   /**
    * Sends a non-event message, ordered after earlier events and replies and before later ones. A reply is retained and
    * resent on reconnect until the client's cursor acknowledges it, so clients must deduplicate replies. `message` is
-   * not copied.
+   * not copied. To give the client a cursor after it, the session also publishes a `resumable_bus.reply_fence` event,
+   * which takes an ID and reaches the bus's other subscribers.
    *
    * Returns false if the session is closed or this reply closes it. Unsent replies are never dropped, so a session that
    * would exceed its limits closes with `reply_limit_exceeded`. Throws a `TypeError` if the message is not

@@ -31,8 +31,8 @@ const CLOSED_WITH_REASON = 4000
 const MAX_REASON_BYTES = 123
 
 /**
- * Wraps a WebSocket as a session transport. Each message is a JSON text frame without its ID, so the client has a
- * cursor only if the messages include one: add it in the session's `translate`.
+ * Wraps a WebSocket as a session transport. Each message is a JSON text frame. By default an event has its `id` but no
+ * epoch, so a restart goes unnoticed and skips events: add the full cursor in the session's `translate`.
  *
  * `send` resolves when the message is written (`ws`) or the send buffer is low (standard WebSocket). It rejects with
  * `code: 'transport_closed'` if the socket is closing or closed. A close reason is sent with code 4000, truncated to
@@ -40,11 +40,18 @@ const MAX_REASON_BYTES = 123
  *
  * @example
  * ```ts
- * import { parseCursor } from 'resumable-bus/last-event-id'
- * import { type ResumableSession, wsTransport } from 'resumable-bus/session'
+ * import { formatCursor, parseCursor } from 'resumable-bus/last-event-id'
+ * import { ResumableSession, wsTransport } from 'resumable-bus/session'
  * import type { WebSocket } from 'ws'
  *
- * function resume(session: ResumableSession, socket: WebSocket, url: URL): void {
+ * const session = new ResumableSession({
+ *   id: 'ada:1',
+ *   bus,
+ *   translate: (frame) =>
+ *     frame.id === undefined ? frame : { ...frame, cursor: formatCursor({ epoch: bus.epoch, id: frame.id }) },
+ * })
+ *
+ * function onConnection(socket: WebSocket, url: URL): void {
  *   const cursor = parseCursor(url.searchParams.get('cursor'))
  *   session.attach(wsTransport(socket), { lastEventId: cursor?.id, epoch: cursor?.epoch })
  * }

@@ -146,7 +146,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
 
   /**
    * Stores pending events, then closes like `EventBus.close`. Other buses with this key stay open, and events stay in the file,
-   * which is closed with its last bus. Pending events that the file still refuses then are lost.
+   * which is closed with its last bus. Pending events that still cannot be written are lost.
    */
   override close(options: CloseOptions = {}): void {
     checkCloseOptions(options)

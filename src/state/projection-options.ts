@@ -18,12 +18,18 @@ export interface ProjectionOptions<State, Event = BusEvent> {
    * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and whenever the bus
    * loses events. If it fails, takes longer than a minute, or returns a state older than the retained events, `ready` rejects and it
    * is retried after 1 to 30 seconds.
+   *
+   * Return the `epoch` that `save` was given. An in-memory bus has a new one after a restart: the state is then kept, and all
+   * new events are applied to it. Without `epoch`, those up to `lastEventId` would be skipped.
    */
   load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**
    * Persists the state for `load`; store all three fields. Called one second after an event with the latest state (less often if
    * it blocks the event loop), and on close if there are unsaved changes. Calls never overlap. A failure is reported as
    * `callback_error` and retried, except on close. Requires `load`, and cannot be combined with `storeAs`.
+   *
+   * Only the `close()` of a bus on a shared log, such as Redis or PostgreSQL, waits for an asynchronous save. On other buses,
+   * await the last one yourself before the process exits.
    */
   save?: ((snapshot: PlacedSnapshot<State>) => unknown) | undefined
   /**

@@ -43,8 +43,8 @@ const MAX_RETRY_MS = 30_000
 /** State derived from a bus, as `createProjection` returns it. `value` and `lastEventId` are always consistent with each other. */
 export interface Projection<State> extends ProjectedState<State> {
   /**
-   * Stops applying events, stores unsaved changes and releases the `storeAs` name. `value` stays readable, and a pending `ready`
-   * rejects with `code: 'closed'`. Closing the bus does the same. Idempotent.
+   * Stops applying events, starts to store unsaved changes and releases the `storeAs` name. `value` stays readable, and a
+   * pending `ready` rejects with `code: 'closed'`. Closing the bus does the same. Idempotent.
    */
   close(): void
 }
@@ -58,8 +58,8 @@ export interface Projection<State> extends ProjectedState<State> {
  * `stream_error`. If `reduce` throws or returns no state, the projection stops at the previous state and `ready` rejects with the
  * error. Each failure is reported to the bus's `onDiagnostic` as `callback_error`.
  *
- * A projection lives as long as its bus. It does not count as a subscriber on an `EventBus` or keep a bus in a
- * `BusRegistry`.
+ * A projection lives as long as its bus. It does not count as a subscriber on an `EventBus`, and does not stop a
+ * `BusRegistry` from releasing an idle bus. The state is then lost, unless you use `save` or `storeAs`.
  *
  * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and `SqliteBusError` if a state stored
  * in SQLite cannot be read.

@@ -93,8 +93,8 @@ export interface StateStore<State> {
  * receives a snapshot, then each event once and in order, and a new snapshot after a gap.
  *
  * The state may be stale while reconnecting, but is always one that the server had. The store reconnects like
- * `connectBus` and accepts its options. To resume from a saved state, pass it as `initial` and its cursor as
- * `lastEventId`.
+ * `connectBus` and accepts its options. To start from a projection's state, as after server-side rendering, pass its
+ * `value` as `initial`, and `formatCursor({ id: lastEventId, epoch })` as `lastEventId`.
  *
  * Closes with an `error` if the server refuses the request or sends no snapshot (`code: 'no_snapshot'`), the snapshot exceeds
  * `maxBufferSize` (`code: 'too_large'`), or `reduce` fails.

@@ -1,14 +1,20 @@
 /**
  * The `code` of every error that this package creates. `docs/error-codes.md` gives the cause and remedy of each.
  *
- * Two kinds of error pass on a code that the application chose, which may be any string: a client's error for a
- * `stream_error` frame, and the abort reason of a session that was closed with a reason.
+ * Errors of `fetch`, of database drivers and of your callbacks are passed on as they are, and may have no code. Two kinds
+ * of error have a code that the application chose, which may be any string: a client's error for a `stream_error`
+ * frame, and the abort reason of a session that was closed with a reason.
  *
  * @example
  * ```ts
  * import type { ErrorCode } from 'resumable-bus'
  *
- * const hasCode = (error: unknown, code: ErrorCode) => (error as { code?: unknown } | null)?.code === code
+ * try {
+ *   bus.subscribe()
+ * } catch (error) {
+ *   if ((error as { code?: ErrorCode }).code !== 'subscriber_limit_exceeded') throw error
+ *   res.writeHead(503).end()
+ * }
  * ```
  */
 export type ErrorCode =

@@ -8,7 +8,7 @@ import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
 
-/** One channel as one client gets it: a bus, and the options of `serveSse` that do not concern the connection. */
+/** The bus of one channel for one client, and the options of `serveSse` that do not concern the connection. */
 export interface ChannelSource<Events = AnyEvents>
   extends Pick<
     SseStreamOptions<Events>,

@@ -12,7 +12,11 @@ const head = new Request(URL, { method: 'HEAD' })
 test.each<[string, string, (options: object) => unknown]>([
   ['lastEventID', 'lastEventId', (options) => connectBus(URL, { signal, ...options })],
   ['header', 'headers', (options) => connectSse(URL, { signal, ...options })],
-  ['retryms', 'retryMs', (options) => connectChannels(URL, { signal, lastEventID: 1, ...options })],
+  [
+    'retryms',
+    'retryMs',
+    (options) => connectChannels(URL, { signal, ...({ lastEventID: 1 } as object), ...options }),
+  ],
   ['onresync', 'onResync', createResyncGate],
   ['lazzy', 'lazy', (options) => createStore(URL, { signal, initial: 0, reduce: () => 0, ...options })],
   ['onabort', 'onAbort', resumingFetch],
