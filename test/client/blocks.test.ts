@@ -278,6 +278,17 @@ describe('a block with more data than maxBufferSize', () => {
     expect(data).toEqual(['b'])
   })
 
+  test('is skipped to a blank line that is split between two later chunks', async () => {
+    const { data } = await readWith(10, `data: ${'x'.repeat(2000)}`, 'xxx\n', '\ndata: b\n\n')
+    expect(data).toEqual(['b'])
+  })
+
+  test('does not end at a single line break at the end of a chunk', async () => {
+    const long = `data: ${'x'.repeat(2000)}`
+    const { data } = await readWith(10, long, 'x\ndata: y\ndata: y', '\ndata: z\n\ndata: a\n\n')
+    expect(data).toEqual(['a'])
+  })
+
   test('is never handed out in part, also where short lines make more text than data', async () => {
     const lines = 'data: a\n'.repeat(450)
     const chunks = `${lines}\ndata: b\n\n`.match(/[\s\S]{1,100}/g) ?? []

@@ -127,9 +127,12 @@ test('only a resync moves the cursor by its data', async () => {
 })
 
 describe('a stream_error', () => {
-  test.each([undefined, { code: 7, error: 7 }])('with the data %j is reported by its type', async (data) => {
+  test.each([
+    [undefined, 'stream_error'],
+    [{ code: 7, error: 7 }, 7],
+  ])('with the data %j has the code %s, and its type as the message', async (data, code) => {
     const { retries } = await read({}, controlText('stream_error', data))
-    expect(retries).toMatchObject([{ error: { code: 'stream_error', message: 'stream_error' } }])
+    expect(retries).toMatchObject([{ error: { code, message: 'stream_error' } }])
   })
 
   test('that is no JSON is reported by its type to connectSse', async () => {

@@ -70,6 +70,13 @@ export function ephemeral({ open, has }: World): void {
     expect(heard).toEqual([])
   })
 
+  it('events may have 64 KiB of JSON, and not a byte more', async () => {
+    const { bus } = await open()
+    const room = 65_536 - JSON.stringify({ v: 1, ...typing('') }).length
+    expect(bus.publishEphemeral(typing('x'.repeat(room)))).toBeDefined()
+    expect(bus.publishEphemeral(typing('x'.repeat(room + 1)))).toBeUndefined()
+  })
+
   it('callbacks that fail are reported, and harm no other subscriber', async () => {
     const reports: Diagnostic[] = []
     const { bus } = await open({ onDiagnostic: (report) => reports.push(report) })

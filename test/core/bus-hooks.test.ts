@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { hooksOf, reportOnce } from '../../src/core/bus-hooks.ts'
+import { hooksOf, reportOnce, reserveSlot } from '../../src/core/bus-hooks.ts'
 import { type BusLike, EventBus, type EventBusOptions } from '../../src/index.ts'
 import { publish } from '../support/bus.ts'
 
@@ -78,6 +78,13 @@ describe.each([
     const event = bus.publish({ type: 'a', data: 1 })
     expect(hooks.cacheOf(event as never)).toBe(hooksOf(bus).cacheOf(event as never))
   })
+})
+
+it('a reserved slot counts as a subscriber, and is never evicted', () => {
+  const bus = new EventBus()
+  const slot = reserveSlot(bus, { maxQueued: 1 })
+  publish(bus, 5)
+  expect([bus.subscriberCount, slot.queued]).toEqual([1, 0])
 })
 
 describe('a replay is small', () => {

@@ -45,6 +45,18 @@ describe('a subscription reader', () => {
     expect([reader.next()?.id, reader.position]).toEqual([2, 2])
   })
 
+  it('has a position before a gap that has arrived but was not taken', () => {
+    const gap = { v: 1, type: 'state_resync_required', data: { lastDeliveredId: 3 } }
+    const afterGap = {
+      position: 9,
+      tryNext: () => undefined,
+      receive: (resolve: (result: unknown) => void) => resolve({ value: gap, done: false }),
+    } as unknown as Subscription<Frame>
+    const reader = new SubscriptionReader(afterGap, () => {})
+    expect([reader.next(), reader.position]).toEqual([undefined, 3])
+    expect([reader.next(), reader.position]).toEqual([gap, 9])
+  })
+
   it('is called back at the end, after everything that was left', () => {
     const { bus, onReady, reader, rest } = reading()
     publish(bus, 2)
