@@ -147,9 +147,22 @@ export interface ChaosOptions {
   /** Restarts over the run. */
   readonly restarts?: number
   /** Instead of the platform's. */
-  readonly fetch?: (draw: Draw) => (url: string, init: RequestInit) => Promise<Response>
+  readonly fetch?: (draw: Draw) => Fetch
   /** What is made of the connection before the books see it. */
   readonly through?: (connection: AsyncIterable<Frame>, origin: Origin, books: Books) => AsyncIterable<Frame>
+}
+
+type Fetch = (url: string, init: RequestInit) => Promise<Response>
+
+/** Timeouts make a client fall back to long polling. It would wait 20 s for a poll that the proxy has silenced. */
+function withShortPolls(send: Fetch): Fetch {
+  return (url, init) => {
+    if (!new Headers(init.headers).has('sse-poll')) return send(url, init)
+    const controller = new AbortController()
+    init.signal?.addEventListener('abort', () => controller.abort())
+    void pause(500).then(() => controller.abort())
+    return send(url, { ...init, signal: controller.signal })
+  }
 }
 
 /** Runs until so many connections were cut and everything published has been read; then everything is closed. */
@@ -175,7 +188,7 @@ export async function chaos(
       // Whoever meets a silence has only these; on a busy machine they may end others too, which is one cut more.
       connectTimeoutMs: 150,
       idleTimeoutMs: 80,
-      fetch: options.fetch?.(draw),
+      fetch: withShortPolls(options.fetch?.(draw) ?? fetch),
       signal,
       onRetry: ({ error }) => {
         const { message, cause } = (error ?? new Error('ended')) as Error
