@@ -4,7 +4,6 @@ import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
 import { BusRegistry, type EphemeralEvent } from '../../src/index.ts'
 import { createPostgresBus, type PostgresBus } from '../../src/postgres/index.ts'
-import { refusingServer } from '../redis/refusing-server.ts'
 import { ChannelSite, Recording } from '../support/channels.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
@@ -18,6 +17,7 @@ import {
   sql,
   uniqueName,
 } from '../support/postgres-bus.ts'
+import { refusingServer } from '../support/refusing-server.ts'
 import {
   Follower,
   last,

@@ -12,9 +12,9 @@ import { node } from '../support/redis-bus.ts'
 import { RedisCluster } from '../support/redis-cluster.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
+import { refusingServer } from '../support/refusing-server.ts'
 import { Follower, last, publish, withoutSweep } from '../support/shared-bus.ts'
 import { until, untilAsync } from '../support/until.ts'
-import { refusingServer } from './refusing-server.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 

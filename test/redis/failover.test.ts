@@ -6,9 +6,9 @@ import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
 import { range } from '../support/frames.ts'
 import { KEY, node, pair } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
+import { refusingServer } from '../support/refusing-server.ts'
 import { Follower, last, type Node, publish, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
-import { refusingServer } from './refusing-server.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
