@@ -1,4 +1,4 @@
-/* The options of a bus in a file, checked, with every default filled in. */
+/* The options of a SQLite bus, checked, with every default filled in. */
 
 import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
