@@ -64,9 +64,9 @@ export function scriptedAgent(): AgentApp {
     })
 }
 
-interface HandAgentOptions {
+interface MockAgentOptions {
   /** False: it answers nothing by itself. */
-  answers?: boolean
+  responds?: boolean
   protocolVersion?: number
   agentCapabilities?: object
   /** Called with each message but `initialize`, for agents that read slowly or fail. */
@@ -74,15 +74,15 @@ interface HandAgentOptions {
 }
 
 /** An agent that says what the test tells it to. It answers `initialize` and `session/new` by itself. */
-export class HandAgent {
-  readonly heard: Message[] = []
+export class MockAgent {
+  readonly received: Message[] = []
   readonly stream: MessageStream
   #says!: ReadableStreamDefaultController<Message>
   /** The bridge has closed its input. */
   closed = false
   #sessions = 0
 
-  constructor({ answers = true, protocolVersion = 1, agentCapabilities, write }: HandAgentOptions = {}) {
+  constructor({ responds = true, protocolVersion = 1, agentCapabilities, write }: MockAgentOptions = {}) {
     this.stream = {
       readable: new ReadableStream<Message>({
         start: (controller) => {
@@ -91,13 +91,13 @@ export class HandAgent {
       }),
       writable: new WritableStream<Message>({
         write: async (message) => {
-          this.heard.push(message)
-          if (!answers) return
+          this.received.push(message)
+          if (!responds) return
           if (message.method === 'initialize')
-            this.answer(message, { protocolVersion, ...(agentCapabilities && { agentCapabilities }) })
+            this.respond(message, { protocolVersion, ...(agentCapabilities && { agentCapabilities }) })
           else if (write) await write(message)
           else if (message.method === 'session/new') {
-            this.answer(message, { sessionId: `s${++this.#sessions}` })
+            this.respond(message, { sessionId: `s${++this.#sessions}` })
           }
         },
         close: () => {
@@ -107,25 +107,25 @@ export class HandAgent {
     }
   }
 
-  say(...messages: Message[]): void {
+  send(...messages: Message[]): void {
     for (const message of messages) this.#says.enqueue({ jsonrpc: '2.0', ...message })
   }
 
   /** Says something that may be no message at all. */
-  raw(value: unknown): void {
+  sendRaw(value: unknown): void {
     this.#says.enqueue(value)
   }
 
-  answer({ id }: Message, result: Message = {}): void {
-    this.say({ id, result })
+  respond({ id }: Message, result: Message = {}): void {
+    this.send({ id, result })
   }
 
   chunk(sessionId: string, text: string): void {
-    this.say({ method: 'session/update', params: update(sessionId, text) })
+    this.send({ method: 'session/update', params: update(sessionId, text) })
   }
 
-  ask(sessionId: string, id: Message): void {
-    this.say({ id, method: 'session/request_permission', params: permission(sessionId) })
+  requestPermission(sessionId: string, id: Message): void {
+    this.send({ id, method: 'session/request_permission', params: permission(sessionId) })
   }
 
   exit(): void {
@@ -134,10 +134,10 @@ export class HandAgent {
 
   /** The messages of that method, or the answers to that id, which it has heard. */
   of(name: Message): Message[] {
-    return this.heard.filter(({ method, id }) => (method === undefined ? id === name : method === name))
+    return this.received.filter(({ method, id }) => (method === undefined ? id === name : method === name))
   }
 
-  async hears(name: Message, times = 1): Promise<Message> {
+  async receives(name: Message, times = 1): Promise<Message> {
     await until(() => this.of(name).length >= times, `the agent to hear ${name}`)
     return this.of(name)[times - 1]
   }

@@ -8,17 +8,17 @@ import {
   type AcpDiagnostic,
   createAcpBridge,
 } from '../../src/acp/index.ts'
-import { HandAgent, type Message } from './acp-agent.ts'
+import { type Message, MockAgent } from './acp-agent.ts'
 import { until } from './until.ts'
 
 /** The response to one GET, read as it comes. */
 export class Reader {
   readonly messages: Message[] = []
   /** Everything in order: `3 session/update` with its id, `answer 7`, `cursor 4`, `: replay_complete`. */
-  readonly said: string[] = []
+  readonly log: string[] = []
   readonly response: Response
   cursor: string | undefined
-  over = false
+  ended = false
   #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   #abort: AbortController
   #rest: (() => Promise<unknown>) | undefined
@@ -41,7 +41,7 @@ export class Reader {
     let lone: string | undefined
     const short = (id: string) => id.replace(/^[^:]*:/, '')
     const flush = () => {
-      if (lone !== undefined) this.said.push(`cursor ${short(lone)}`)
+      if (lone !== undefined) this.log.push(`cursor ${short(lone)}`)
       lone = undefined
     }
     const parser = createParser({
@@ -50,18 +50,18 @@ export class Reader {
         this.cursor = id
         lone = id
       },
-      onComment: (comment) => this.said.push(`: ${comment.trim()}`),
+      onComment: (comment) => this.log.push(`: ${comment.trim()}`),
       onEvent: ({ id, data }) => {
         if (id === undefined) flush()
         lone = undefined
         if (data === '') {
-          this.said.push(`cursor ${short(id ?? '')}`)
+          this.log.push(`cursor ${short(id ?? '')}`)
           return
         }
         const message = JSON.parse(data)
         this.messages.push(message)
         const what = message.method ?? `answer ${message.id}`
-        this.said.push(id === undefined ? what : `${short(id)} ${what}`)
+        this.log.push(id === undefined ? what : `${short(id)} ${what}`)
       },
     })
     try {
@@ -75,28 +75,28 @@ export class Reader {
     } catch {
       // Cut.
     }
-    this.over = true
+    this.ended = true
   }
 
   /** Breaks the connection off. */
-  cut(): void {
+  disconnect(): void {
     this.#abort.abort()
     this.#reader?.cancel().catch(() => {})
   }
 
   async until(condition: (reader: this) => boolean): Promise<this> {
-    await until(() => condition(this), `${condition}\nread so far: ${JSON.stringify(this.said)}`)
+    await until(() => condition(this), `${condition}\nread so far: ${JSON.stringify(this.log)}`)
     return this
   }
 
   /** Resolves once the client has got what it had missed. */
   untilReplayed(): Promise<this> {
-    return this.until(({ said }) => said.includes(': replay_complete'))
+    return this.until(({ log }) => log.includes(': replay_complete'))
   }
 
   /** `said` without the cursor blocks, which no client shows to anybody. */
-  get heard(): string[] {
-    return this.said.filter((one) => !one.startsWith('cursor'))
+  get logWithoutCursors(): string[] {
+    return this.log.filter((one) => !one.startsWith('cursor'))
   }
 
   /** Texts of the chunks, in order. */
@@ -108,7 +108,7 @@ export class Reader {
 export interface Scene {
   readonly bridge: AcpBridge
   /** The agents in the order in which they were connected. */
-  readonly agents: HandAgent[]
+  readonly agents: MockAgent[]
   readonly diagnostics: AcpDiagnostic[]
   /** Sends one request as it is. */
   request(
@@ -120,19 +120,19 @@ export interface Scene {
   /** POSTs `initialize`, whatever comes of it. */
   postInitialize(signal?: AbortSignal): Promise<Response>
   /** A connection with these headers on every request, and these `params` beside the usual ones. */
-  initialize(headers?: Record<string, string>, params?: object): Promise<Line>
+  initialize(headers?: Record<string, string>, params?: object): Promise<RawConnection>
 }
 
 /** A connection, as a client has it that uses nothing but `fetch`. */
-export interface Line {
+export interface RawConnection {
   readonly id: string
-  readonly agent: HandAgent
+  readonly agent: MockAgent
   /** Sends a message with the header of the session that it names, and returns the status. */
   post(message: Message, session?: string | null): Promise<number>
   get(session?: string, cursor?: string | number, headers?: Record<string, string>): Promise<Reader>
-  remove(): Promise<number>
+  close(): Promise<number>
   /** Starts a session, and opens its stream. */
-  begin(): Promise<{ session: string; stream: Reader; own: Reader }>
+  newSession(): Promise<{ session: string; stream: Reader; own: Reader }>
 }
 
 export const JSON_HEADERS = { 'content-type': 'application/json' }
@@ -150,8 +150,8 @@ export const prompt = (sessionId: string, id: unknown = 1) => ({
   params: { sessionId, prompt: [{ type: 'text', text: 'go' }] },
 })
 
-export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () => new HandAgent()): Scene {
-  const agents: HandAgent[] = []
+export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () => new MockAgent()): Scene {
+  const agents: MockAgent[] = []
   const diagnostics: AcpDiagnostic[] = []
   const bridge = createAcpBridge({
     connectAgent() {
@@ -186,9 +186,9 @@ export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () 
       const response = await send('POST', { ...JSON_HEADERS, ...extra }, body)
       if (response.status !== 200) throw new Error(`initialize was answered ${response.status}`)
       const id = response.headers.get('acp-connection-id') as string
-      const agent = agents.at(-1) as HandAgent
+      const agent = agents.at(-1) as MockAgent
       let calls = 0
-      const line: Line = {
+      const line: RawConnection = {
         id,
         agent,
         async post(message, session = message.params?.sessionId ?? null) {
@@ -213,8 +213,8 @@ export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () 
           }
           return new Reader(await send('GET', headers, undefined, abort.signal), abort)
         },
-        remove: async () => (await send('DELETE', { ...extra, 'acp-connection-id': id })).status,
-        async begin() {
+        close: async () => (await send('DELETE', { ...extra, 'acp-connection-id': id })).status,
+        async newSession() {
           const own = await line.get()
           const id = `new ${++calls}`
           await line.post({ id, method: 'session/new', params: { cwd: '/', mcpServers: [] } })

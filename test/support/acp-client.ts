@@ -17,16 +17,16 @@ export type Fate = (
 /** The user of a stream. */
 export interface User {
   readonly stream: AcpClientStream
-  readonly read: Message[]
+  readonly received: Message[]
   /** What ended `readable`, `true` for an end in peace. */
   readonly outcome: () => unknown
-  say(message: Message): Promise<void>
+  send(message: Message): Promise<void>
   /** The n-th message that fits. */
-  reads(condition: (message: Message) => boolean, times?: number): Promise<Message>
+  receives(condition: (message: Message) => boolean, times?: number): Promise<Message>
   close(): Promise<void>
   cancel(): Promise<void>
   /** Initializes the connection, and starts a session. */
-  begin(): Promise<string>
+  start(): Promise<string>
 }
 
 export interface Client extends User {
@@ -57,8 +57,8 @@ export function clientOf(server: Pick<Scene, 'bridge'>, options: AcpHttpStreamOp
     ...user,
     sent,
     fate: undefined,
-    async begin() {
-      const session = await user.begin()
+    async start() {
+      const session = await user.start()
       await until(() => sent.some((one) => one.startsWith(`GET ${session}`)))
       return session
     },
@@ -67,7 +67,7 @@ export function clientOf(server: Pick<Scene, 'bridge'>, options: AcpHttpStreamOp
 }
 
 export function userOf(stream: AcpClientStream): User {
-  const read: Message[] = []
+  const received: Message[] = []
   let outcome: unknown
   const writer = stream.writable.getWriter()
   writer.closed.catch(() => {})
@@ -76,7 +76,7 @@ export function userOf(stream: AcpClientStream): User {
     for (;;) {
       const { done, value } = await reader.read()
       if (done) return
-      read.push(value)
+      received.push(value)
     }
   })()
   reading.then(
@@ -90,19 +90,22 @@ export function userOf(stream: AcpClientStream): User {
   onTestFinished(() => writer.abort().catch(() => {}))
   const user: User = {
     stream,
-    read,
+    received,
     outcome: () => outcome,
-    say: (message) => writer.write({ jsonrpc: '2.0', ...message }),
-    async reads(condition, times = 1) {
-      await until(() => read.filter(condition).length >= times, `${condition} in ${JSON.stringify(read)}`)
-      return read.filter(condition)[times - 1]
+    send: (message) => writer.write({ jsonrpc: '2.0', ...message }),
+    async receives(condition, times = 1) {
+      await until(
+        () => received.filter(condition).length >= times,
+        `${condition} in ${JSON.stringify(received)}`,
+      )
+      return received.filter(condition)[times - 1]
     },
     close: () => writer.close(),
     cancel: () => reader.cancel(),
-    async begin() {
-      await user.say({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
-      await user.say({ id: 'n', method: 'session/new', params: { cwd: '/', mcpServers: [] } })
-      return (await user.reads(({ id }) => id === 'n')).result.sessionId
+    async start() {
+      await user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+      await user.send({ id: 'n', method: 'session/new', params: { cwd: '/', mcpServers: [] } })
+      return (await user.receives(({ id }) => id === 'n')).result.sessionId
     },
   }
   return user
@@ -114,16 +117,16 @@ export const prompt = (sessionId: string, id: unknown = 1) => ({
   params: { sessionId, prompt: [] },
 })
 export const isChunk = ({ method }: Message) => method === 'session/update'
-export const isAnswer = (to: unknown) => (message: Message) =>
+export const isResponseTo = (to: unknown) => (message: Message) =>
   message.method === undefined && message.id === to
 export const texts = (messages: Message[]) =>
   messages.filter(isChunk).map(({ params }) => params.update.content.text)
 /** GETs that can be cut, and that can be down. */
-export function cuttable(client: Client) {
+export function interruptible(client: Client) {
   const live = new Set<AbortController>()
   const wires = {
     down: (_session: string | null): boolean => false,
-    cut() {
+    disconnect() {
       for (const one of live) one.abort(new Error('cut'))
       live.clear()
     },

@@ -1,22 +1,22 @@
 /** A bridge that can be restarted, with one user's pages on either wire. */
 
 import type { AcpBridgeOptions } from '../../src/acp/index.ts'
-import { HandAgent, type Message } from './acp-agent.ts'
+import { type Message, MockAgent } from './acp-agent.ts'
 import { scene } from './acp-bridge.ts'
-import { isAnswer, isChunk } from './acp-client.ts'
-import type { WIRES } from './acp-wires.ts'
+import { isChunk, isResponseTo } from './acp-client.ts'
+import type { TRANSPORTS } from './acp-wires.ts'
 
 export const isCall = (name: string) => (message: Message) => message.method === name
 export const isReopened = ({ params }: Message) => params?.reason === 'session_reopened'
 
 /** Agents respond to every request except prompts, extensions, and those for which `intercept` returns true. */
 export function deploy(
-  connect: (typeof WIRES)[number][1],
+  connect: (typeof TRANSPORTS)[number][1],
   options: Partial<AcpBridgeOptions> = {},
-  intercept: (message: Message, agent: HandAgent) => boolean = () => false,
+  intercept: (message: Message, agent: MockAgent) => boolean = () => false,
 ) {
-  function createAgent(): HandAgent {
-    const agent = new HandAgent({
+  function createAgent(): MockAgent {
+    const agent = new MockAgent({
       agentCapabilities: { loadSession: true },
       write(message) {
         const { id, method } = message
@@ -28,19 +28,19 @@ export function deploy(
         )
           return
         const created = { sessionId: 's', models: { currentModelId: 'small' } }
-        agent.answer(message, /new|fork/.test(method) ? created : {})
+        agent.respond(message, /new|fork/.test(method) ? created : {})
       },
     })
     return agent
   }
   const start = () => scene({ authorize: () => 'ada', ...options }, createAgent)
   const server = { ...start() }
-  const agent = () => server.agents.at(-1) as HandAgent
+  const agent = () => server.agents.at(-1) as MockAgent
   return {
     server,
     agent,
     update(sessionId: string, sessionUpdate: string, fields: object = {}): void {
-      agent().say({ method: 'session/update', params: { sessionId, update: { sessionUpdate, ...fields } } })
+      agent().send({ method: 'session/update', params: { sessionId, update: { sessionUpdate, ...fields } } })
     },
     async restart(): Promise<void> {
       const { bridge } = server
@@ -51,15 +51,15 @@ export function deploy(
     async page(method?: string, params: object = method === 'session/new' ? {} : { sessionId: 's' }) {
       const { user, network } = connect(server)
       let calls = 0
-      async function ask(method: string, params: object = {}): Promise<Message> {
+      async function request(method: string, params: object = {}): Promise<Message> {
         const id = `call ${++calls}`
-        await user.say({ id, method, params })
-        return user.reads(isAnswer(id))
+        await user.send({ id, method, params })
+        return user.receives(isResponseTo(id))
       }
-      await ask('initialize', { protocolVersion: 1 })
-      const opened = method && (await ask(method, params))
+      await request('initialize', { protocolVersion: 1 })
+      const opened = method && (await request(method, params))
       const updates = () =>
-        user.read
+        user.received
           .filter(isChunk)
           .map(
             ({ params }) =>
@@ -67,9 +67,9 @@ export function deploy(
           )
       function goOffline(): void {
         network.down = () => true
-        network.cut()
+        network.disconnect()
       }
-      return { ...user, network, ask, opened, updates, goOffline }
+      return { ...user, network, request, opened, updates, goOffline }
     },
   }
 }

@@ -13,12 +13,12 @@ import {
   createAcpWebSocketStream,
 } from '../../src/acp/index.ts'
 import { toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
-import { HandAgent, type Message } from './acp-agent.ts'
+import { type Message, MockAgent } from './acp-agent.ts'
 import { until } from './until.ts'
 
 export interface SocketScene {
   readonly bridge: AcpBridge
-  readonly agents: HandAgent[]
+  readonly agents: MockAgent[]
   readonly diagnostics: AcpDiagnostic[]
   readonly port: number
   readonly url: string
@@ -29,14 +29,14 @@ export interface SocketScene {
 /** Closed after the test. */
 export async function socketScene(
   options: Partial<AcpBridgeOptions> = {},
-  createAgent: () => Pick<HandAgent, 'stream'> = () => new HandAgent(),
+  createAgent: () => Pick<MockAgent, 'stream'> = () => new MockAgent(),
 ): Promise<SocketScene> {
-  const agents: HandAgent[] = []
+  const agents: MockAgent[] = []
   const diagnostics: AcpDiagnostic[] = []
   const bridge = createAcpBridge({
     connectAgent() {
       const agent = createAgent()
-      agents.push(agent as HandAgent)
+      agents.push(agent as MockAgent)
       return agent.stream
     },
     onDiagnostic: (diagnostic) => diagnostics.push(diagnostic),
@@ -58,7 +58,7 @@ export async function socketScene(
 
 /** Our client of the WebSocket, with what it has read. */
 export class SocketClient {
-  readonly read: Message[] = []
+  readonly received: Message[] = []
   /** Settles with the readable end. */
   readonly ended: Promise<unknown>
   readonly #writer: WritableStreamDefaultWriter<Message>
@@ -74,29 +74,29 @@ export class SocketClient {
   }
 
   async #read(readable: ReadableStream<Message>): Promise<void> {
-    for await (const message of readable) this.read.push(message)
+    for await (const message of readable) this.received.push(message)
   }
 
-  say(message: Message): Promise<void> {
+  send(message: Message): Promise<void> {
     return this.#writer.write({ jsonrpc: '2.0', ...message })
   }
 
   /** Sends a request, and resolves with its answer. */
-  async ask(method: string, params: Message = {}): Promise<Message> {
+  async request(method: string, params: Message = {}): Promise<Message> {
     const id = this.#nextId++
-    await this.say({ id, method, params })
+    await this.send({ id, method, params })
     const isAnswer = (message: Message) => message.id === id && message.method === undefined
-    await until(() => this.read.some(isAnswer), `the answer to ${method}`)
-    return this.read.find(isAnswer)
+    await until(() => this.received.some(isAnswer), `the answer to ${method}`)
+    return this.received.find(isAnswer)
   }
 
   initialize(): Promise<Message> {
-    return this.ask('initialize', { protocolVersion: 1, clientCapabilities: {} })
+    return this.request('initialize', { protocolVersion: 1, clientCapabilities: {} })
   }
 
   /** The texts of the updates, in order. */
   get texts(): string[] {
-    return this.read.flatMap(({ params }) => params?.update?.content?.text ?? [])
+    return this.received.flatMap(({ params }) => params?.update?.content?.text ?? [])
   }
 
   close(): Promise<void> {

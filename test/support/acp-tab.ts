@@ -1,18 +1,18 @@
 /** A page of a user whose other pages and devices share the agent. It reads one session, and comes back after each cut. */
 
 import type { Message } from './acp-agent.ts'
-import type { Line, Reader, Scene } from './acp-bridge.ts'
+import type { RawConnection, Reader, Scene } from './acp-bridge.ts'
 import { until } from './until.ts'
 
 export class Tab {
-  readonly line: Line
+  readonly connection: RawConnection
   readonly #streams: Reader[] = []
   readonly #own: Reader
   #session = ''
   #calls = 0
 
-  private constructor(line: Line, own: Reader) {
-    this.line = line
+  private constructor(line: RawConnection, own: Reader) {
+    this.connection = line
     this.#own = own
   }
 
@@ -23,7 +23,7 @@ export class Tab {
   }
 
   /** A page with a new session. */
-  static async begin(scene: Scene, headers?: Record<string, string>): Promise<Tab> {
+  static async withNewSession(scene: Scene, headers?: Record<string, string>): Promise<Tab> {
     const tab = await Tab.open(scene, headers)
     const { result } = await tab.request('session/new', { cwd: '/', mcpServers: [] })
     tab.#session = result.sessionId
@@ -35,8 +35,8 @@ export class Tab {
     return this.#session
   }
 
-  get isCut(): boolean {
-    return this.#streams.at(-1)?.over ?? true
+  get isDisconnected(): boolean {
+    return this.#streams.at(-1)?.ended ?? true
   }
 
   /** Everything that came about the session, in order. Answers are repeated until they are confirmed, and count once. */
@@ -66,7 +66,7 @@ export class Tab {
   }
 
   /** The questions that are open on the page. */
-  get questions(): unknown[] {
+  get pendingRequests(): unknown[] {
     const open = new Set<unknown>()
     for (const { method, id, params } of this.messages) {
       if (method === 'session/request_permission') open.add(id)
@@ -79,19 +79,19 @@ export class Tab {
   async send(method: string, params: object = {}): Promise<string> {
     const id = `${method} ${++this.#calls}`
     const message = { id, method, params: { ...(this.#session && { sessionId: this.#session }), ...params } }
-    const status = await this.line.post(message)
+    const status = await this.connection.post(message)
     if (status !== 202) throw new Error(`${method} was answered ${status}`)
     return id
   }
 
-  answerTo(id: string): Message | undefined {
+  responseTo(id: string): Message | undefined {
     return [...this.#own.messages, ...this.messages].find((one) => one.id === id && one.method === undefined)
   }
 
   async request(method: string, params?: object): Promise<Message> {
     const id = await this.send(method, params)
-    await until(() => this.answerTo(id) !== undefined, `the answer to ${id}`)
-    return this.answerTo(id)
+    await until(() => this.responseTo(id) !== undefined, `the answer to ${id}`)
+    return this.responseTo(id)
   }
 
   /** Opens the stream of a session, then asks for its history. Returns the id of the request. */
@@ -106,34 +106,34 @@ export class Tab {
   }
 
   cancel(): Promise<number> {
-    return this.line.post({ method: 'session/cancel', params: { sessionId: this.#session } })
+    return this.connection.post({ method: 'session/cancel', params: { sessionId: this.#session } })
   }
 
   /** Answers a question of the agent. Without an option, it says that it cannot. */
-  reply(id: unknown, optionId?: string): Promise<number> {
+  respond(id: unknown, optionId?: string): Promise<number> {
     const answer = optionId
       ? { result: { outcome: { outcome: 'selected', optionId } } }
       : { error: { code: -32601, message: 'Method not found' } }
-    return this.line.post({ id, ...answer }, this.#session)
+    return this.connection.post({ id, ...answer }, this.#session)
   }
 
-  cut(): void {
-    this.#streams.at(-1)?.cut()
+  disconnect(): void {
+    this.#streams.at(-1)?.disconnect()
   }
 
-  async comeBack(): Promise<void> {
+  async reconnect(): Promise<void> {
     const cursor = this.#streams.flatMap((stream) => stream.cursor ?? []).at(-1)
     await this.#read(cursor ?? 0)
   }
 
   /** The page is gone without a word. */
   vanish(): void {
-    this.cut()
-    this.#own.cut()
+    this.disconnect()
+    this.#own.disconnect()
   }
 
   async #read(cursor: string | number | undefined): Promise<void> {
-    const stream = await this.line.get(this.#session, cursor)
+    const stream = await this.connection.get(this.#session, cursor)
     if (stream.status !== 200) throw new Error(`the stream of ${this.#session} was answered ${stream.status}`)
     this.#streams.push(stream)
   }

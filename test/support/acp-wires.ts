@@ -6,12 +6,12 @@ import {
   type WebSocketConstructor,
 } from '../../src/acp/index.ts'
 import type { Scene } from './acp-bridge.ts'
-import { clientOf, cuttable, type User, userOf } from './acp-client.ts'
+import { clientOf, interruptible, type User, userOf } from './acp-client.ts'
 
 export interface Network {
   /** True: nobody gets through. Over HTTP, each session has a stream of its own. */
   down: (session: string | null) => boolean
-  cut(): void
+  disconnect(): void
 }
 
 type Connect = (
@@ -21,7 +21,7 @@ type Connect = (
 
 const overHttp: Connect = (server, options) => {
   const user = clientOf(server, options)
-  return { user, network: cuttable(user) }
+  return { user, network: interruptible(user) }
 }
 
 /** One end of a WebSocket. */
@@ -61,7 +61,7 @@ export function overWebSocket(
   let last: SocketEnd | undefined
   const network: SocketNetwork = {
     down: () => false,
-    cut: () => last?.close(1006),
+    disconnect: () => last?.close(1006),
     swallow() {
       if (last) last.send = () => {}
     },
@@ -91,7 +91,7 @@ export function overWebSocket(
   return { user: userOf(createAcpWebSocketStream('http://host/acp', settings)), network }
 }
 
-export const WIRES: [name: string, connect: Connect][] = [
+export const TRANSPORTS: [name: string, connect: Connect][] = [
   ['HTTP', overHttp],
   ['WebSocket', overWebSocket],
 ]

@@ -2,27 +2,27 @@ import { createHttpStream } from '@agentclientprotocol/sdk/experimental/http-cli
 import { createWebSocketStream } from '@agentclientprotocol/sdk/experimental/ws-client'
 import { describe, expect, it } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
-import { createAcpHttpStream, createAcpWebSocketStream, type MessageStream } from '../../src/acp/index.ts'
-import { toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
-import { HandAgent, type Message } from '../support/acp-agent.ts'
-import { scene } from '../support/acp-bridge.ts'
-import { isAnswer, isChunk, texts, type User } from '../support/acp-client.ts'
-import { WIRES } from '../support/acp-wires.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
-import { serve } from '../support/http-server.ts'
-import { within } from '../support/until.ts'
+import { createAcpHttpStream, createAcpWebSocketStream, type MessageStream } from '../../../src/acp/index.ts'
+import { toNodeHandler, toNodeUpgradeHandler } from '../../../src/node/index.ts'
+import { type Message, MockAgent } from '../../support/acp-agent.ts'
+import { scene } from '../../support/acp-bridge.ts'
+import { isChunk, isResponseTo, texts, type User } from '../../support/acp-client.ts'
+import { TRANSPORTS } from '../../support/acp-wires.ts'
+import { chaosProxy } from '../../support/chaos-proxy.ts'
+import { serve } from '../../support/http-server.ts'
+import { within } from '../../support/until.ts'
 
 const UPDATES = 2000
 const words = Array.from({ length: UPDATES }, (_, n) => `${n}`)
 
 /** An agent that brings the history in answer to `method`, as fast as the bridge reads. */
-function remembering(method: string): HandAgent {
-  const agent: HandAgent = new HandAgent({
+function remembering(method: string): MockAgent {
+  const agent: MockAgent = new MockAgent({
     agentCapabilities: { loadSession: true, sessionCapabilities: { resume: {} } },
     write(message) {
       if (message.method !== method) return
       for (const word of words) agent.chunk(message.params.sessionId, word)
-      agent.answer(message, {})
+      agent.respond(message, {})
     },
   })
   return agent
@@ -85,7 +85,7 @@ describe('the answer that opens a session', () => {
   })
 })
 
-describe.each(WIRES)('the history that a client asks for again, over %s', (_, connect) => {
+describe.each(TRANSPORTS)('the history that a client asks for again, over %s', (_, connect) => {
   const isBeginning = ({ method }: Message) => method === '_resumable_bus/history'
   const load = (sessionId: string) => ({
     id: 'load',
@@ -96,45 +96,45 @@ describe.each(WIRES)('the history that a client asks for again, over %s', (_, co
   it('begins with a notification, after what was on its way when the client asked', async () => {
     const { agents, bridge } = scene()
     const { user } = connect({ bridge })
-    const session = await user.begin()
+    const session = await user.start()
     const [agent] = agents
     agent?.chunk(session, 'one ')
-    await user.reads(isChunk)
+    await user.receives(isChunk)
     agent?.chunk(session, 'two ')
-    await user.say(load(session))
-    await user.reads(isAnswer('load'))
+    await user.send(load(session))
+    await user.receives(isResponseTo('load'))
     agent?.chunk(session, 'three')
-    await user.reads(({ params }) => params?.update?.content.text === 'three')
-    const beginning = user.read.findIndex(isBeginning)
-    expect(user.read[beginning].params).toEqual({ sessionId: session })
-    expect(texts(user.read.slice(0, beginning))).toContain('one ')
-    expect(texts(user.read.slice(beginning)).join('')).toBe('one two three')
+    await user.receives(({ params }) => params?.update?.content.text === 'three')
+    const beginning = user.received.findIndex(isBeginning)
+    expect(user.received[beginning].params).toEqual({ sessionId: session })
+    expect(texts(user.received.slice(0, beginning))).toContain('one ')
+    expect(texts(user.received.slice(beginning)).join('')).toBe('one two three')
   })
 
   it('does not begin if the agent refuses to bring it. The client hears of that, and stays in the session', async () => {
-    const agent: HandAgent = new HandAgent({
+    const agent: MockAgent = new MockAgent({
       agentCapabilities: { loadSession: true },
       write(message) {
-        if (message.method === 'session/resume') agent.answer(message, { modes: null })
-        else if (message.method === 'session/load') agent.say({ id: message.id, error: { code: -32603 } })
+        if (message.method === 'session/resume') agent.respond(message, { modes: null })
+        else if (message.method === 'session/load') agent.send({ id: message.id, error: { code: -32603 } })
       },
     })
     const found = scene({ authorize: () => 'ada' }, () => agent)
     const users = [connect(found).user, connect(found).user]
     for (const user of users) {
-      await user.say({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
-      await user.say({ ...load('old'), id: 'resume', method: 'session/resume' })
-      await user.reads(isAnswer('resume'))
+      await user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+      await user.send({ ...load('old'), id: 'resume', method: 'session/resume' })
+      await user.receives(isResponseTo('resume'))
     }
     const [user] = users as [User, User]
-    await user.say(load('old'))
-    expect((await user.reads(isAnswer('load'))).result).toEqual({ modes: null })
+    await user.send(load('old'))
+    expect((await user.receives(isResponseTo('load'))).result).toEqual({ modes: null })
     agent.chunk('old', 'news')
-    agent.ask('old', 'q')
-    await user.reads(({ id }) => id === 'q')
-    expect(texts(user.read)).toEqual(['news'])
+    agent.requestPermission('old', 'q')
+    await user.receives(({ id }) => id === 'q')
+    expect(texts(user.received)).toEqual(['news'])
     const isLoss = ({ method }: Message) => method === '_resumable_bus/state_resync_required'
-    expect(user.read.filter(isLoss)).toMatchObject([{ params: { reason: 'transcript_truncated' } }])
-    expect(user.read.filter(isBeginning)).toEqual([])
+    expect(user.received.filter(isLoss)).toMatchObject([{ params: { reason: 'transcript_truncated' } }])
+    expect(user.received.filter(isBeginning)).toEqual([])
   })
 })

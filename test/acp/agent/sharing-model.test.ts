@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import type { HandAgent } from '../support/acp-agent.ts'
-import { scene } from '../support/acp-bridge.ts'
-import { Tab } from '../support/acp-tab.ts'
-import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
-import { settle, until } from '../support/until.ts'
+import type { MockAgent } from '../../support/acp-agent.ts'
+import { scene } from '../../support/acp-bridge.ts'
+import { Tab } from '../../support/acp-tab.ts'
+import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
+import { settle, until } from '../../support/until.ts'
 
 const PAGE_STEPS = [
   'load',
@@ -49,12 +49,12 @@ class World {
   readonly #questions: string[] = []
   readonly #replies: { question: unknown; page: Page; isResult: boolean }[] = []
 
-  get #agent(): HandAgent {
-    return this.#scene.agents[0] as HandAgent
+  get #agent(): MockAgent {
+    return this.#scene.agents[0] as MockAgent
   }
 
   async begin(): Promise<void> {
-    const tab = await Tab.begin(this.#scene)
+    const tab = await Tab.withNewSession(this.#scene)
     this.#session = tab.session
     this.#pages.push({ tab, prompts: new Map() }, await this.#newPage(), await this.#newPage())
   }
@@ -70,7 +70,7 @@ class World {
     else if (what === 'say' && isRunning) this.#say(`a${++this.#count}`)
     else if (what === 'ask' && isRunning) {
       this.#questions.push(`q${++this.#count}`)
-      this.#agent.ask(this.#session, `q${this.#count}`)
+      this.#agent.requestPermission(this.#session, `q${this.#count}`)
     } else if (what === 'finish') this.#finish()
     else await this.#act(this.#pages[n] as Page, what, n)
   }
@@ -78,26 +78,26 @@ class World {
   async #act(page: Page, what: Step[0], n: number): Promise<void> {
     const { tab, prompts } = page
     if (what === 'reload') tab.vanish()
-    if (what === 'leave') await tab.line.remove()
+    if (what === 'leave') await tab.connection.close()
     if (what === 'reload' || what === 'leave') {
       this.#pages[n] = await this.#newPage()
       return
     }
     if (what === 'load' && !tab.session) page.load = await tab.load(this.#session)
-    const isIn = tab.session && (!page.load || tab.answerTo(page.load))
-    const isBusy = [...prompts.keys()].some((id) => !tab.answerTo(id))
+    const isIn = tab.session && (!page.load || tab.responseTo(page.load))
+    const isBusy = [...prompts.keys()].some((id) => !tab.responseTo(id))
     if (!isIn) return
     if (what === 'prompt' && !isBusy) {
       const text = `p${++this.#count}`
       prompts.set(await tab.prompt(text), text)
     }
     if (what === 'cancel') await tab.cancel()
-    if (what === 'cut') tab.cut()
-    if (what === 'come back' && tab.isCut) await tab.comeBack()
-    const question = tab.questions.at(-1)
+    if (what === 'cut') tab.disconnect()
+    if (what === 'come back' && tab.isDisconnected) await tab.reconnect()
+    const question = tab.pendingRequests.at(-1)
     if (!question || (what !== 'allow' && what !== 'refuse')) return
     this.#replies.push({ question, page, isResult: what === 'allow' })
-    await tab.reply(question, what === 'allow' ? 'yes' : undefined)
+    await tab.respond(question, what === 'allow' ? 'yes' : undefined)
   }
 
   /** Notes the prompts that have reached the agent. There is never more than one turn. */
@@ -117,7 +117,7 @@ class World {
     this.#listen()
     for (const { id } of this.#agent.of('session/prompt').slice(this.#finished)) {
       this.#finished++
-      this.#agent.answer({ id }, { stopReason: 'end_turn' })
+      this.#agent.respond({ id }, { stopReason: 'end_turn' })
     }
   }
 
@@ -125,10 +125,10 @@ class World {
   async end(): Promise<void> {
     for (const page of this.#pages) {
       if (!page.tab.session) page.load = await page.tab.load(this.#session)
-      else if (page.tab.isCut) await page.tab.comeBack()
+      else if (page.tab.isDisconnected) await page.tab.reconnect()
     }
     const isAnswered = ({ tab, load, prompts }: Page) =>
-      [...(load ? [load] : []), ...prompts.keys()].every((id) => tab.answerTo(id))
+      [...(load ? [load] : []), ...prompts.keys()].every((id) => tab.responseTo(id))
     await until(() => {
       this.#finish()
       return this.#heard === this.#finished && this.#pages.every(isAnswered)
@@ -151,7 +151,7 @@ class World {
     expect(tab.turns.at(-1)).not.toBe('running')
     for (const [id, text] of prompts) {
       const wasHeard = this.#conversation.includes(`[${text}]`)
-      expect(tab.answerTo(id)).toMatchObject({
+      expect(tab.responseTo(id)).toMatchObject({
         result: { stopReason: wasHeard ? 'end_turn' : 'cancelled' },
       })
     }
@@ -165,7 +165,7 @@ class World {
     for (const page of this.#pages) {
       // A page that has answered knows that the question is closed.
       if (replies.some((reply) => reply.page === page)) continue
-      expect(page.tab.questions.includes(question), question).toBe(answers.length === 0)
+      expect(page.tab.pendingRequests.includes(question), question).toBe(answers.length === 0)
     }
   }
 }

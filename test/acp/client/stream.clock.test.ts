@@ -1,31 +1,31 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { createAcpHttpStream } from '../../src/acp/index.ts'
-import type { Message } from '../support/acp-agent.ts'
-import { Reader, scene } from '../support/acp-bridge.ts'
+import { createAcpHttpStream } from '../../../src/acp/index.ts'
+import type { Message } from '../../support/acp-agent.ts'
+import { Reader, scene } from '../../support/acp-bridge.ts'
 import {
   type Client,
   clientOf,
-  cuttable,
   type Fate,
-  isAnswer,
+  interruptible,
   isChunk,
+  isResponseTo,
   prompt,
   refused,
   reset,
   texts,
-} from '../support/acp-client.ts'
-import { fakeBrowser } from '../support/fake-browser.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { settle, until, within } from '../support/until.ts'
+} from '../../support/acp-client.ts'
+import { fakeBrowser } from '../../support/fake-browser.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { settle, until, within } from '../../support/until.ts'
 
 /** A session whose agent has asked the question `p`, which the client has read. */
 async function asked() {
   const found = scene()
   const client = clientOf(found)
-  const session = await client.begin()
+  const session = await client.start()
   const [agent] = found.agents
-  agent?.ask(session, 'p')
-  await client.reads(({ id }) => id === 'p')
+  agent?.requestPermission(session, 'p')
+  await client.receives(({ id }) => id === 'p')
   return { agent, client, session }
 }
 
@@ -53,41 +53,41 @@ describe('the client stream', () => {
   it('asks for each of its streams from its first message on', async () => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     expect(client.sent).toEqual(['POST initialize', 'GET own 0', 'POST session/new', `GET ${session} 0`])
   })
 
   it('reads what was said before its GET came', async () => {
     const found = scene()
     const client = clientOf(found)
-    await client.say({ id: 'i', method: 'initialize', params: {} })
+    await client.send({ id: 'i', method: 'initialize', params: {} })
     const [agent] = found.agents
     agent?.chunk('loaded', 'early')
     await settle()
-    await client.say({ id: 1, method: 'session/load', params: { sessionId: 'loaded' } })
-    await client.reads(isChunk)
-    expect(texts(client.read)).toEqual(['early'])
+    await client.send({ id: 1, method: 'session/load', params: { sessionId: 'loaded' } })
+    await client.receives(isChunk)
+    expect(texts(client.received)).toEqual(['early'])
   })
 
   it('resumes either stream after what it has read', async () => {
     const found = scene()
     const client = clientOf(found)
-    const wires = cuttable(client)
-    const session = await client.begin()
+    const wires = interruptible(client)
+    const session = await client.start()
     const [agent] = found.agents
     agent?.chunk(session, 'one')
-    agent?.say({ method: '_own', params: { n: 1 } })
-    await client.reads(isChunk)
-    await client.reads(({ method }) => method === '_own')
-    wires.cut()
+    agent?.send({ method: '_own', params: { n: 1 } })
+    await client.receives(isChunk)
+    await client.receives(({ method }) => method === '_own')
+    wires.disconnect()
     agent?.chunk(session, 'two')
-    agent?.say({ method: '_own', params: { n: 2 } })
-    await client.reads(isChunk, 2)
-    await client.reads(({ method }) => method === '_own', 2)
+    agent?.send({ method: '_own', params: { n: 2 } })
+    await client.receives(isChunk, 2)
+    await client.receives(({ method }) => method === '_own', 2)
     // The connection's cursor is after the answer to `session/new`, too, which was 1 there.
     const again = client.sent.filter((one) => one.startsWith('GET')).slice(2)
     expect(again.sort()).toEqual(['GET own 2', `GET ${session} 1`])
-    expect(texts(client.read)).toEqual(['one', 'two'])
+    expect(texts(client.received)).toEqual(['one', 'two'])
   })
 
   it('resumes from a page of another origin without the header that would need a preflight', async () => {
@@ -95,27 +95,27 @@ describe('the client stream', () => {
     onTestFinished(() => void vi.unstubAllGlobals())
     const found = scene()
     const client = clientOf(found)
-    const wires = cuttable(client)
+    const wires = interruptible(client)
     const { fate } = client
     const names = new Set<string>()
     client.fate = (call, handle) => {
       for (const [name] of call.headers) names.add(name)
       return (fate as Fate)(call, handle)
     }
-    const session = await client.begin()
+    const session = await client.start()
     found.agents[0]?.chunk(session, 'one')
-    await client.reads(isChunk)
-    wires.cut()
+    await client.receives(isChunk)
+    wires.disconnect()
     found.agents[0]?.chunk(session, 'two')
-    await client.reads(isChunk, 2)
+    await client.receives(isChunk, 2)
     expect(client.sent).toContain(`GET ${session} 1`)
     expect(names).not.toContain('last-event-id')
   })
 
   it('finds a bridge that reads the cursor from the query, where the header is missing', async () => {
     const found = scene()
-    const { id, agent, begin } = await found.initialize()
-    const { session, stream } = await begin()
+    const { id, agent, newSession } = await found.initialize()
+    const { session, stream } = await newSession()
     for (const text of ['one', 'two', 'three']) agent.chunk(session, text)
     await stream.until(({ chunks }) => chunks.length === 3)
     const cursor = stream.cursor?.replace(/\d+$/, '1')
@@ -129,17 +129,17 @@ describe('the client stream', () => {
   it('skips a message that is larger than maxBufferSize, says so, and goes on', async () => {
     const found = scene()
     const client = clientOf(found, { maxBufferSize: 1000 })
-    const session = await client.begin()
+    const session = await client.start()
     const [agent] = found.agents
-    await client.say(prompt(session))
+    await client.send(prompt(session))
     for (const text of ['one', 'x'.repeat(5000), 'three']) agent?.chunk(session, text)
-    await client.reads(isChunk, 2)
-    expect(texts(client.read)).toEqual(['one', 'three'])
-    const told = client.read.filter(({ method }) => `${method}`.startsWith('_resumable'))
+    await client.receives(isChunk, 2)
+    expect(texts(client.received)).toEqual(['one', 'three'])
+    const told = client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))
     expect(told).toMatchObject([{ params: { reason: 'too_large', earliestAvailableId: 3 } }])
     // An answer has no id on the wire, and its request must not wait for ever.
-    agent?.answer({ id: 1 }, { text: 'x'.repeat(5000) })
-    expect((await client.reads(isAnswer(1))).error).toMatchObject({ data: { code: 'too_large' } })
+    agent?.respond({ id: 1 }, { text: 'x'.repeat(5000) })
+    expect((await client.receives(isResponseTo(1))).error).toMatchObject({ data: { code: 'too_large' } })
   })
 
   it.each([
@@ -149,14 +149,14 @@ describe('the client stream', () => {
     const client = clientOf(scene())
     const bodies = writeSessionStreams(client)
     const say = (text: string) => bodies.at(-1)?.enqueue(new TextEncoder().encode(`${text}\n\n`))
-    const session = await client.begin()
-    await client.say(prompt(session))
+    const session = await client.start()
+    await client.send(prompt(session))
     bodies[0]?.close()
     await until(() => bodies.length === 2)
     if (id) say(`id: ${id}\nevent: cursor\ndata:`)
     say('data: {"jsonrpc":"2.0","id":1,"result":{}}')
-    await client.reads(isAnswer(1))
-    const told = client.read.filter(({ method }) => `${method}`.startsWith('_resumable'))
+    await client.receives(isResponseTo(1))
+    const told = client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))
     const gap = { params: { sessionId: session, reason: 'not_resumable' } }
     expect(told).toMatchObject(Array(gaps).fill(gap))
   })
@@ -166,10 +166,10 @@ describe('the client stream', () => {
     onTestFinished(() => void vi.unstubAllGlobals())
     const found = scene()
     const client = clientOf(found, { retryMs: 60_000, maxRetryMs: 60_000 })
-    const session = await client.begin()
+    const session = await client.start()
     let failures = 1
     client.fate = ({ method }, handle) => (method === 'POST' && failures-- > 0 ? reset() : handle())
-    const said = client.say(prompt(session))
+    const said = client.send(prompt(session))
     await settle()
     browser.goOnline()
     await within(said, 'the second POST')
@@ -179,9 +179,9 @@ describe('the client stream', () => {
   it('gets the response to a request while a request of the agent is pending', async () => {
     const { agent, client, session } = await asked()
     // Inside the handler of the permission, before it is answered:
-    await client.say({ id: 9, method: 'session/set_mode', params: { sessionId: session, modeId: 'x' } })
-    agent?.answer(await agent.hears('session/set_mode'))
-    await client.reads(isAnswer(9))
+    await client.send({ id: 9, method: 'session/set_mode', params: { sessionId: session, modeId: 'x' } })
+    agent?.respond(await agent.receives('session/set_mode'))
+    await client.receives(isResponseTo(9))
   })
 
   it('reads on though nobody takes what it has read', async () => {
@@ -192,7 +192,7 @@ describe('the client stream', () => {
     const writer = stream.writable.getWriter()
     await writer.write({ jsonrpc: '2.0', id: 0, method: 'initialize', params: {} })
     const [agent] = found.agents
-    for (let n = 0; n < 1000; n++) agent?.say({ method: '_n', params: { n } })
+    for (let n = 0; n < 1000; n++) agent?.send({ method: '_n', params: { n } })
     await until(() => found.bridge.stats().streams === 1)
     await settle()
     await writer.close()
@@ -206,16 +206,16 @@ describe('the client stream', () => {
     const client = clientOf(scene())
     // The bridge would drop an agent's duplicates itself.
     const bodies = writeSessionStreams(client)
-    const sessionId = await client.begin()
-    await client.say(prompt(sessionId))
+    const sessionId = await client.start()
+    await client.send(prompt(sessionId))
     const request = { jsonrpc: '2.0', id: 'p', method: 'session/request_permission', params: { sessionId } }
     const response = { jsonrpc: '2.0', id: 1, result: {} }
     const messages = [request, request, response, response, { method: '_end' }]
     bodies[0]?.enqueue(
       new TextEncoder().encode(messages.map((one) => `data: ${JSON.stringify(one)}\n\n`).join('')),
     )
-    await client.reads(({ method }) => method === '_end')
-    expect(client.read.slice(2).map(({ id, method }) => id ?? method)).toEqual(['p', 1, '_end'])
+    await client.receives(({ method }) => method === '_end')
+    expect(client.received.slice(2).map(({ id, method }) => id ?? method)).toEqual(['p', 1, '_end'])
   })
 
   it.each([
@@ -226,20 +226,20 @@ describe('the client stream', () => {
   ])('sends a POST again that %s', async (_, fail) => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     let failures = 2
     client.fate = ({ method }, handle) => (method === 'POST' && failures-- > 0 ? fail() : handle())
-    await client.say(prompt(session))
-    await found.agents[0]?.hears('session/prompt')
+    await client.send(prompt(session))
+    await found.agents[0]?.receives('session/prompt')
     expect(client.sent.filter((one) => one === 'POST session/prompt')).toHaveLength(3)
   })
 
   it('runs a prompt once whose POST was cut in front of its 202', async () => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     client.fate = answersCut(3)
-    await client.say(prompt(session))
+    await client.send(prompt(session))
     await settle()
     expect(client.sent.filter((one) => one === 'POST session/prompt')).toHaveLength(4)
     expect(found.agents[0]?.of('session/prompt')).toHaveLength(1)
@@ -248,7 +248,7 @@ describe('the client stream', () => {
   it('answers a question once whose POST was cut in front of its 202', async () => {
     const { agent, client } = await asked()
     client.fate = answersCut(2)
-    await client.say({ id: 'p', result: {} })
+    await client.send({ id: 'p', result: {} })
     expect(client.sent.filter((one) => one === 'POST answer p')).toHaveLength(3)
     expect(agent?.of('p')).toHaveLength(1)
   })
@@ -256,11 +256,11 @@ describe('the client stream', () => {
   it('gives a POST up that is never answered, and sends it again', async () => {
     const found = scene()
     const client = clientOf(found, { connectTimeoutMs: 5 })
-    const session = await client.begin()
+    const session = await client.start()
     let silent = 1
     client.fate = ({ method }, handle) =>
       method === 'POST' && silent-- > 0 ? new Promise(() => {}) : handle()
-    await client.say(prompt(session))
+    await client.send(prompt(session))
     expect(found.agents[0]?.of('session/prompt')).toHaveLength(1)
   })
 
@@ -269,12 +269,12 @@ describe('the client stream', () => {
     const client = clientOf(found)
     let failures = 2
     client.fate = (_, handle) => (failures-- > 0 ? refused() : handle())
-    await client.say({ id: 0, method: 'initialize', params: {} })
+    await client.send({ id: 0, method: 'initialize', params: {} })
     expect(client.sent.filter((one) => one === 'POST initialize')).toHaveLength(3)
 
     const unlucky = clientOf(found)
     unlucky.fate = reset
-    await expect(unlucky.say({ id: 0, method: 'initialize', params: {} })).rejects.toThrow('fetch failed')
+    await expect(unlucky.send({ id: 0, method: 'initialize', params: {} })).rejects.toThrow('fetch failed')
     expect(unlucky.sent).toEqual(['POST initialize'])
     await until(() => unlucky.outcome() instanceof TypeError)
   })
@@ -282,25 +282,25 @@ describe('the client stream', () => {
   it.each([503, 500, 404])('fails where initialize is answered %i', async (status) => {
     const client = clientOf(scene())
     client.fate = async () => new Response('no', { status })
-    await expect(client.say({ id: 0, method: 'initialize' })).rejects.toMatchObject({ status })
+    await expect(client.send({ id: 0, method: 'initialize' })).rejects.toMatchObject({ status })
     expect(client.sent).toEqual(['POST initialize'])
   })
 
   it('fails where the first message is another one', async () => {
     const client = clientOf(scene())
-    await expect(client.say({ id: 0, method: 'session/new' })).rejects.toThrow('initialize')
+    await expect(client.send({ id: 0, method: 'session/new' })).rejects.toThrow('initialize')
     expect(client.sent).toEqual([])
   })
 
   it('answers a request that the server refuses with an error, and goes on', async () => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
-    await client.say({ id: 'x'.repeat(2000), method: '_x' })
-    const { error } = await client.reads(({ id }) => `${id}`.length === 2000)
+    const session = await client.start()
+    await client.send({ id: 'x'.repeat(2000), method: '_x' })
+    const { error } = await client.receives(({ id }) => `${id}`.length === 2000)
     expect(error).toMatchObject({ code: -32603, data: { status: 400, body: 'The id is too long' } })
-    await client.say(prompt(session))
-    await found.agents[0]?.hears('session/prompt')
+    await client.send(prompt(session))
+    await found.agents[0]?.receives('session/prompt')
   })
 
   it.each([
@@ -312,96 +312,96 @@ describe('the client stream', () => {
   ])('takes %s for a refusal: nobody has taken the message in', async (_, answer) => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     client.fate = async ({ method }, handle) => (method === 'POST' ? answer() : handle())
-    await client.say(prompt(session))
-    const { error } = await client.reads(isAnswer(1))
+    await client.send(prompt(session))
+    const { error } = await client.receives(isResponseTo(1))
     expect(error).toMatchObject({ message: 'the server responded with 200', data: { status: 200 } })
-    await expect(client.say({ method: '_x' })).rejects.toMatchObject({ status: 200 })
+    await expect(client.send({ method: '_x' })).rejects.toMatchObject({ status: 200 })
   })
 
   it('is not held up by a session for which there is no room, so that it can make some', async () => {
     const found = scene({ limits: { maxSessions: 1 } })
     const client = clientOf(found)
-    const session = await client.begin()
-    await client.say({ id: 1, method: 'session/load', params: { sessionId: 'one too many' } })
-    const { error } = await client.reads(isAnswer(1))
+    const session = await client.start()
+    await client.send({ id: 1, method: 'session/load', params: { sessionId: 'one too many' } })
+    const { error } = await client.receives(isResponseTo(1))
     expect(error).toMatchObject({ data: { status: 409, body: 'Too many sessions' } })
-    await client.say({ id: 2, method: 'session/close', params: { sessionId: session } })
-    found.agents[0]?.answer({ id: 2 })
-    await client.reads(isAnswer(2))
+    await client.send({ id: 2, method: 'session/close', params: { sessionId: session } })
+    found.agents[0]?.respond({ id: 2 })
+    await client.receives(isResponseTo(2))
     expect(client.outcome()).toBeUndefined()
   })
 
   it.each(['', ' s', 'a\nb', '日本'])('asks for no session %j, which no header can carry', async (odd) => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     const sent = client.sent.length
-    await client.say({ id: 1, method: 'session/load', params: { sessionId: odd } })
-    await client.say({ method: 'session/cancel', params: { sessionId: odd } })
-    expect((await client.reads(isAnswer(1))).error.message).toBe(
+    await client.send({ id: 1, method: 'session/load', params: { sessionId: odd } })
+    await client.send({ method: 'session/cancel', params: { sessionId: odd } })
+    expect((await client.receives(isResponseTo(1))).error.message).toBe(
       'no stream is available to deliver the message',
     )
-    await client.say({ method: '_x' })
+    await client.send({ method: '_x' })
     found.agents[0]?.chunk(session, 'unharmed')
-    await client.reads(isChunk)
+    await client.receives(isChunk)
     expect(client.sent.slice(sent)).toEqual(['POST _x'])
   })
 
   it('tells of a session that has expired, answers its requests, and leaves the others alone', async () => {
     const found = scene({ sessionGraceMs: 1000 })
     const client = clientOf(found)
-    const wires = cuttable(client)
-    const session = await client.begin()
+    const wires = interruptible(client)
+    const session = await client.start()
     const [agent] = found.agents
-    await client.say(prompt(session))
-    await client.say(prompt('another', 2))
-    await client.say({ id: 7, method: '_x', params: {} })
+    await client.send(prompt(session))
+    await client.send(prompt('another', 2))
+    await client.send({ id: 7, method: '_x', params: {} })
     await until(() => found.bridge.stats().streams === 3)
     const clock = fakeClock()
     wires.down = (id) => id === session
-    wires.cut()
+    wires.disconnect()
     await settle()
     await clock.pass(1100)
     wires.down = () => false
     await clock.pass(100)
-    const told = await client.reads(({ method }) => method === '_resumable_bus/session_expired')
+    const told = await client.receives(({ method }) => method === '_resumable_bus/session_expired')
     expect(told.params).toEqual({ sessionId: session })
-    const failed = await client.reads(isAnswer(1))
+    const failed = await client.receives(isResponseTo(1))
     expect(failed.error).toMatchObject({ data: { code: 'session_expired', sessionId: session } })
-    agent?.answer({ id: 7 }, {})
-    await client.reads(isAnswer(7))
-    agent?.answer({ id: 2 }, {})
-    await client.reads(isAnswer(2))
+    agent?.respond({ id: 7 }, {})
+    await client.receives(isResponseTo(7))
+    agent?.respond({ id: 2 }, {})
+    await client.receives(isResponseTo(2))
     expect(agent?.of('session/cancel')).toHaveLength(1)
     // It begins anew with the next request.
-    await client.say({ id: 3, method: 'session/load', params: { sessionId: session } })
+    await client.send({ id: 3, method: 'session/load', params: { sessionId: session } })
     agent?.chunk(session, 'loaded')
-    await client.reads(isChunk)
+    await client.receives(isChunk)
   })
 
   it('goes on with a session whose request reached the bridge before its stream did', async () => {
     const found = scene({ sessionGraceMs: 1000 })
     const client = clientOf(found)
-    const wires = cuttable(client)
-    const session = await client.begin()
+    const wires = interruptible(client)
+    const session = await client.start()
     const [agent] = found.agents
     agent?.chunk(session, 'before')
-    await client.reads(isChunk)
+    await client.receives(isChunk)
     const clock = fakeClock()
     wires.down = () => true
-    wires.cut()
+    wires.disconnect()
     await settle()
     await clock.pass(1100)
-    await client.say(prompt(session))
+    await client.send(prompt(session))
     agent?.chunk(session, 'after')
-    agent?.answer({ id: 1 }, {})
+    agent?.respond({ id: 1 }, {})
     wires.down = () => false
     await clock.pass(100)
-    await client.reads(isAnswer(1))
-    expect(texts(client.read)).toEqual(['before', 'after'])
-    expect(client.read.filter(({ method }) => `${method}`.startsWith('_resumable'))).toMatchObject([
+    await client.receives(isResponseTo(1))
+    expect(texts(client.received)).toEqual(['before', 'after'])
+    expect(client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))).toMatchObject([
       { method: '_resumable_bus/state_resync_required', params: { reason: 'epoch_reset' } },
     ])
   })
@@ -409,15 +409,15 @@ describe('the client stream', () => {
   it('ends in peace after what the agent said last', async () => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     const [agent] = found.agents
-    await client.say(prompt(session))
+    await client.send(prompt(session))
     agent?.chunk(session, 'last words')
     agent?.exit()
     await until(() => client.outcome() !== undefined)
     expect(client.outcome()).toBe(true)
-    expect(texts(client.read)).toEqual(['last words'])
-    expect(client.read.find(isAnswer(1))).toMatchObject({
+    expect(texts(client.received)).toEqual(['last words'])
+    expect(client.received.find(isResponseTo(1))).toMatchObject({
       error: { message: 'the agent is no longer running' },
     })
   })
@@ -430,39 +430,39 @@ describe('the client stream', () => {
   ])('reads what the agent said last although %s came too late for it', async (_, message: Message) => {
     const found = scene()
     const client = clientOf(found)
-    const wires = cuttable(client)
-    const session = await client.begin()
+    const wires = interruptible(client)
+    const session = await client.start()
     const [agent] = found.agents
-    await client.say(prompt(session))
-    agent?.ask(session, 'p')
-    await client.reads(({ id }) => id === 'p')
+    await client.send(prompt(session))
+    agent?.requestPermission(session, 'p')
+    await client.receives(({ id }) => id === 'p')
     wires.down = () => true
-    wires.cut()
+    wires.disconnect()
     agent?.chunk(session, 'last words')
     agent?.exit()
     await until(() => found.bridge.stats().pending < 2, 'the agent to be gone')
-    await client.say(message)
+    await client.send(message)
     wires.down = () => false
     await until(() => client.outcome() !== undefined)
     expect(client.outcome()).toBe(true)
-    expect(texts(client.read)).toEqual(['last words'])
-    expect(client.read.find(isAnswer(1))).toMatchObject({
+    expect(texts(client.received)).toEqual(['last words'])
+    expect(client.received.find(isResponseTo(1))).toMatchObject({
       error: { message: 'the agent is no longer running' },
     })
     if (message.id === 2) {
       const data = { status: 409, body: 'the agent is no longer running' }
-      expect(client.read.find(isAnswer(2))).toMatchObject({ error: { data } })
+      expect(client.received.find(isResponseTo(2))).toMatchObject({ error: { data } })
     }
   })
 
   it('closes the stream of a session that was closed, and asks for it no more', async () => {
     const found = scene()
     const client = clientOf(found)
-    const session = await client.begin()
+    const session = await client.start()
     const [agent] = found.agents
-    await client.say({ id: 3, method: 'session/close', params: { sessionId: session } })
-    agent?.answer({ id: 3 })
-    await client.reads(isAnswer(3))
+    await client.send({ id: 3, method: 'session/close', params: { sessionId: session } })
+    agent?.respond({ id: 3 })
+    await client.receives(isResponseTo(3))
     await until(() => found.bridge.stats().streams === 1)
     await settle(20)
     expect(client.sent.filter((one) => one.startsWith(`GET ${session}`))).toHaveLength(1)
@@ -474,7 +474,7 @@ describe('the client stream', () => {
     async (how) => {
       const found = scene()
       const client = clientOf(found)
-      await client.begin()
+      await client.start()
       await within(client[how](), 'the end')
       expect(client.sent.at(-1)).toBe('DELETE')
       await until(() => found.bridge.stats().connections === 0)
@@ -514,10 +514,10 @@ describe('the client stream', () => {
     const found = scene()
     const controller = new AbortController()
     const client = clientOf(found, { signal: controller.signal })
-    await client.begin()
+    await client.start()
     controller.abort()
     await until(() => client.outcome() === true && found.bridge.stats().connections === 0)
-    await expect(client.say({ method: '_x' })).rejects.toThrow('closed')
+    await expect(client.send({ method: '_x' })).rejects.toThrow('closed')
   })
 
   it.each([
@@ -532,7 +532,7 @@ describe('the client stream', () => {
       },
     })
     const client = clientOf(found, { headers })
-    await client.begin()
+    await client.start()
     await client.close()
     expect([...seen]).toEqual(['Bearer x'])
   })

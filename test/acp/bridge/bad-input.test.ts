@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { createAcpHttpStream, createAcpWebSocketStream } from '../../src/acp/index.ts'
-import { METHODS, UPDATES } from '../../src/acp/protocol.ts'
-import type { Message } from '../support/acp-agent.ts'
-import { INITIALIZE, JSON_HEADERS, type Scene, scene } from '../support/acp-bridge.ts'
-import { isAnswer, userOf } from '../support/acp-client.ts'
-import { deploy, isCall } from '../support/acp-deployment.ts'
-import { overWebSocket, SocketEnd, WIRES } from '../support/acp-wires.ts'
-import { nested, nestedJson, suggestionsOf } from '../support/session-input.ts'
-import { until } from '../support/until.ts'
+import { createAcpHttpStream, createAcpWebSocketStream } from '../../../src/acp/index.ts'
+import { METHODS, UPDATES } from '../../../src/acp/protocol.ts'
+import type { Message } from '../../support/acp-agent.ts'
+import { INITIALIZE, JSON_HEADERS, type Scene, scene } from '../../support/acp-bridge.ts'
+import { isResponseTo, userOf } from '../../support/acp-client.ts'
+import { deploy, isCall } from '../../support/acp-deployment.ts'
+import { overWebSocket, SocketEnd, TRANSPORTS } from '../../support/acp-wires.ts'
+import { nested, nestedJson, suggestionsOf } from '../../support/session-input.ts'
+import { until } from '../../support/until.ts'
 
 /** A WebSocket on which the test writes the frames. */
 async function rawSocket({ bridge }: Scene, first = JSON.stringify(INITIALIZE)) {
@@ -42,27 +42,27 @@ describe.each([513, 100_000])('a message nested %d levels deep', (depth) => {
     write(frame('_deep'))
     await until(() => read.length > 1)
     expect(read[1]).toMatchObject({ id: 1, ...TOO_DEEP })
-    expect(server.agents.flatMap(({ heard }) => heard)).toHaveLength(1)
+    expect(server.agents.flatMap(({ received }) => received)).toHaveLength(1)
   })
 
-  it.each(WIRES)('leaves nobody waiting over %s, in either direction', async (_, connect) => {
+  it.each(TRANSPORTS)('leaves nobody waiting over %s, in either direction', async (_, connect) => {
     const { page, agent } = deploy(connect)
     const user = await page()
     const deep = nested(depth - 1)
-    expect(await user.ask('_deep', deep)).toMatchObject(TOO_DEEP)
-    const response = user.ask('_at_limit', nested(511))
-    agent().answer(await agent().hears('_at_limit'), deep)
+    expect(await user.request('_deep', deep)).toMatchObject(TOO_DEEP)
+    const response = user.request('_at_limit', nested(511))
+    agent().respond(await agent().receives('_at_limit'), deep)
     expect(await response).toMatchObject(TOO_DEEP)
-    agent().say(
+    agent().send(
       { method: '_deep', params: deep },
       { id: 'a', method: '_deep', params: deep },
       { id: 'b', method: '_at_limit', params: nested(511) },
     )
-    expect(await agent().hears('a')).toMatchObject(TOO_DEEP)
-    await user.reads(isCall('_at_limit'))
-    await user.say({ id: 'b', result: deep })
-    expect(await agent().hears('b')).toMatchObject(TOO_DEEP)
-    expect(user.read.filter(isCall('_deep'))).toEqual([])
+    expect(await agent().receives('a')).toMatchObject(TOO_DEEP)
+    await user.receives(isCall('_at_limit'))
+    await user.send({ id: 'b', result: deep })
+    expect(await agent().receives('b')).toMatchObject(TOO_DEEP)
+    expect(user.received.filter(isCall('_deep'))).toEqual([])
   })
 })
 
@@ -153,7 +153,7 @@ describe('arbitrary frames', () => {
       fc.asyncProperty(frames, async (texts) => {
         const { server } = deploy(overWebSocket)
         const line = await server.initialize()
-        const { own } = await line.begin()
+        const { own } = await line.newSession()
         const connection = { 'acp-connection-id': line.id }
         for (const text of texts) {
           for (const headers of [{}, connection, { ...connection, 'acp-session-id': 's' }]) {
@@ -175,21 +175,21 @@ describe('arbitrary frames', () => {
         const { write, read } = await rawSocket(server)
         await Promise.all(texts.map((text) => rawSocket(server, text)))
         for (const text of [...texts, JSON.stringify(LAST)]) write(text)
-        await until(() => read.some(isAnswer('last')))
-        expect(read.find(isAnswer('last'))).toHaveProperty('result')
+        await until(() => read.some(isResponseTo('last')))
+        expect(read.find(isResponseTo('last'))).toHaveProperty('result')
         for (const { error } of read) if (error) expect(error.code).toBeTypeOf('number')
       }),
       RUNS,
     ))
 
-  it.each(WIRES)('from an agent break neither the bridge nor a client over %s', (_, connect) =>
+  it.each(TRANSPORTS)('from an agent break neither the bridge nor a client over %s', (_, connect) =>
     fc.assert(
       fc.asyncProperty(fc.array(json, { minLength: 5, maxLength: 20 }), async (texts) => {
         const { page, agent } = deploy(connect)
         const user = await page('session/new')
-        for (const id of [1, 2]) await user.say({ id, method: '_pending', params: { sessionId: 's' } })
-        for (const text of texts) agent().raw(JSON.parse(text))
-        expect(await user.ask('session/list')).toHaveProperty('result')
+        for (const id of [1, 2]) await user.send({ id, method: '_pending', params: { sessionId: 's' } })
+        for (const text of texts) agent().sendRaw(JSON.parse(text))
+        expect(await user.request('session/list')).toHaveProperty('result')
         expect((await page('session/load')).opened).toHaveProperty('result')
       }),
       RUNS,
@@ -224,8 +224,8 @@ describe('arbitrary frames', () => {
           createAcpWebSocketStream('http://host/acp', { WebSocket: Socket }),
         ]) {
           const user = userOf(stream)
-          await user.say(INITIALIZE)
-          expect(await user.reads(({ id }) => id === 'last')).toEqual(LAST)
+          await user.send(INITIALIZE)
+          expect(await user.receives(({ id }) => id === 'last')).toEqual(LAST)
         }
       }),
       RUNS,

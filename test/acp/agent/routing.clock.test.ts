@@ -1,19 +1,19 @@
 import { describe, expect, it } from 'vitest'
-import { isChunk } from '../support/acp-client.ts'
-import { deploy, isCall } from '../support/acp-deployment.ts'
-import { WIRES } from '../support/acp-wires.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { until } from '../support/until.ts'
+import { isChunk } from '../../support/acp-client.ts'
+import { deploy, isCall } from '../../support/acp-deployment.ts'
+import { TRANSPORTS } from '../../support/acp-wires.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { until } from '../../support/until.ts'
 
-describe.each(WIRES)('over %s', (_, connect) => {
+describe.each(TRANSPORTS)('over %s', (_, connect) => {
   it('nested subagents reach the clients of their top-level session, live and in its history', async () => {
     const { page, agent, update } = deploy(connect)
     const [outsider, first] = [await page(), await page('session/new')]
     update('s', 'subagent_update', { sessionId: 'child' })
     update('child', 'subagent_update', { sessionId: 'grandchild' })
     for (const id of ['s', 'child', 'grandchild']) agent().chunk(id, 'hi')
-    agent().ask('grandchild', 'q')
-    await first.reads(({ id }) => id === 'q')
+    agent().requestPermission('grandchild', 'q')
+    await first.receives(({ id }) => id === 'q')
     const second = await page('session/load')
     expect(first.updates()).toEqual([
       's subagent_update',
@@ -23,12 +23,12 @@ describe.each(WIRES)('over %s', (_, connect) => {
       'grandchild hi',
     ])
     expect(second.updates()).toEqual(first.updates())
-    await second.reads(({ id }) => id === 'q')
-    await second.say({ id: 'q', result: 'yes' })
-    expect((await agent().hears('q')).result).toBe('yes')
-    await first.reads(isCall('$/cancel_request'))
-    await first.say({ method: 'session/cancel', params: { sessionId: 'child' } })
-    expect((await agent().hears('session/cancel')).params).toEqual({ sessionId: 'child' })
+    await second.receives(({ id }) => id === 'q')
+    await second.send({ id: 'q', result: 'yes' })
+    expect((await agent().receives('q')).result).toBe('yes')
+    await first.receives(isCall('$/cancel_request'))
+    await first.send({ method: 'session/cancel', params: { sessionId: 'child' } })
+    expect((await agent().receives('session/cancel')).params).toEqual({ sessionId: 'child' })
     expect(outsider.updates()).toEqual([])
   })
 
@@ -38,7 +38,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
     update('s', 'subagent_update', { sessionId: 'child' })
     agent().chunk('s', 'x'.repeat(300))
     agent().chunk('child', 'hi')
-    await first.reads(isChunk, 3)
+    await first.receives(isChunk, 3)
     expect((await page('session/load')).updates()).toEqual(['s subagent_update', 'child hi'])
   })
 
@@ -53,7 +53,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
       'constructor',
     ])
       update('s', kind)
-    await first.reads(isChunk, 5)
+    await first.receives(isChunk, 5)
     expect((await page('session/load')).updates()).toEqual([
       's usage_update',
       's constructor',
@@ -68,11 +68,11 @@ describe.each(WIRES)('over %s', (_, connect) => {
   it('other pages learn of a new model and title', async () => {
     const { page } = deploy(connect)
     const first = await page('session/new')
-    await first.ask('session/set_model', { sessionId: 's', modelId: 'large' })
+    await first.request('session/set_model', { sessionId: 's', modelId: 'large' })
     const second = await page('session/load')
     expect(second.opened.result.models.currentModelId).toBe('large')
-    await first.ask('session/set_title', { sessionId: 's', title: 'Plans' })
-    expect((await second.reads(isChunk)).params.update).toEqual({
+    await first.request('session/set_title', { sessionId: 's', title: 'Plans' })
+    expect((await second.receives(isChunk)).params.update).toEqual({
       sessionUpdate: 'session_info_update',
       title: 'Plans',
     })
@@ -81,7 +81,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
   it('an archived session is closed', async () => {
     const { page, agent } = deploy(connect)
     const first = await page('session/new')
-    await first.ask('session/archive', { sessionId: 's' })
+    await first.request('session/archive', { sessionId: 's' })
     expect(first.stream.sessions).toEqual([])
     await page('session/load')
     expect(agent().of('session/load')).toHaveLength(1)
@@ -89,11 +89,11 @@ describe.each(WIRES)('over %s', (_, connect) => {
 
   it('inspecting stored sessions leaves no stream open, and they can be loaded afterwards', async () => {
     const { page, server } = deploy(connect)
-    const { ask } = await page()
+    const { request } = await page()
     for (const sessionId of 'aabc')
-      expect(await ask('session/status', { sessionId })).toHaveProperty('result')
+      expect(await request('session/status', { sessionId })).toHaveProperty('result')
     await until(() => server.bridge.stats().streams === 1)
-    expect(await ask('session/load', { sessionId: 'a' })).toHaveProperty('result')
+    expect(await request('session/load', { sessionId: 'a' })).toHaveProperty('result')
   })
 
   it.each([undefined, 's', 'not open yet'])(
@@ -106,15 +106,15 @@ describe.each(WIRES)('over %s', (_, connect) => {
         mcpServers: [{ type: 'acp', serverId: 'tools' }],
       })
       // The inner MCP id is unrelated to the ACP request that has the same one.
-      await other.say({ id: 'same', method: '_pending' })
-      await agent().hears('_pending')
+      await other.send({ id: 'same', method: '_pending' })
+      await agent().receives('_pending')
       const params = { serverId: 'tools', requestId: 'same', sessionId }
-      agent().say({ id: 'q', method: 'mcp/message', params }, { method: '_after' })
-      expect((await host.reads(isCall('mcp/message'))).params).toEqual(params)
-      await host.say({ id: 'q', result: 1 })
-      expect((await agent().hears('q')).result).toBe(1)
-      await other.reads(isCall('_after'))
-      expect(other.read.filter(isCall('mcp/message'))).toEqual([])
+      agent().send({ id: 'q', method: 'mcp/message', params }, { method: '_after' })
+      expect((await host.receives(isCall('mcp/message'))).params).toEqual(params)
+      await host.send({ id: 'q', result: 1 })
+      expect((await agent().receives('q')).result).toBe(1)
+      await other.receives(isCall('_after'))
+      expect(other.received.filter(isCall('mcp/message'))).toEqual([])
     },
   )
 
@@ -124,15 +124,15 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const clock = fakeClock()
       const { page, agent, server } = deploy(connect, { sessionGraceMs: 200, connectionGraceMs: 200 })
       const old = await page('session/new')
-      await old.ask('session/set_mode', { sessionId: 's' })
+      await old.request('session/set_mode', { sessionId: 's' })
       old.goOffline()
       await until(() => server.bridge.stats().streams === 0)
-      await (await page('session/load')).ask('session/close', { sessionId: 's' })
+      await (await page('session/load')).request('session/close', { sessionId: 's' })
       expect(agent().of('session/close')).toEqual([])
       if (returns) {
         old.network.down = () => false
         await clock.pass(50)
-        await old.ask('session/set_mode', { sessionId: 's' })
+        await old.request('session/set_mode', { sessionId: 's' })
         await old.close()
       }
       await clock.pass(300)
@@ -143,12 +143,12 @@ describe.each(WIRES)('over %s', (_, connect) => {
   it('loading unknown sessions evicts no live one', async () => {
     const { page } = deploy(connect, {}, (message, agent) => {
       if (message.method !== 'session/load') return false
-      agent.say({ id: message.id, error: { code: -32002 } })
+      agent.send({ id: message.id, error: { code: -32002 } })
       return true
     })
     await (await page('session/new')).close()
-    const { ask } = await page()
-    for (let n = 0; n < 20; n++) await ask('session/load', { sessionId: `unknown ${n}` })
-    expect(await ask('session/load', { sessionId: 's' })).toHaveProperty('result')
+    const { request } = await page()
+    for (let n = 0; n < 20; n++) await request('session/load', { sessionId: `unknown ${n}` })
+    expect(await request('session/load', { sessionId: 's' })).toHaveProperty('result')
   })
 })

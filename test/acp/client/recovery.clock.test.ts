@@ -1,12 +1,12 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import type { AcpBridgeOptions } from '../../src/acp/index.ts'
-import { HandAgent, type Message } from '../support/acp-agent.ts'
-import { type Scene, scene } from '../support/acp-bridge.ts'
-import { clientOf, isAnswer, isChunk, prompt, reset, texts, type User } from '../support/acp-client.ts'
-import { type Network, overWebSocket, WIRES } from '../support/acp-wires.ts'
-import { fakeBrowser } from '../support/fake-browser.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { settle, until } from '../support/until.ts'
+import type { AcpBridgeOptions } from '../../../src/acp/index.ts'
+import { type Message, MockAgent } from '../../support/acp-agent.ts'
+import { type Scene, scene } from '../../support/acp-bridge.ts'
+import { clientOf, isChunk, isResponseTo, prompt, reset, texts, type User } from '../../support/acp-client.ts'
+import { type Network, overWebSocket, TRANSPORTS } from '../../support/acp-wires.ts'
+import { fakeBrowser } from '../../support/fake-browser.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { settle, until } from '../../support/until.ts'
 
 const isOwn = (type: string) => (message: Message) => message.method === `_resumable_bus/${type}`
 const isPermission = ({ method }: Message) => method === 'session/request_permission'
@@ -14,13 +14,13 @@ const isPermission = ({ method }: Message) => method === 'session/request_permis
 /** Agents that keep their sessions: `session/load` brings a history of two words. */
 function keeping(options: Partial<AcpBridgeOptions> = {}): Scene {
   return scene(options, () => {
-    const agent = new HandAgent({
+    const agent = new MockAgent({
       agentCapabilities: { loadSession: true },
       write(message) {
-        if (message.method === 'session/new') agent.answer(message, { sessionId: 's' })
+        if (message.method === 'session/new') agent.respond(message, { sessionId: 's' })
         if (message.method !== 'session/load') return
         for (const word of ['old', 'news']) agent.chunk(message.params.sessionId, word)
-        agent.answer(message, {})
+        agent.respond(message, {})
       },
     })
     return agent
@@ -35,7 +35,7 @@ async function restarted<Client extends User>(
 ) {
   const server = { bridge: before.bridge }
   const client = connect(server)
-  const session = await client.begin()
+  const session = await client.start()
   const restart = async () => {
     server.bridge = after.bridge
     await before.bridge.close()
@@ -46,7 +46,7 @@ async function restarted<Client extends User>(
 /** Cuts the network, and lets the clients through again when the bridge has given them up, and `meanwhile` has happened. */
 async function leave(network: Network, clock = fakeClock(), meanwhile = async () => {}): Promise<void> {
   network.down = () => true
-  network.cut()
+  network.disconnect()
   await settle()
   await clock.pass(1100)
   await meanwhile()
@@ -54,7 +54,7 @@ async function leave(network: Network, clock = fakeClock(), meanwhile = async ()
   await clock.pass(100)
 }
 
-describe.each(WIRES)('over %s', (_, connect) => {
+describe.each(TRANSPORTS)('over %s', (_, connect) => {
   describe('a client whose bridge was started anew', () => {
     const restartedHere = (before: Scene, after: Scene) =>
       restarted(before, after, (server) => connect(server).user)
@@ -62,44 +62,44 @@ describe.each(WIRES)('over %s', (_, connect) => {
     it('opens its session there, says that it is to be loaded, and goes on', async () => {
       const after = keeping()
       const { client, session, restart } = await restartedHere(keeping(), after)
-      await client.say(prompt(session))
+      await client.send(prompt(session))
       await restart()
-      const told = await client.reads(isOwn('state_resync_required'))
+      const told = await client.receives(isOwn('state_resync_required'))
       expect(told.params).toEqual({ sessionId: session, reason: 'session_reopened' })
       // The answer was with the bridge that is gone.
-      expect((await client.reads(isAnswer(1))).error.data).toEqual({
+      expect((await client.receives(isResponseTo(1))).error.data).toEqual({
         code: 'connection_lost',
         sessionId: session,
       })
       const [agent] = after.agents
       expect(agent?.of('session/load')[0].params).toEqual({ sessionId: session, cwd: '/', mcpServers: [] })
       // The user has the history.
-      expect(texts(client.read)).toEqual([])
-      expect(client.read.filter(isOwn('history'))).toEqual([])
-      await client.say(prompt(session, 2))
+      expect(texts(client.received)).toEqual([])
+      expect(client.received.filter(isOwn('history'))).toEqual([])
+      await client.send(prompt(session, 2))
       agent?.chunk(session, 'new')
-      await client.reads(isChunk)
-      expect(texts(client.read)).toEqual(['new'])
+      await client.receives(isChunk)
+      expect(texts(client.received)).toEqual(['new'])
     })
 
     it('opens its session as it was created, also after an answer that repeats its id', async () => {
       const [before, after] = [keeping(), keeping()]
       const { client, session: sessionId, restart } = await restartedHere(before, after)
-      await client.say({ id: 1, method: '_status', params: { sessionId } })
-      before.agents[0]?.answer(await before.agents[0].hears('_status'), { sessionId })
-      await client.reads(isAnswer(1))
+      await client.send({ id: 1, method: '_status', params: { sessionId } })
+      before.agents[0]?.respond(await before.agents[0].receives('_status'), { sessionId })
+      await client.receives(isResponseTo(1))
       await restart()
-      await client.reads(isOwn('state_resync_required'))
+      await client.receives(isOwn('state_resync_required'))
       expect(after.agents[0]?.of('session/load')[0].params).toEqual({ sessionId, cwd: '/', mcpServers: [] })
     })
 
     it('withdraws the questions of the agent that is gone', async () => {
       const before = keeping()
       const { client, session, restart } = await restartedHere(before, keeping())
-      before.agents[0]?.ask(session, 'p')
-      await client.reads(isPermission)
+      before.agents[0]?.requestPermission(session, 'p')
+      await client.receives(isPermission)
       await restart()
-      const { params } = await client.reads(({ method }) => method === '$/cancel_request')
+      const { params } = await client.receives(({ method }) => method === '$/cancel_request')
       expect(params).toEqual({ requestId: 'p' })
     })
 
@@ -107,32 +107,32 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const [before, after] = [keeping(), keeping({ authorize: () => 'ada' })]
       const server = { bridge: before.bridge }
       const { user, network } = connect(server)
-      const sessionId = await user.begin()
-      before.agents[0]?.ask(sessionId, 0)
-      await user.reads(isPermission)
+      const sessionId = await user.start()
+      before.agents[0]?.requestPermission(sessionId, 0)
+      await user.receives(isPermission)
       const { user: other } = connect(after)
-      await other.begin()
-      const agent = after.agents[0] as HandAgent
-      agent.say({ id: 0, method: 'session/request_permission', params: { sessionId, toolCall: {} } })
-      await other.reads(isPermission)
+      await other.start()
+      const agent = after.agents[0] as MockAgent
+      agent.send({ id: 0, method: 'session/request_permission', params: { sessionId, toolCall: {} } })
+      await other.receives(isPermission)
       server.bridge = after.bridge
-      network.cut()
-      await user.say({ id: 0, result: 'for the old one' })
-      await user.reads(isOwn('state_resync_required'))
+      network.disconnect()
+      await user.send({ id: 0, result: 'for the old one' })
+      await user.receives(isOwn('state_resync_required'))
       expect(agent.of(0)).toEqual([])
-      await user.reads(isPermission, 2)
-      await user.say({ id: 0, result: 'for the new one' })
-      expect((await agent.hears(0)).result).toBe('for the new one')
+      await user.receives(isPermission, 2)
+      await user.send({ id: 0, result: 'for the new one' })
+      expect((await agent.receives(0)).result).toBe('for the new one')
     })
 
     it('sends what the user writes meanwhile, in order, when the agent has opened the session', async () => {
-      const agent = new HandAgent({ answers: false })
+      const agent = new MockAgent({ responds: false })
       const { client, session, restart } = await restartedHere(
         keeping(),
         scene({}, () => agent),
       )
       await restart()
-      const greeting = await agent.hears('initialize')
+      const greeting = await agent.receives('initialize')
       const sessionId = session
       const calls = [
         { id: 'mode', method: 'session/set_mode', params: { sessionId, modeId: 'plan' } },
@@ -141,14 +141,14 @@ describe.each(WIRES)('over %s', (_, connect) => {
         prompt(session, 2),
         { method: '$/cancel_request', params: { requestId: 2 } },
       ]
-      for (const call of calls) void client.say(call)
-      agent.answer(greeting, { protocolVersion: 1, agentCapabilities: { loadSession: true } })
-      const load = await agent.hears('session/load')
+      for (const call of calls) void client.send(call)
+      agent.respond(greeting, { protocolVersion: 1, agentCapabilities: { loadSession: true } })
+      const load = await agent.receives('session/load')
       await settle()
-      expect(agent.heard).toEqual([greeting, load])
-      agent.answer(load)
-      await agent.hears('$/cancel_request')
-      expect(agent.heard.slice(2).map(({ method }) => method)).toEqual(calls.map(({ method }) => method))
+      expect(agent.received).toEqual([greeting, load])
+      agent.respond(load)
+      await agent.receives('$/cancel_request')
+      expect(agent.received.slice(2).map(({ method }) => method)).toEqual(calls.map(({ method }) => method))
     })
 
     it('tries again if no agent starts there, or the bridge is closed before one has answered', async () => {
@@ -159,20 +159,20 @@ describe.each(WIRES)('over %s', (_, connect) => {
         await bridge.close()
       }
       const { user } = connect(server)
-      const session = await user.begin()
+      const session = await user.start()
       const connectAgent = vi.fn().mockRejectedValueOnce(new Error('no network'))
-      const silent = new HandAgent({ answers: false })
+      const silent = new MockAgent({ responds: false })
       await restart(scene({ connectAgent: connectAgent.mockReturnValue(silent.stream) }))
-      await silent.hears('initialize')
+      await silent.receives('initialize')
       await restart(keeping())
-      const told = await user.reads(isOwn('state_resync_required'))
+      const told = await user.receives(isOwn('state_resync_required'))
       expect(told.params).toMatchObject({ sessionId: session, reason: 'session_reopened' })
     })
 
     it('names a session that the agent has not kept', async () => {
       const { client, session, restart } = await restartedHere(scene(), scene())
       await restart()
-      const told = await client.reads(isOwn('session_expired'))
+      const told = await client.receives(isOwn('session_expired'))
       expect(told.params).toEqual({ sessionId: session })
       expect(client.outcome()).toBeUndefined()
     })
@@ -183,31 +183,31 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const clock = fakeClock()
       const found = keeping({ sessionGraceMs: 1000 })
       const { user } = connect(found)
-      const sessionId = await user.begin()
-      const agent = found.agents[0] as HandAgent
+      const sessionId = await user.start()
+      const agent = found.agents[0] as MockAgent
       agent.chunk(sessionId, 'before')
-      await user.say({ id: 1, method: 'session/close', params: { sessionId } })
-      agent.answer(await agent.hears('session/close'))
-      await user.reads(isAnswer(1))
+      await user.send({ id: 1, method: 'session/close', params: { sessionId } })
+      agent.respond(await agent.receives('session/close'))
+      await user.receives(isResponseTo(1))
       await until(() => found.bridge.stats().streams === 1)
       await clock.pass(ms)
-      await user.say({ id: 2, method: 'session/load', params: { sessionId } })
-      expect(await user.reads(isAnswer(2))).toMatchObject({ result: {} })
-      expect(texts(user.read)).toEqual(['before', 'old', 'news'])
+      await user.send({ id: 2, method: 'session/load', params: { sessionId } })
+      expect(await user.receives(isResponseTo(2))).toMatchObject({ result: {} })
+      expect(texts(user.received)).toEqual(['before', 'old', 'news'])
     })
   })
 
   describe('an agent that refuses `initialize`', () => {
     it('has its error passed on, and nothing else', async () => {
-      const agent = new HandAgent({ answers: false })
+      const agent = new MockAgent({ responds: false })
       const { user } = connect(scene({}, () => agent))
-      const said = user.say({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+      const said = user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
       const error = { code: -32000, message: 'no licence' }
-      agent.say({ id: (await agent.hears('initialize')).id, error })
+      agent.send({ id: (await agent.receives('initialize')).id, error })
       await said
-      expect(await user.reads(isAnswer('i'))).toEqual({ jsonrpc: '2.0', id: 'i', error })
+      expect(await user.receives(isResponseTo('i'))).toEqual({ jsonrpc: '2.0', id: 'i', error })
       await settle()
-      expect(user.read).toHaveLength(1)
+      expect(user.received).toHaveLength(1)
     })
   })
 
@@ -215,18 +215,18 @@ describe.each(WIRES)('over %s', (_, connect) => {
     it('comes back to the agent, its turn and its question, and gets the answer to its prompt', async () => {
       const found = keeping({ authorize: () => 'ada', sessionGraceMs: 1000, connectionGraceMs: 1000 })
       const { user, network } = connect(found)
-      const session = await user.begin()
+      const session = await user.start()
       const [agent] = found.agents
-      await user.say(prompt(session))
-      agent?.ask(session, 'p')
-      await user.reads(isPermission)
+      await user.send(prompt(session))
+      agent?.requestPermission(session, 'p')
+      await user.receives(isPermission)
       await leave(network)
-      await user.reads(isOwn('state_resync_required'))
-      await user.say({ id: 'p', result: {} })
-      await agent?.hears('p')
-      agent?.answer({ id: agent.of('session/prompt')[0].id }, { stopReason: 'end_turn' })
-      expect((await user.reads(isAnswer(1))).result).toEqual({ stopReason: 'end_turn' })
-      expect(user.read.filter(isPermission)).toHaveLength(1)
+      await user.receives(isOwn('state_resync_required'))
+      await user.send({ id: 'p', result: {} })
+      await agent?.receives('p')
+      agent?.respond({ id: agent.of('session/prompt')[0].id }, { stopReason: 'end_turn' })
+      expect((await user.receives(isResponseTo(1))).result).toEqual({ stopReason: 'end_turn' })
+      expect(user.received.filter(isPermission)).toHaveLength(1)
       expect(found.agents).toHaveLength(1)
     })
 
@@ -234,50 +234,50 @@ describe.each(WIRES)('over %s', (_, connect) => {
     async function twoPages() {
       const found = keeping({ authorize: () => 'ada', sessionGraceMs: 1000, connectionGraceMs: 1000 })
       const [{ user, network }, { user: other }] = [connect(found), connect(found)]
-      const session = await other.begin()
-      await user.say({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
-      await user.say({ id: 'load', method: 'session/load', params: { sessionId: session } })
-      await user.reads(isAnswer('load'))
-      const agent = found.agents[0] as HandAgent
+      const session = await other.start()
+      await user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+      await user.send({ id: 'load', method: 'session/load', params: { sessionId: session } })
+      await user.receives(isResponseTo('load'))
+      const agent = found.agents[0] as MockAgent
       /** Ends the n-th turn. */
       const endTurn = async (n: number, stopReason: string) =>
-        agent.answer(await agent.hears('session/prompt', n), { stopReason })
+        agent.respond(await agent.receives('session/prompt', n), { stopReason })
       return { user, network, other, session, agent, endTurn }
     }
 
     it('gets the answer to a prompt that has waited for the turn of another page, and not the answer of that', async () => {
       const { user, network, other, session, agent, endTurn } = await twoPages()
-      await other.say(prompt(session, 'other'))
-      await agent.hears('session/prompt')
-      await user.say(prompt(session, 'waits'))
+      await other.send(prompt(session, 'other'))
+      await agent.receives('session/prompt')
+      await user.send(prompt(session, 'waits'))
       await leave(network)
-      await user.reads(isOwn('state_resync_required'))
+      await user.receives(isOwn('state_resync_required'))
       await endTurn(1, 'max_tokens')
       await endTurn(2, 'end_turn')
-      expect((await user.reads(isAnswer('waits'))).result).toEqual({ stopReason: 'end_turn' })
+      expect((await user.receives(isResponseTo('waits'))).result).toEqual({ stopReason: 'end_turn' })
     })
 
     it('gets an error for a prompt whose answer is lost, though the turn of another page runs', async () => {
       const { user, network, other, session, agent, endTurn } = await twoPages()
-      await user.say(prompt(session, 'first'))
-      await agent.hears('session/prompt')
+      await user.send(prompt(session, 'first'))
+      await agent.receives('session/prompt')
       await leave(network, fakeClock(), async () => {
         await endTurn(1, 'end_turn')
-        await other.say(prompt(session, 'other'))
-        await agent.hears('session/prompt', 2)
+        await other.send(prompt(session, 'other'))
+        await agent.receives('session/prompt', 2)
       })
-      expect((await user.reads(isAnswer('first'))).error.data.code).toBe('connection_lost')
+      expect((await user.receives(isResponseTo('first'))).error.data.code).toBe('connection_lost')
     })
 
     it('opens a session again that has expired', async () => {
       const found = keeping({ sessionGraceMs: 1000 })
       const { user, network } = connect(found)
-      const session = await user.begin()
+      const session = await user.start()
       await leave(network)
-      const told = await user.reads(isOwn('state_resync_required'))
+      const told = await user.receives(isOwn('state_resync_required'))
       expect(told.params).toEqual({ sessionId: session, reason: 'session_reopened' })
-      await user.say(prompt(session))
-      await found.agents.at(-1)?.hears('session/prompt')
+      await user.send(prompt(session))
+      await found.agents.at(-1)?.receives('session/prompt')
     })
   })
 
@@ -291,26 +291,26 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const found = keeping()
       const state = storage()
       const { user: before } = connect(found, { state })
-      const session = await before.begin()
+      const session = await before.start()
       const [agent] = found.agents
-      await before.say(prompt(session))
+      await before.send(prompt(session))
       agent?.chunk(session, 'half a ')
-      agent?.ask(session, 'p')
-      await before.reads(isPermission)
+      agent?.requestPermission(session, 'p')
+      await before.receives(isPermission)
 
       const { user: after } = connect(found, { state })
       expect(after.stream.sessions).toEqual([session])
-      await after.say({ id: 0, method: 'initialize', params: { protocolVersion: 1, _meta: { mine: 1 } } })
-      await after.say({
+      await after.send({ id: 0, method: 'initialize', params: { protocolVersion: 1, _meta: { mine: 1 } } })
+      await after.send({
         id: 1,
         method: 'session/load',
         params: { sessionId: session, cwd: '/', mcpServers: [] },
       })
-      await after.reads(isAnswer(1))
+      await after.receives(isResponseTo(1))
       agent?.chunk(session, 'sentence')
-      await after.reads(isChunk, 2)
-      expect(texts(after.read)).toEqual(['half a ', 'sentence'])
-      expect(after.read.filter(isPermission)).toHaveLength(1)
+      await after.receives(isChunk, 2)
+      expect(texts(after.received)).toEqual(['half a ', 'sentence'])
+      expect(after.received.filter(isPermission)).toHaveLength(1)
       expect(found.agents).toHaveLength(1)
     })
 
@@ -318,14 +318,14 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const found = scene()
       const state = storage()
       const { user: client } = connect(found, { state })
-      const first = await client.begin()
-      await client.say({ id: 2, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
-      const second = (await client.reads(isAnswer(2))).result.sessionId
-      await client.say(prompt(first))
+      const first = await client.start()
+      await client.send({ id: 2, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
+      const second = (await client.receives(isResponseTo(2))).result.sessionId
+      await client.send(prompt(first))
       expect(connect(found, { state }).user.stream.sessions).toEqual([second, first])
-      await client.say({ id: 3, method: 'session/close', params: { sessionId: second } })
-      found.agents[0]?.answer(await found.agents[0].hears('session/close'), {})
-      await client.reads(isAnswer(3))
+      await client.send({ id: 3, method: 'session/close', params: { sessionId: second } })
+      found.agents[0]?.respond(await found.agents[0].receives('session/close'), {})
+      await client.receives(isResponseTo(3))
       expect(connect(found, { state }).user.stream.sessions).toEqual([first])
     })
 
@@ -333,15 +333,15 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const server = { bridge: scene().bridge }
       const state = storage()
       const { user } = connect(server, { state })
-      const session = await user.begin()
+      const session = await user.start()
       const { bridge } = server
       const next = scene()
       server.bridge = next.bridge
       await bridge.close()
-      await user.reads(isOwn('session_expired'))
+      await user.receives(isOwn('session_expired'))
       expect(user.stream.sessions).toEqual([])
-      await user.say(prompt(session))
-      await next.agents[0]?.hears('session/prompt')
+      await user.send(prompt(session))
+      await next.agents[0]?.receives('session/prompt')
       expect(connect(next, { state }).user.stream.sessions).toEqual([])
     })
 
@@ -356,11 +356,11 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const state = { getItem: () => text, setItem }
       const found = scene()
       const { user: page } = connect(found, { state })
-      await page.say({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
-      await page.say({ id: 1, method: 'session/load', params: { sessionId: 'old' } })
+      await page.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+      await page.send({ id: 1, method: 'session/load', params: { sessionId: 'old' } })
       const [agent] = found.agents
-      agent?.say({ id: (await agent.hears('session/load')).id, error: { code } })
-      await page.reads(isAnswer(1))
+      agent?.send({ id: (await agent.receives('session/load')).id, error: { code } })
+      await page.receives(isResponseTo(1))
       expect(connect(found, { state }).user.stream.sessions).toEqual(known)
     })
 
@@ -381,7 +381,7 @@ describe.each(WIRES)('over %s', (_, connect) => {
     ])('begins anew where the storage %s', async (_, state) => {
       const { user: client } = connect(scene(), { state })
       expect(client.stream.sessions).toEqual([])
-      const session = await client.begin()
+      const session = await client.start()
       expect(client.stream.sessions).toEqual([session])
     })
   })
@@ -395,7 +395,7 @@ describe('what a client cannot recover from', () => {
   ])('is one error that says what to do (%i)', async (status, code, advice) => {
     const client = clientOf(scene())
     client.fate = async () => new Response('see allowedOrigins', { status })
-    const said = client.say({ id: 0, method: 'initialize' })
+    const said = client.send({ id: 0, method: 'initialize' })
     await expect(said).rejects.toMatchObject({ code, status, message: expect.stringMatching(advice) })
     expect(client.outcome()).toMatchObject({ code })
   })
@@ -405,7 +405,7 @@ describe('what a client cannot recover from', () => {
     const client = clientOf(found)
     client.fate = async ({ body }, handle) =>
       body.method === 'initialize' ? handle() : new Response(null, { status: 404 })
-    await client.say({ id: 0, method: 'initialize', params: {} })
+    await client.send({ id: 0, method: 'initialize', params: {} })
     await until(() => client.outcome() !== undefined)
     expect(client.outcome()).toMatchObject({
       code: 'connection_lost',
@@ -422,7 +422,7 @@ describe('what a client cannot recover from', () => {
     onTestFinished(() => void vi.unstubAllGlobals())
     const client = clientOf(scene())
     client.fate = fate
-    const said = client.say({ id: 0, method: 'initialize' })
+    const said = client.send({ id: 0, method: 'initialize' })
     await expect(said).rejects.toMatchObject({
       code: 'cross_origin',
       message: expect.stringContaining('Acp-Connection-Id'),
@@ -439,9 +439,9 @@ describe('what a client cannot recover from', () => {
       await restart()
       return reset()
     }
-    await client.say(prompt(session))
-    expect((await client.reads(isAnswer(1))).error.data.code).toBe('connection_lost')
-    await client.reads(isOwn('state_resync_required'))
+    await client.send(prompt(session))
+    expect((await client.receives(isResponseTo(1))).error.data.code).toBe('connection_lost')
+    await client.receives(isOwn('state_resync_required'))
     expect(after.agents[0]?.of('session/prompt')).toEqual([])
   })
 })
@@ -450,17 +450,17 @@ describe('a WebSocket that is lost', () => {
   it('takes no answer of the user with it, and no notification', async () => {
     const found = keeping({ authorize: () => 'ada', sessionGraceMs: 1000 })
     const { user, network } = overWebSocket(found)
-    const session = await user.begin()
+    const session = await user.start()
     const [agent] = found.agents
-    agent?.ask(session, 'p')
-    await user.reads(isPermission)
+    agent?.requestPermission(session, 'p')
+    await user.receives(isPermission)
     network.swallow()
-    await user.say({ id: 'p', result: {} })
-    await user.say({ method: 'session/cancel', params: { sessionId: session } })
+    await user.send({ id: 'p', result: {} })
+    await user.send({ method: 'session/cancel', params: { sessionId: session } })
     await leave(network)
-    await agent?.hears('p')
-    await agent?.hears('session/cancel')
-    expect(user.read.filter(isPermission)).toHaveLength(1)
+    await agent?.receives('p')
+    await agent?.receives('session/cancel')
+    expect(user.received.filter(isPermission)).toHaveLength(1)
   })
 })
 
@@ -469,14 +469,14 @@ describe('a client whose bridge was started anew and whose agent has a login', (
     const agentWithLogin = () => {
       let isKnown = false
       let sessions = 0
-      const agent: HandAgent = new HandAgent({
+      const agent: MockAgent = new MockAgent({
         agentCapabilities: { loadSession: true },
         write(message) {
           const { id, method } = message
           if (method === 'authenticate') isKnown = true
           if (id === undefined) return
-          if (isKnown) agent.answer(message, method === 'session/new' ? { sessionId: `s${++sessions}` } : {})
-          else agent.say({ id, error: { code: -32000, message: 'Authentication required' } })
+          if (isKnown) agent.respond(message, method === 'session/new' ? { sessionId: `s${++sessions}` } : {})
+          else agent.send({ id, error: { code: -32000, message: 'Authentication required' } })
         },
       })
       return agent
@@ -484,17 +484,17 @@ describe('a client whose bridge was started anew and whose agent has a login', (
     const after = scene({}, agentWithLogin)
     const server = { bridge: scene({}, agentWithLogin).bridge }
     const client = clientOf(server)
-    await client.say({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
-    await client.say({ id: 'a', method: 'authenticate', params: { methodId: 'login' } })
-    await client.reads(isAnswer('a'))
-    for (const id of ['one', 'two']) await client.say({ id, method: 'session/new', params: {} })
-    await client.reads(isAnswer('two'))
+    await client.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+    await client.send({ id: 'a', method: 'authenticate', params: { methodId: 'login' } })
+    await client.receives(isResponseTo('a'))
+    for (const id of ['one', 'two']) await client.send({ id, method: 'session/new', params: {} })
+    await client.receives(isResponseTo('two'))
     const { bridge } = server
     server.bridge = after.bridge
     await bridge.close()
-    await client.reads(isOwn('state_resync_required'), 2)
+    await client.receives(isOwn('state_resync_required'), 2)
     expect(after.agents[0]?.of('authenticate').map(({ params }) => params)).toEqual([{ methodId: 'login' }])
-    expect(client.read.filter(isOwn('session_expired'))).toEqual([])
+    expect(client.received.filter(isOwn('session_expired'))).toEqual([])
   })
 })
 
@@ -505,26 +505,26 @@ describe('a page that loads its session whenever something is missing', () => {
   ])('comes to an end though %s', async (_, reason, options, limits) => {
     const found = scene({ limits })
     const client = clientOf(found, options)
-    const session = await client.begin()
+    const session = await client.start()
     const [agent] = found.agents
     for (const length of [10, 3000, 20, 3000, 30]) {
       const update = { sessionUpdate: 'tool_call', title: 'x'.repeat(length) }
-      agent?.say({ method: 'session/update', params: { sessionId: session, update } })
+      agent?.send({ method: 'session/update', params: { sessionId: session, update } })
     }
     let loads = 0
     let seen = 0
     const load = () =>
-      client.say({ id: `load ${++loads}`, method: 'session/load', params: { sessionId: session } })
+      client.send({ id: `load ${++loads}`, method: 'session/load', params: { sessionId: session } })
     await load()
     for (let isDone = false; !isDone && loads < 20; ) {
-      await client.reads(isAnswer(`load ${loads}`))
-      const losses = client.read.filter(isOwn('state_resync_required'))
+      await client.receives(isResponseTo(`load ${loads}`))
+      const losses = client.received.filter(isOwn('state_resync_required'))
       isDone = losses.length === seen
       seen = losses.length
       if (!isDone) await load()
     }
     expect(loads).toBeLessThan(5)
-    expect(client.read.find(isOwn('state_resync_required'))?.params).toMatchObject({
+    expect(client.received.find(isOwn('state_resync_required'))?.params).toMatchObject({
       sessionId: session,
       reason,
     })

@@ -1,10 +1,10 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import type { AcpBridgeOptions } from '../../src/acp/index.ts'
-import { toNodeHandler } from '../../src/node/index.ts'
-import type { Message } from '../support/acp-agent.ts'
-import { Reader, scene } from '../support/acp-bridge.ts'
-import { serve, spyOnWrites } from '../support/http-server.ts'
-import { pause, settle, until } from '../support/until.ts'
+import type { AcpBridgeOptions } from '../../../src/acp/index.ts'
+import { toNodeHandler } from '../../../src/node/index.ts'
+import type { Message } from '../../support/acp-agent.ts'
+import { Reader, scene } from '../../support/acp-bridge.ts'
+import { serve, spyOnWrites } from '../../support/http-server.ts'
+import { pause, settle, until } from '../../support/until.ts'
 
 const numbers = (count: number) => Array.from({ length: count }, (_, n) => `${n}`)
 
@@ -37,7 +37,7 @@ describe('an agent that says more than its client takes', () => {
     for (const text of numbers(5000)) agent.chunk('s', text)
     await stream.until(({ chunks }) => chunks.at(-1) === '4999')
     expect(stream.chunks).toEqual(numbers(5000))
-    expect(stream.heard).toHaveLength(5000)
+    expect(stream.logWithoutCursors).toHaveLength(5000)
   })
 
   it('waits for a client that takes nothing for seconds, as behind a slow link, but not for ever', async () => {
@@ -47,22 +47,22 @@ describe('an agent that says more than its client takes', () => {
     await hurry(8000)
     const slow = new Reader(response)
     await slow.until(({ chunks }) => chunks.at(-1) === '999')
-    expect(slow.heard).toHaveLength(1000)
+    expect(slow.logWithoutCursors).toHaveLength(1000)
 
     const stuck = await unread({ ringSize: 8 })
     for (const text of numbers(1000)) stuck.agent.chunk('s', text)
     await hurry(11_000)
     const late = new Reader(stuck.response)
     await late.until(({ chunks }) => chunks.at(-1) === '999')
-    expect(late.heard.length).toBeLessThan(1000)
+    expect(late.logWithoutCursors.length).toBeLessThan(1000)
     await hurry(1000)
   })
 
   it('does not wait for a client that has stopped reading, and neither do other sessions', async () => {
     const hurry = fakeTime()
     const { bridge, initialize } = scene({ ringSize: 64 })
-    const { id, agent, begin } = await initialize()
-    const { session, stream } = await begin()
+    const { id, agent, newSession } = await initialize()
+    const { session, stream } = await newSession()
     const stuck = await bridge.handleRequest(
       new Request('http://host/', {
         headers: { accept: 'text/event-stream', 'acp-connection-id': id, 'acp-session-id': 'stuck' },
@@ -81,9 +81,9 @@ describe('an agent that says more than its client takes', () => {
   })
 
   it('goes on while the client is away: the ring keeps the last messages', async () => {
-    const { agent, begin, get } = await scene({ ringSize: 10 }).initialize()
-    const { session, stream } = await begin()
-    stream.cut()
+    const { agent, newSession, get } = await scene({ ringSize: 10 }).initialize()
+    const { session, stream } = await newSession()
+    stream.disconnect()
     await settle()
     for (const text of numbers(1000)) agent.chunk(session, text)
     await settle()
@@ -97,11 +97,11 @@ describe('a client that is slow', () => {
     const hurry = fakeTime()
     const found = scene({ authorize: () => 'ada' })
     const line = await found.initialize()
-    const { session } = await line.begin()
+    const { session } = await line.newSession()
     const headers = { accept: 'text/event-stream', 'acp-connection-id': line.id, 'acp-session-id': session }
     const response = await found.bridge.handleRequest(new Request('http://host/', { headers }))
     const slow = new Reader(response, undefined, () => pause(100))
-    const other = await (await found.initialize()).begin()
+    const other = await (await found.initialize()).newSession()
     for (const text of numbers(10_000)) line.agent.chunk(session, text)
     line.agent.chunk(other.session, 'quick')
     await hurry(1000)
@@ -115,7 +115,7 @@ describe('a client that reads', () => {
   it('misses nothing because another one in the session is away', async () => {
     const found = scene({ authorize: () => 'ada', ringSize: 100 })
     const line = await found.initialize()
-    const { session, stream } = await line.begin()
+    const { session, stream } = await line.newSession()
     const other = await found.initialize()
     await other.post({ id: 1, method: 'session/load', params: { sessionId: session } })
     const headers = { accept: 'text/event-stream', 'acp-connection-id': other.id, 'acp-session-id': session }
@@ -128,7 +128,7 @@ describe('a client that reads', () => {
 
   it('misses nothing because it needs some round trips more than another one', async () => {
     const found = scene({ authorize: () => 'ada', ringSize: 100 })
-    const near = await (await found.initialize()).begin()
+    const near = await (await found.initialize()).newSession()
     const line = await found.initialize()
     await line.post({ id: 1, method: 'session/load', params: { sessionId: near.session } })
     const headers = {
@@ -151,8 +151,8 @@ describe('a client that stops reading and resets its connection', () => {
   it('gets the answer that had been written to its socket when it resumes', async () => {
     const { bridge, initialize } = scene()
     const line = await initialize()
-    const { session, stream } = await line.begin()
-    stream.cut()
+    const { session, stream } = await line.newSession()
+    stream.disconnect()
     await line.post({ id: 1, method: 'session/prompt', params: { sessionId: session } })
     const server = await serve(toNodeHandler(bridge.handleRequest))
     const client = await server.open({
@@ -169,14 +169,14 @@ describe('a client that stops reading and resets its connection', () => {
     const { res } = await server.exchange()
     const writes = spyOnWrites(res)
     line.agent.chunk(session, 'not read')
-    line.agent.answer({ id: 1 }, { stopReason: 'end_turn' })
+    line.agent.respond({ id: 1 }, { stopReason: 'end_turn' })
     // This cursor block is written when the write of the answer has succeeded.
     await until(() => writes.join('').includes(':3\nevent: cursor'))
     client.socket.resetAndDestroy()
     const isAnswer = ({ method, id }: Message) => method === undefined && id === 1
     const again = await line.get(session, client.transcript.cursor)
     await again.until(({ messages }) => messages.some(isAnswer))
-    expect(again.heard).toEqual(['2 session/update', ': replay_complete', 'answer 1'])
+    expect(again.logWithoutCursors).toEqual(['2 session/update', ': replay_complete', 'answer 1'])
   })
 })
 

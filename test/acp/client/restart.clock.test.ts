@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
-import type { HandAgent, Message } from '../support/acp-agent.ts'
-import { isChunk } from '../support/acp-client.ts'
-import { deploy, isCall, isReopened } from '../support/acp-deployment.ts'
-import { WIRES } from '../support/acp-wires.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { until } from '../support/until.ts'
+import type { Message, MockAgent } from '../../support/acp-agent.ts'
+import { isChunk } from '../../support/acp-client.ts'
+import { deploy, isCall, isReopened } from '../../support/acp-deployment.ts'
+import { TRANSPORTS } from '../../support/acp-wires.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { until } from '../../support/until.ts'
 
-describe.each(WIRES)('over %s, after a restart', (_, connect) => {
+describe.each(TRANSPORTS)('over %s, after a restart', (_, connect) => {
   it('a session is reopened with its parameters and current option values', async () => {
     const { page, agent, update, restart } = deploy(connect)
     const kept = {
@@ -18,9 +18,9 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
     const configOptions = [{ configId: 'mode', value: 'auto' }]
     const user = await page('session/fork', { ...kept, configOptions, sessionId: 'source', cursorId: 'c' })
     update('s', 'config_option_update', { configOptions: [{ id: 'mode', currentValue: 'ask' }] })
-    await user.reads(isChunk)
+    await user.receives(isChunk)
     await restart()
-    await user.reads(isReopened)
+    await user.receives(isReopened)
     expect(agent().of('session/load')[0].params).toEqual({
       ...kept,
       sessionId: 's',
@@ -39,7 +39,7 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
     })
     const user = await page('session/new')
     await restart()
-    await user.reads(isReopened)
+    await user.receives(isReopened)
     expect(user.updates()).toEqual(['s notice'])
   })
 
@@ -47,9 +47,9 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
     ['authenticate', 'logout'],
     ['auth/login', 'auth/logout'],
   ])('%s', (login, logout) => {
-    function demandLogin({ id, method }: Message, agent: HandAgent): boolean {
+    function demandLogin({ id, method }: Message, agent: MockAgent): boolean {
       if (method !== 'session/load' || agent.of(login).length > 0) return false
-      agent.say({ id, error: { code: -32000 } })
+      agent.send({ id, error: { code: -32000 } })
       return true
     }
 
@@ -58,11 +58,11 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
       async (who) => {
         const { page, agent, restart } = deploy(connect, {}, demandLogin)
         const user = await page(login, { methodId: 'key' })
-        if (who === 'this page') await user.ask(logout)
+        if (who === 'this page') await user.request(logout)
         if (who === 'another page') await page(logout, {})
-        await user.ask('session/new')
+        await user.request('session/new')
         await restart()
-        await user.reads(who === 'nobody' ? isReopened : isCall('_resumable_bus/session_expired'))
+        await user.receives(who === 'nobody' ? isReopened : isCall('_resumable_bus/session_expired'))
         expect(agent().of(login)).toHaveLength(who === 'nobody' ? 1 : 0)
       },
     )
@@ -71,11 +71,11 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
   it('the last setting of each provider is repeated before any session opens', async () => {
     const { page, agent, restart } = deploy(connect)
     const user = await page('session/new')
-    for (const providerId of 'ab') await user.ask('providers/set', { providerId })
-    await user.ask('providers/disable', { providerId: 'b' })
+    for (const providerId of 'ab') await user.request('providers/set', { providerId })
+    await user.request('providers/disable', { providerId: 'b' })
     await restart()
-    await user.reads(isReopened)
-    expect(agent().heard.map(({ method }) => method)).toEqual([
+    await user.receives(isReopened)
+    expect(agent().received.map(({ method }) => method)).toEqual([
       'initialize',
       'providers/set',
       'providers/disable',
@@ -86,11 +86,11 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
   it('the stream fails rather than use another provider', async () => {
     let refuses = false
     const { page, agent, restart } = deploy(connect, {}, ({ id }, agent) => {
-      if (refuses) agent.say({ id, error: { code: -32602 } })
+      if (refuses) agent.send({ id, error: { code: -32602 } })
       return refuses
     })
     const user = await page('session/new')
-    await user.ask('providers/set', { providerId: 'a' })
+    await user.request('providers/set', { providerId: 'a' })
     refuses = true
     await restart()
     await until(() => user.outcome() !== undefined)
@@ -101,29 +101,29 @@ describe.each(WIRES)('over %s, after a restart', (_, connect) => {
   it('a request about no session is cancelled', async () => {
     const { page, agent, restart } = deploy(connect)
     const user = await page()
-    agent().say({ id: 'q', method: 'elicitation/create', params: {} })
-    await user.reads(isCall('elicitation/create'))
+    agent().send({ id: 'q', method: 'elicitation/create', params: {} })
+    await user.receives(isCall('elicitation/create'))
     await restart()
-    expect((await user.reads(isCall('$/cancel_request'))).params).toEqual({ requestId: 'q' })
+    expect((await user.receives(isCall('$/cancel_request'))).params).toEqual({ requestId: 'q' })
   })
 })
 
-it.each(WIRES)(
+it.each(TRANSPORTS)(
   'over %s, a client that returns to the same agent keeps its open requests and repeats no setting',
   async (_, connect) => {
     const clock = fakeClock()
     const { page, agent, server } = deploy(connect, { sessionGraceMs: 50, connectionGraceMs: 50 })
     const user = await page('providers/set', { providerId: 'a' })
-    agent().say({ id: 'q', method: 'elicitation/create', params: {} })
-    await user.reads(isCall('elicitation/create'))
+    agent().send({ id: 'q', method: 'elicitation/create', params: {} })
+    await user.receives(isCall('elicitation/create'))
     user.goOffline()
     await until(() => server.bridge.stats().streams === 0)
     await clock.pass(100)
     expect(server.bridge.stats().connections).toBe(0)
     user.network.down = () => false
     await clock.pass(100)
-    await user.say({ id: 'q', result: 'yes' })
-    expect((await agent().hears('q')).result).toBe('yes')
+    await user.send({ id: 'q', result: 'yes' })
+    expect((await agent().receives('q')).result).toBe('yes')
     expect(agent().of('providers/set')).toHaveLength(1)
   },
 )

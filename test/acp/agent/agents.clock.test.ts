@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import type { AcpLimits } from '../../src/acp/index.ts'
-import { scene } from '../support/acp-bridge.ts'
-import { isAnswer, prompt } from '../support/acp-client.ts'
-import { deploy } from '../support/acp-deployment.ts'
-import { WIRES } from '../support/acp-wires.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { until } from '../support/until.ts'
+import type { AcpLimits } from '../../../src/acp/index.ts'
+import { scene } from '../../support/acp-bridge.ts'
+import { isResponseTo, prompt } from '../../support/acp-client.ts'
+import { deploy } from '../../support/acp-deployment.ts'
+import { TRANSPORTS } from '../../support/acp-wires.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { until } from '../../support/until.ts'
 
 describe('the number of agents', () => {
   function limited(limits: AcpLimits) {
@@ -19,7 +19,7 @@ describe('the number of agents', () => {
 
   it("is bounded by closing an idle one, the owner's own first", async () => {
     const { page, editor, closed } = limited({ maxConnections: 2 })
-    for (const user of ['bob', 'ada']) await (await page(user)).remove()
+    for (const user of ['bob', 'ada']) await (await page(user)).close()
     await editor('ada')
     expect(closed()).toEqual([false, true, false])
     await page('eve')
@@ -28,7 +28,7 @@ describe('the number of agents', () => {
 
   it("refuses an owner at their limit, and leaves others' agents alone", async () => {
     const { page, editor, closed } = limited({ maxAgents: 2, maxAgentsPerOwner: 1 })
-    await (await page('bob')).remove()
+    await (await page('bob')).close()
     await editor('ada')
     await expect(editor('ada')).rejects.toThrow('503')
     expect(closed()).toEqual([false, false])
@@ -37,15 +37,15 @@ describe('the number of agents', () => {
   it('never costs a running turn, to which its owner can return', async () => {
     const { page, closed } = limited({ maxAgents: 1 })
     const ada = await page('ada')
-    await ada.post(prompt((await ada.begin()).session))
-    await ada.remove()
+    await ada.post(prompt((await ada.newSession()).session))
+    await ada.close()
     await expect(page('bob')).rejects.toThrow('503')
     await page('ada')
     expect(closed()).toEqual([false])
   })
 })
 
-describe.each(WIRES)('over %s', (_, connect) => {
+describe.each(TRANSPORTS)('over %s', (_, connect) => {
   it('a connection that needs one agent too many is refused', async () => {
     const { page, server } = deploy(connect, { authorize: () => true, limits: { maxAgents: 1 } })
     await page()
@@ -60,14 +60,14 @@ describe.each(WIRES)('over %s', (_, connect) => {
     const clock = fakeClock()
     const { page, agent, server } = deploy(connect)
     const user = await page('session/new')
-    await user.say(prompt('s'))
+    await user.send(prompt('s'))
     await clock.pass(20_000)
-    await user.say({ method, params })
-    await agent().hears(method)
+    await user.send({ method, params })
+    await agent().receives(method)
     await clock.pass(9999)
     expect(agent().closed).toBe(false)
     await clock.pass(1)
-    expect(await user.reads(isAnswer(1))).toHaveProperty('error')
+    expect(await user.receives(isResponseTo(1))).toHaveProperty('error')
     await until(() => agent().closed)
     expect(server.diagnostics).toContainEqual(
       expect.objectContaining({ type: 'agent_closed', reason: 'frozen' }),
@@ -82,17 +82,17 @@ describe.each(WIRES)('over %s', (_, connect) => {
       const clock = fakeClock()
       const { page, agent, server } = deploy(connect, { cancelTimeoutMs: 100 }, ({ id, method }, agent) => {
         if (what === 'responds to pings' && method === '_resumable_bus/ping')
-          agent.say({ id, error: { code: -32601 } })
+          agent.send({ id, error: { code: -32601 } })
         return false
       })
       const user = await page('session/new')
-      await user.say(prompt('s'))
-      await user.say({ method: 'session/cancel', params: { sessionId: 's' } })
-      await agent().hears('session/cancel')
-      if (what === 'ends the turn') agent().answer({ id: 1 })
-      if (what === 'waits for the user') agent().ask('s', 'q')
+      await user.send(prompt('s'))
+      await user.send({ method: 'session/cancel', params: { sessionId: 's' } })
+      await agent().receives('session/cancel')
+      if (what === 'ends the turn') agent().respond({ id: 1 })
+      if (what === 'waits for the user') agent().requestPermission('s', 'q')
       await clock.pass(1000)
-      expect(await user.ask('session/list')).toHaveProperty('result')
+      expect(await user.request('session/list')).toHaveProperty('result')
       expect(server.agents.map(({ closed }) => closed)).toEqual([false])
     },
   )

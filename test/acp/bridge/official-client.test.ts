@@ -3,12 +3,12 @@ import { createHttpStream } from '@agentclientprotocol/sdk/experimental/http-cli
 import { createNodeHttpHandler } from '@agentclientprotocol/sdk/experimental/node'
 import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { createAcpBridge, createAcpHttpStream } from '../../src/acp/index.ts'
-import { toNodeHandler } from '../../src/node/index.ts'
-import { connected, type Message, scriptedAgent } from '../support/acp-agent.ts'
-import { scene } from '../support/acp-bridge.ts'
-import { serve } from '../support/http-server.ts'
-import { until } from '../support/until.ts'
+import { createAcpBridge, createAcpHttpStream } from '../../../src/acp/index.ts'
+import { toNodeHandler } from '../../../src/node/index.ts'
+import { connected, type Message, scriptedAgent } from '../../support/acp-agent.ts'
+import { scene } from '../../support/acp-bridge.ts'
+import { serve } from '../../support/http-server.ts'
+import { until } from '../../support/until.ts'
 
 /** The bridge over real HTTP. */
 async function ours(): Promise<string> {

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest'
-import { HandAgent, type Message } from '../support/acp-agent.ts'
-import { JSON_HEADERS, prompt, scene } from '../support/acp-bridge.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { settle, until, within } from '../support/until.ts'
+import { type Message, MockAgent } from '../../support/acp-agent.ts'
+import { JSON_HEADERS, prompt, scene } from '../../support/acp-bridge.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { settle, until, within } from '../../support/until.ts'
 
 /** A session with a running turn. */
-async function turn(options = {}, createAgent?: () => HandAgent) {
+async function turn(options = {}, createAgent?: () => MockAgent) {
   const found = scene(options, createAgent)
   const line = await found.initialize()
-  const begun = await line.begin()
+  const begun = await line.newSession()
   await line.post(prompt(begun.session))
   return { ...found, ...line, ...begun }
 }
@@ -16,7 +16,7 @@ async function turn(options = {}, createAgent?: () => HandAgent) {
 describe('a turn', () => {
   it('goes on while its client is away', async () => {
     const { agent, session, stream, get } = await turn()
-    stream.cut()
+    stream.disconnect()
     await settle()
     agent.chunk(session, 'into the gap')
     await settle()
@@ -28,7 +28,7 @@ describe('a turn', () => {
   it('is cancelled, once, when the grace of its session is over', async () => {
     const clock = fakeClock()
     const { agent, session, stream, diagnostics, bridge, get } = await turn({ sessionGraceMs: 1000 })
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(999)
     expect(agent.of('session/cancel')).toEqual([])
@@ -45,12 +45,12 @@ describe('a turn', () => {
   it('has the whole grace again after each cut', async () => {
     const clock = fakeClock()
     const { agent, session, stream, get } = await turn({ sessionGraceMs: 1000 })
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(900)
     const again = await get(session, 0)
     await clock.pass(5000)
-    again.cut()
+    again.disconnect()
     await settle()
     await clock.pass(900)
     expect(agent.of('session/cancel')).toEqual([])
@@ -61,27 +61,27 @@ describe('a turn', () => {
   it('is cancelled by `session/cancel`, which ends no stream', async () => {
     const { agent, session, stream, post } = await turn()
     expect(await post({ method: 'session/cancel', params: { sessionId: session } })).toBe(202)
-    agent.answer({ id: 1 }, { stopReason: 'cancelled' })
-    await stream.until(({ said }) => said.includes('answer 1'))
-    expect([agent.of('session/cancel').length, stream.over]).toEqual([1, false])
+    agent.respond({ id: 1 }, { stopReason: 'cancelled' })
+    await stream.until(({ log }) => log.includes('answer 1'))
+    expect([agent.of('session/cancel').length, stream.ended]).toEqual([1, false])
   })
 
   it('is cancelled when its connection is deleted, and the agent is closed', async () => {
-    const { agent, stream, own, remove, bridge } = await turn()
-    expect(await remove()).toBe(202)
-    expect(await remove()).toBe(404)
+    const { agent, stream, own, close, bridge } = await turn()
+    expect(await close()).toBe(202)
+    expect(await close()).toBe(404)
     await until(() => agent.closed)
     expect(agent.of('session/cancel')).toHaveLength(1)
-    await until(() => stream.over && own.over)
+    await until(() => stream.ended && own.ended)
     expect(own.messages.at(-1)).toMatchObject({ params: { code: 'gone' } })
     expect(bridge.stats()).toEqual({ connections: 0, sessions: 0, streams: 0, pending: 0 })
   })
 
   it('is not cancelled when it is over: its prompt was answered', async () => {
-    const { agent, stream, remove } = await turn()
-    agent.answer({ id: 1 }, { stopReason: 'end_turn' })
-    await stream.until(({ said }) => said.includes('answer 1'))
-    await remove()
+    const { agent, stream, close } = await turn()
+    agent.respond({ id: 1 }, { stopReason: 'end_turn' })
+    await stream.until(({ log }) => log.includes('answer 1'))
+    await close()
     await until(() => agent.closed)
     expect(agent.of('session/cancel')).toEqual([])
   })
@@ -101,17 +101,17 @@ describe('a turn of protocol version 2', () => {
     [false, ['running', 'idle', 'accepts']],
     [false, ['refuses']],
   ])('is cancelled with its session: %s, if the agent said %j', async (isCancelled, said) => {
-    const { agent, stream, session, remove } = await turn({}, () => new HandAgent({ protocolVersion: 2 }))
+    const { agent, stream, session, close } = await turn({}, () => new MockAgent({ protocolVersion: 2 }))
     for (const one of said) {
-      if (one === 'accepts') agent.answer({ id: 1 }, { messageId: 'm1' })
-      else if (one === 'refuses') agent.say({ id: 1, error: { code: -32000, message: 'no' } })
+      if (one === 'accepts') agent.respond({ id: 1 }, { messageId: 'm1' })
+      else if (one === 'refuses') agent.send({ id: 1, error: { code: -32000, message: 'no' } })
       else {
         const update = { sessionUpdate: 'state_update', state: one }
-        agent.say({ method: 'session/update', params: { sessionId: session, update } })
+        agent.send({ method: 'session/update', params: { sessionId: session, update } })
       }
     }
     await stream.until(({ messages }) => messages.length === said.length)
-    await remove()
+    await close()
     await until(() => agent.closed)
     expect(agent.of('session/cancel')).toHaveLength(isCancelled ? 1 : 0)
   })
@@ -121,13 +121,13 @@ describe('a session that has expired', () => {
   it('does not come back because the agent still speaks of it', async () => {
     const clock = fakeClock()
     const { agent, session, stream, get, bridge } = await turn({ sessionGraceMs: 1000 })
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(1000)
     agent.chunk(session, 'late')
-    agent.ask(session, 'p1')
-    agent.answer({ id: 1 }, { stopReason: 'cancelled' })
-    expect((await agent.hears('p1')).result).toEqual({ outcome: { outcome: 'cancelled' } })
+    agent.requestPermission(session, 'p1')
+    agent.respond({ id: 1 }, { stopReason: 'cancelled' })
+    expect((await agent.receives('p1')).result).toEqual({ outcome: { outcome: 'cancelled' } })
     expect(bridge.stats().sessions).toBe(0)
     expect((await get(session, 0)).status).toBe(409)
   })
@@ -135,7 +135,7 @@ describe('a session that has expired', () => {
   it('begins anew when a client loads it', async () => {
     const clock = fakeClock()
     const { agent, session, stream, get, post } = await turn({ sessionGraceMs: 1000 })
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(1000)
     await post({ id: 2, method: 'session/load', params: { sessionId: session } })
@@ -153,36 +153,36 @@ describe('a session that its client has closed', () => {
     const { agent, session, stream, post } = found
     await post({ id: 2, method: 'session/close', params: { sessionId: session } })
     agent.chunk(session, 'last words')
-    agent.answer({ id: 2 }, {})
-    await stream.until(({ said }) => said.includes('answer 2'))
+    agent.respond({ id: 2 }, {})
+    await stream.until(({ log }) => log.includes('answer 2'))
     return found
   }
 
   it.each(['session/close', 'session/delete'])('keeps its stream after %s', async (method) => {
     const { agent, session, stream, post, get } = await turn({ limits: { maxSessions: 1 } })
     await post({ id: 2, method, params: { sessionId: session } })
-    agent.answer({ id: 2 }, {})
-    await stream.until(({ said }) => said.includes('answer 2'))
+    agent.respond({ id: 2 }, {})
+    await stream.until(({ log }) => log.includes('answer 2'))
     // A client that loads it again uses the same stream, which then gives its place to no other.
     await post({ id: 3, method: 'session/load', params: { sessionId: session } })
     expect((await get('another')).status).toBe(409)
     agent.chunk(session, 'loaded')
     await stream.until(({ chunks }) => chunks.includes('loaded'))
-    expect(stream.over).toBe(false)
+    expect(stream.ended).toBe(false)
   })
 
   it('has the answer for a client that missed it', async () => {
     const { session, stream, get } = await closed()
-    expect(stream.heard).toEqual(['1 session/update', 'answer 2'])
-    stream.cut()
+    expect(stream.logWithoutCursors).toEqual(['1 session/update', 'answer 2'])
+    stream.disconnect()
     const again = await get(session, 0)
-    await again.until(({ said }) => said.includes('answer 2'))
+    await again.until(({ log }) => log.includes('answer 2'))
   })
 
   it('ends after its grace, without a word of a lost client or a cancelled turn', async () => {
     const clock = fakeClock()
     const { agent, stream, bridge, diagnostics } = await closed({ sessionGraceMs: 1000 })
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(1000)
     expect(bridge.stats().sessions).toBe(0)
@@ -192,10 +192,10 @@ describe('a session that its client has closed', () => {
   })
 
   it('makes room for another one', async () => {
-    const { stream, begin, bridge } = await closed({ limits: { maxSessions: 1 } })
-    const next = await begin()
+    const { stream, newSession, bridge } = await closed({ limits: { maxSessions: 1 } })
+    const next = await newSession()
     expect(next.stream.status).toBe(200)
-    await until(() => stream.over)
+    await until(() => stream.ended)
     expect(stream.messages.at(-1)).toMatchObject({ params: { code: 'gone' } })
     expect(bridge.stats().sessions).toBe(1)
   })
@@ -203,7 +203,7 @@ describe('a session that its client has closed', () => {
   it('makes room for another one without ending a connection that lives for its sessions alone', async () => {
     const clock = fakeClock()
     const { own, get, bridge } = await closed({ limits: { maxSessions: 1 }, connectionGraceMs: 1000 })
-    own.cut()
+    own.disconnect()
     await settle()
     await clock.pass(1000)
     expect((await get('next')).status).toBe(200)
@@ -213,8 +213,8 @@ describe('a session that its client has closed', () => {
   it('is as it was if the agent refuses to close it', async () => {
     const { agent, session, stream, post, get } = await turn({ limits: { maxSessions: 1 } })
     await post({ id: 2, method: 'session/close', params: { sessionId: session } })
-    agent.say({ id: 2, error: { code: -32000, message: 'no' } })
-    await stream.until(({ said }) => said.includes('answer 2'))
+    agent.send({ id: 2, error: { code: -32000, message: 'no' } })
+    await stream.until(({ log }) => log.includes('answer 2'))
     expect((await get('another')).status).toBe(409)
     agent.chunk(session, 'still here')
     await stream.until(({ chunks }) => chunks.length > 0)
@@ -248,7 +248,7 @@ describe('a session whose stream no client has opened yet', () => {
     await clock.pass(999)
     const early = await get('early', 0)
     await early.until(({ chunks }) => chunks.length === 1)
-    early.cut()
+    early.disconnect()
     await until(() => bridge.stats().sessions === 0)
   })
 })
@@ -275,9 +275,9 @@ describe('a connection', () => {
     await post({ id: 'n', method: 'session/new', params: {} })
     await own.until(({ messages }) => messages.length === 1)
     await post({ id: 'p', method: 'session/prompt', params: { sessionId: 's1' } })
-    agent.ask('s1', 'q')
-    await agent.hears('session/prompt')
-    own.cut()
+    agent.requestPermission('s1', 'q')
+    await agent.receives('session/prompt')
+    own.disconnect()
     await settle()
     await clock.pass(1999)
     expect(found.bridge.stats()).toMatchObject({ connections: 1, sessions: 1 })
@@ -293,12 +293,12 @@ describe('a connection', () => {
 
   it('has its grace from the answer to `initialize` on, however long the agent takes', async () => {
     const clock = fakeClock()
-    const agent = new HandAgent({ answers: false })
+    const agent = new MockAgent({ responds: false })
     const { initialize, bridge } = scene({ connectionGraceMs: 1000 }, () => agent)
     const answered = initialize()
-    const asked = await agent.hears('initialize')
+    const asked = await agent.receives('initialize')
     await clock.pass(60_000)
-    agent.answer(asked, { protocolVersion: 1 })
+    agent.respond(asked, { protocolVersion: 1 })
     await answered
     await clock.pass(999)
     expect(bridge.stats().connections).toBe(1)
@@ -311,7 +311,7 @@ describe('a connection', () => {
     const { initialize, bridge } = scene({ connectionGraceMs: 1000 })
     const { get } = await initialize()
     const own = await get()
-    own.cut()
+    own.disconnect()
     await settle()
     await clock.pass(900)
     await get()
@@ -322,11 +322,11 @@ describe('a connection', () => {
   it('lives on if its stream comes back after the grace, because a session had kept it alive', async () => {
     const clock = fakeClock()
     const { own, stream, get, bridge } = await turn({ connectionGraceMs: 1000, sessionGraceMs: 1000 })
-    own.cut()
+    own.disconnect()
     await settle()
     await clock.pass(2000)
     await get()
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(2000)
     expect(bridge.stats()).toMatchObject({ connections: 1, sessions: 0, streams: 1 })
@@ -338,10 +338,10 @@ describe('a connection', () => {
       connectionGraceMs: 50,
       sessionGraceMs: 200,
     })
-    own.cut()
+    own.disconnect()
     await settle()
     await clock.pass(10)
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(140)
     const again = await get(session, 0)
@@ -349,7 +349,7 @@ describe('a connection', () => {
     expect(agent.of('session/cancel')).toEqual([])
     await clock.pass(10_000)
     expect(bridge.stats().connections).toBe(1)
-    again.cut()
+    again.disconnect()
     await settle()
     await clock.pass(200)
     expect(bridge.stats().connections).toBe(0)
@@ -359,10 +359,10 @@ describe('a connection', () => {
   it('keeps its own stream, whatever becomes of its sessions', async () => {
     const clock = fakeClock()
     const { own, stream } = await turn({ connectionGraceMs: 10, sessionGraceMs: 10 })
-    stream.cut()
+    stream.disconnect()
     await settle()
     await clock.pass(3_600_000)
-    expect(own.over).toBe(false)
+    expect(own.ended).toBe(false)
   })
 
   it('answers the GET of a session with 200 or 409, whatever became of the session', async () => {
@@ -379,9 +379,9 @@ describe('a connection', () => {
       (await get('a third', 3)).status,
     ]
     const seen = [...(await statuses())]
-    stream.cut()
+    stream.disconnect()
     await post({ id: 9, method: 'session/close', params: { sessionId: session } })
-    agent.answer({ id: 9 }, {})
+    agent.respond({ id: 9 }, {})
     await settle()
     seen.push(...(await statuses()))
     await clock.pass(2000)
@@ -397,19 +397,19 @@ describe('a connection whose agent is gone', () => {
       connectionGraceMs: 1000,
       sessionGraceMs: 1000,
     })
-    stream.cut()
+    stream.disconnect()
     await settle()
     agent.chunk(session, 'last words')
     agent.exit()
-    await own.until(({ over }) => over)
+    await own.until(({ ended }) => ended)
     expect(own.messages.at(-1)).toMatchObject({ params: { code: 'gone' } })
     expect(await post(prompt(session, 2))).toBe(409)
     expect(await post({ method: 'session/cancel', params: { sessionId: session } })).toBe(202)
     expect(await post({ id: 'q', result: {} })).toBe(202)
     for (const cursor of [undefined, 0]) expect((await get('another', cursor)).status).toBe(409)
     const again = await get(session, 0)
-    await again.until(({ over }) => over)
-    expect(again.heard).toEqual([
+    await again.until(({ ended }) => ended)
+    expect(again.logWithoutCursors).toEqual([
       '1 session/update',
       ': replay_complete',
       'answer 1',
@@ -422,7 +422,7 @@ describe('a connection whose agent is gone', () => {
 
   describe('because it takes no input any more', () => {
     const broken = () =>
-      new HandAgent({
+      new MockAgent({
         write({ method }: Message) {
           if (method === '_x') throw new Error('EPIPE')
         },
@@ -437,7 +437,7 @@ describe('a connection whose agent is gone', () => {
       expect(await post({ id: 2, method: '_x' })).toBe(409)
       expect(await post({ method: '_note' })).toBe(202)
       await clock.pass(1000)
-      await own.until(({ over }) => over)
+      await own.until(({ ended }) => ended)
       expect(own.messages).toMatchObject([
         { id: 1, error: { message: 'the agent is no longer running' } },
         { params: { code: 'gone' } },
@@ -455,12 +455,12 @@ describe('a connection whose agent is gone', () => {
       expect(await post({ id: 1, method: '_x' })).toBe(409)
       for (const n of [1, 2, 3, 4, 5]) {
         await clock.pass(400)
-        agent.say({ method: '_word', params: { n } })
+        agent.send({ method: '_word', params: { n } })
         await own.until(({ messages }) => messages.length === n)
       }
-      expect(own.over).toBe(false)
+      expect(own.ended).toBe(false)
       await clock.pass(1000)
-      await own.until(({ over }) => over)
+      await own.until(({ ended }) => ended)
       expect(own.messages.filter(({ method }) => method === '_word')).toHaveLength(5)
     })
   })
@@ -470,7 +470,7 @@ describe('the bridge', () => {
   it('ends every stream cleanly when it is closed, and opens no connection any more', async () => {
     const { agent, own, stream, bridge, request } = await turn()
     await bridge.close()
-    await until(() => own.over && stream.over && agent.closed)
+    await until(() => own.ended && stream.ended && agent.closed)
     expect(own.messages.at(-1)).toMatchObject({
       method: '_resumable_bus/stream_error',
       params: { code: 'bridge_closed' },
@@ -480,10 +480,10 @@ describe('the bridge', () => {
   })
 
   it('closes though an agent does not read, and answers the POSTs that wait for it', async () => {
-    const { bridge, initialize } = scene({}, () => new HandAgent({ write: () => new Promise(() => {}) }))
+    const { bridge, initialize } = scene({}, () => new MockAgent({ write: () => new Promise(() => {}) }))
     const { agent, post } = await initialize()
     const posted = post({ id: 1, method: '_x' })
-    await agent.hears('_x')
+    await agent.receives('_x')
     await bridge.close()
     expect(await within(posted, 'the POST to be answered')).toBe(404)
   })
@@ -494,14 +494,14 @@ describe('the bridge', () => {
         throw new Error('mine')
       },
     })
-    await (await initialize()).begin()
+    await (await initialize()).newSession()
   })
 
   it('leaves no timer behind', async () => {
     const clock = fakeClock()
     const { own, stream, bridge } = await turn({ permissionTimeoutMs: 1000 })
     await bridge.close()
-    await until(() => own.over && stream.over)
+    await until(() => own.ended && stream.ended)
     await clock.pass(1000)
     expect(clock.timers).toBe(0)
   })

@@ -7,10 +7,10 @@ import { createNodeWebSocketUpgradeHandler } from '@agentclientprotocol/sdk/expe
 import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
-import { type AcpWebSocketStreamOptions, createAcpWebSocketStream } from '../../src/acp/index.ts'
-import { type Message, scriptedAgent } from '../support/acp-agent.ts'
-import { freePort } from '../support/free-port.ts'
-import { until } from '../support/until.ts'
+import { type AcpWebSocketStreamOptions, createAcpWebSocketStream } from '../../../src/acp/index.ts'
+import { type Message, scriptedAgent } from '../../support/acp-agent.ts'
+import { freePort } from '../../support/free-port.ts'
+import { until } from '../../support/until.ts'
 
 const INITIALIZE = { protocolVersion: 1, clientCapabilities: {} }
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { openAcpTransport, streamError } from '../../src/acp/bridge/sse-transport.ts'
-import { settle, within } from '../support/until.ts'
+import { openAcpTransport, streamError } from '../../../src/acp/bridge/sse-transport.ts'
+import { settle, within } from '../../support/until.ts'
 
 const request = () => new Request('http://host/')
 const text = (n: number) => `${n} `.repeat(500)

@@ -1,27 +1,27 @@
 import { describe, expect, it } from 'vitest'
-import { permission, update } from '../support/acp-agent.ts'
-import { prompt, scene } from '../support/acp-bridge.ts'
-import { fakeClock } from '../support/http-surfaces.ts'
-import { settle, until } from '../support/until.ts'
+import { permission, update } from '../../support/acp-agent.ts'
+import { prompt, scene } from '../../support/acp-bridge.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { settle, until } from '../../support/until.ts'
 
 describe('the stream of a session', () => {
   it('has an id on notifications and on questions of the agent, and none on answers', async () => {
-    const { agent, begin, post } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, post } = await scene().initialize()
+    const { session, stream } = await newSession()
     expect(await post(prompt(session))).toBe(202)
     agent.chunk(session, 'a')
-    agent.ask(session, 'p1')
-    agent.answer({ id: 1 }, { stopReason: 'end_turn' })
-    await stream.until(({ said }) => said.includes('cursor 3'))
-    expect(stream.heard).toEqual(['1 session/update', '2 session/request_permission', 'answer 1'])
+    agent.requestPermission(session, 'p1')
+    agent.respond({ id: 1 }, { stopReason: 'end_turn' })
+    await stream.until(({ log }) => log.includes('cursor 3'))
+    expect(stream.logWithoutCursors).toEqual(['1 session/update', '2 session/request_permission', 'answer 1'])
     expect(stream.cursor).toMatch(/^[\w-]+:3$/)
   })
 
   it('brings messages as the agent has sent them', async () => {
-    const { agent, begin } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession } = await scene().initialize()
+    const { session, stream } = await newSession()
     const odd = { method: '_x/y', params: { sessionId: session, text: 'ä\u2028€', deep: [null, { id: 7 }] } }
-    agent.say(odd)
+    agent.send(odd)
     await stream.until(({ messages }) => messages.length > 0)
     expect(stream.messages).toEqual([{ jsonrpc: '2.0', ...odd }])
   })
@@ -32,14 +32,14 @@ describe('the stream of a session', () => {
     await settle()
     const stream = await get('early')
     await stream.until(({ chunks }) => chunks.length > 0)
-    expect(stream.heard).toEqual(['1 session/update'])
+    expect(stream.logWithoutCursors).toEqual(['1 session/update'])
   })
 
   it('ends cleanly, and says why, when a newer GET takes its place', async () => {
-    const { agent, begin, get } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get } = await scene().initialize()
+    const { session, stream } = await newSession()
     const newer = await get(session)
-    await stream.until(({ over }) => over)
+    await stream.until(({ ended }) => ended)
     expect(stream.messages).toEqual([
       {
         jsonrpc: '2.0',
@@ -62,27 +62,27 @@ describe('the stream of a session', () => {
 
   it('gets a comment every `heartbeatMs` while the agent says nothing', async () => {
     const clock = fakeClock()
-    const { begin } = await scene({ heartbeatMs: 1000 }).initialize()
-    const { stream } = await begin()
+    const { newSession } = await scene({ heartbeatMs: 1000 }).initialize()
+    const { stream } = await newSession()
     await clock.pass(3500)
-    await until(() => stream.said.filter((one) => one === ': heartbeat').length === 3)
+    await until(() => stream.log.filter((one) => one === ': heartbeat').length === 3)
     expect(stream.messages).toEqual([])
   })
 })
 
 describe('a client that comes back', () => {
   it('gets each message after its cursor once, then a comment, then live messages', async () => {
-    const { agent, begin, get } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get } = await scene().initialize()
+    const { session, stream } = await newSession()
     for (const text of ['1', '2', '3']) agent.chunk(session, text)
     await stream.until(({ chunks }) => chunks.length === 3)
-    stream.cut()
+    stream.disconnect()
     agent.chunk(session, '4')
     await settle()
     const again = await (await get(session, stream.cursor?.replace(/3$/, '1'))).untilReplayed()
     agent.chunk(session, '5')
     await again.until(({ chunks }) => chunks.at(-1) === '5')
-    expect(again.heard).toEqual([
+    expect(again.logWithoutCursors).toEqual([
       ...['2', '3', '4'].map((id) => `${id} session/update`),
       ': replay_complete',
       '5 session/update',
@@ -91,8 +91,8 @@ describe('a client that comes back', () => {
   })
 
   it('may leave the epoch out of its cursor', async () => {
-    const { agent, begin, get } = await scene().initialize()
-    const { session } = await begin()
+    const { agent, newSession, get } = await scene().initialize()
+    const { session } = await newSession()
     agent.chunk(session, '1')
     agent.chunk(session, '2')
     await settle()
@@ -102,27 +102,27 @@ describe('a client that comes back', () => {
   })
 
   it('without a cursor goes on after what was sent before', async () => {
-    const { agent, begin, get } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get } = await scene().initialize()
+    const { session, stream } = await newSession()
     agent.chunk(session, '1')
     await stream.until(({ chunks }) => chunks.length === 1)
-    stream.cut()
+    stream.disconnect()
     await settle()
     agent.chunk(session, '2')
     agent.chunk(session, '3')
     const again = await get(session)
     await again.until(({ chunks }) => chunks.length === 2)
-    expect(again.heard).toEqual(['2 session/update', '3 session/update'])
+    expect(again.logWithoutCursors).toEqual(['2 session/update', '3 session/update'])
   })
 
   it('is told once, by a notification that names the session, what has left the ring', async () => {
-    const { agent, begin, get } = await scene({ ringSize: 2 }).initialize()
-    const { session, stream } = await begin()
-    stream.cut()
+    const { agent, newSession, get } = await scene({ ringSize: 2 }).initialize()
+    const { session, stream } = await newSession()
+    stream.disconnect()
     for (const text of ['1', '2', '3', '4']) agent.chunk(session, text)
     await settle()
     const again = await (await get(session, 0)).untilReplayed()
-    expect(again.heard).toEqual([
+    expect(again.logWithoutCursors).toEqual([
       '_resumable_bus/state_resync_required',
       '3 session/update',
       '4 session/update',
@@ -136,15 +136,15 @@ describe('a client that comes back', () => {
 
   it('with an invalid cursor gets live messages only, and is told so', async () => {
     const { initialize, diagnostics } = scene()
-    const { agent, begin, get } = await initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get } = await initialize()
+    const { session, stream } = await newSession()
     agent.chunk(session, 'before')
     await stream.until(({ chunks }) => chunks.length > 0)
     const again = await get(session, '99999999999999999999')
     expect(again.status).toBe(200)
     agent.chunk(session, 'after')
     await again.until(({ chunks }) => chunks.length > 0)
-    expect(again.heard).toEqual(['_resumable_bus/state_resync_required', '2 session/update'])
+    expect(again.logWithoutCursors).toEqual(['_resumable_bus/state_resync_required', '2 session/update'])
     expect(again.messages[0].params).toMatchObject({ sessionId: session, reason: 'invalid_cursor' })
     expect(diagnostics).toContainEqual(
       expect.objectContaining({ type: 'invalid_last_event_id', sessionId: session }),
@@ -152,18 +152,18 @@ describe('a client that comes back', () => {
   })
 
   it('gets an answer after all that was said before it, and again until its cursor confirms it', async () => {
-    const { agent, begin, get, post } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get, post } = await scene().initialize()
+    const { session, stream } = await newSession()
     await post(prompt(session))
     agent.chunk(session, '1')
     await stream.until(({ chunks }) => chunks.length === 1)
-    stream.cut()
+    stream.disconnect()
     await settle()
     agent.chunk(session, '2')
-    agent.answer({ id: 1 }, { stopReason: 'end_turn' })
+    agent.respond({ id: 1 }, { stopReason: 'end_turn' })
     const second = await get(session, 0)
-    await second.until(({ said }) => said.includes('answer 1'))
-    expect(second.heard.slice(0, 4)).toEqual([
+    await second.until(({ log }) => log.includes('answer 1'))
+    expect(second.logWithoutCursors.slice(0, 4)).toEqual([
       '1 session/update',
       '2 session/update',
       ': replay_complete',
@@ -171,24 +171,24 @@ describe('a client that comes back', () => {
     ])
     // This client had not read the answer when it came back.
     const third = await get(session, 1)
-    await third.until(({ said }) => said.at(-1) !== 'cursor 0' && said.at(-1)?.startsWith('cursor') === true)
-    expect(third.said.filter((one) => one === 'answer 1')).toHaveLength(1)
+    await third.until(({ log }) => log.at(-1) !== 'cursor 0' && log.at(-1)?.startsWith('cursor') === true)
+    expect(third.log.filter((one) => one === 'answer 1')).toHaveLength(1)
     // The last cursor is after the answer, and so confirms it.
-    third.cut()
+    third.disconnect()
     const fourth = await (await get(session, third.cursor)).untilReplayed()
     agent.chunk(session, '3')
     await fourth.until(({ chunks }) => chunks.length > 0)
-    expect(fourth.said).not.toContain('answer 1')
+    expect(fourth.log).not.toContain('answer 1')
   })
 
   it('has everything in the end, though each of its GETs is cut before it is read', async () => {
-    const { agent, begin, get } = await scene().initialize()
-    const { session, stream } = await begin()
-    stream.cut()
+    const { agent, newSession, get } = await scene().initialize()
+    const { session, stream } = await newSession()
+    stream.disconnect()
     for (let n = 1; n <= 20; n++) {
       agent.chunk(session, `${n}`)
       const one = await get(session, 0)
-      if (n % 2 === 0) one.cut()
+      if (n % 2 === 0) one.disconnect()
     }
     const last = await (await get(session, 0)).untilReplayed()
     expect(last.chunks).toEqual(Array.from({ length: 20 }, (_, n) => `${n + 1}`))
@@ -200,12 +200,12 @@ describe.each([4096, Infinity])('a replay with `maxRingBytes: %d`', (maxRingByte
   const limits = { maxRingBytes }
 
   it('brings messages as they were, however often', async () => {
-    const { agent, begin, get } = await scene({ limits }).initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get } = await scene({ limits }).initialize()
+    const { session, stream } = await newSession()
     agent.chunk(session, 'één')
-    agent.ask(session, 'p1')
+    agent.requestPermission(session, 'p1')
     await stream.until(({ messages }) => messages.length === 2)
-    stream.cut()
+    stream.disconnect()
     await settle()
     agent.chunk(session, '“two”')
     for (const cursor of [0, 0, 0]) {
@@ -219,15 +219,15 @@ describe.each([4096, Infinity])('a replay with `maxRingBytes: %d`', (maxRingByte
   })
 
   it('leaves out the one message that JSON cannot carry, as does the live stream', async () => {
-    const { agent, begin, get } = await scene({ limits }).initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, get } = await scene({ limits }).initialize()
+    const { session, stream } = await newSession()
     const big = { sessionId: session, update: { ...update(session, '').update, n: 1n } }
     agent.chunk(session, 'before')
-    agent.say({ method: 'session/update', params: big })
+    agent.send({ method: 'session/update', params: big })
     agent.chunk(session, 'after')
     await stream.until(({ chunks }) => chunks.includes('after'))
     expect(stream.chunks.filter((text) => text !== '')).toEqual(['before', 'after'])
-    stream.cut()
+    stream.disconnect()
     await settle()
     const again = await (await get(session, 0)).untilReplayed()
     expect(again.chunks).toEqual(['before', 'after'])
@@ -240,37 +240,37 @@ describe('the own stream of a connection', () => {
     const own = await get()
     await post({ id: 1, method: 'session/list', params: {} })
     await post({ id: 2, method: 'session/load', params: { sessionId: 'old' } })
-    agent.answer({ id: 1 }, {})
-    agent.answer({ id: 2 }, {})
-    await own.until(({ said }) => said.includes('answer 2'))
-    expect(own.said.filter((one) => one.startsWith('answer'))).toEqual(['answer 1', 'answer 2'])
+    agent.respond({ id: 1 }, {})
+    agent.respond({ id: 2 }, {})
+    await own.until(({ log }) => log.includes('answer 2'))
+    expect(own.log.filter((one) => one.startsWith('answer'))).toEqual(['answer 1', 'answer 2'])
   })
 
   it('brings what the agent says without a session, and resumes', async () => {
     const { agent, get } = await scene().initialize()
     const own = await get(undefined, 0)
-    agent.say({ method: '_hello', params: {} })
+    agent.send({ method: '_hello', params: {} })
     await own.until(({ messages }) => messages.length > 0)
-    own.cut()
-    agent.say({ method: '_again', params: {} })
+    own.disconnect()
+    agent.send({ method: '_again', params: {} })
     const again = await (await get(undefined, own.cursor)).untilReplayed()
-    expect(again.heard).toEqual(['2 _again', ': replay_complete'])
+    expect(again.logWithoutCursors).toEqual(['2 _again', ': replay_complete'])
   })
 
   it('keeps what the agent says before the first GET', async () => {
     const { agent, get } = await scene().initialize()
-    agent.say({ method: '_hello', params: {} })
+    agent.send({ method: '_hello', params: {} })
     await settle()
     const own = await get()
     await own.until(({ messages }) => messages.length > 0)
-    expect(own.heard).toEqual(['1 _hello'])
+    expect(own.logWithoutCursors).toEqual(['1 _hello'])
   })
 
   it('brings no answer to a request that nobody has sent, but errors about a message that the agent could not read', async () => {
     const { agent, get } = await scene().initialize()
     const own = await get()
-    agent.answer({ id: 'nobody' }, {})
-    agent.say({ id: null, error: { code: -32600, message: 'Invalid request' } })
+    agent.respond({ id: 'nobody' }, {})
+    agent.send({ id: null, error: { code: -32600, message: 'Invalid request' } })
     await own.until(({ messages }) => messages.length > 0)
     expect(own.messages).toMatchObject([{ id: null }])
   })
@@ -278,15 +278,15 @@ describe('the own stream of a connection', () => {
 
 describe('an answer', () => {
   it('comes on the stream that its request was for', async () => {
-    const { agent, begin, post, get } = await scene().initialize()
-    const { session, stream } = await begin()
+    const { agent, newSession, post, get } = await scene().initialize()
+    const { session, stream } = await newSession()
     const other = await get('other')
     await post(prompt('other', 'n'))
     await post(prompt(session, 1))
     await post(prompt(session, '1'))
-    agent.answer({ id: '1' }, { stopReason: 'a string' })
-    agent.answer({ id: 'n' }, {})
-    agent.answer({ id: 1 }, { stopReason: 'a number' })
+    agent.respond({ id: '1' }, { stopReason: 'a string' })
+    agent.respond({ id: 'n' }, {})
+    agent.respond({ id: 1 }, { stopReason: 'a number' })
     await stream.until(({ messages }) => messages.length === 2)
     await other.until(({ messages }) => messages.length === 1)
     expect(stream.messages.map(({ result }) => result.stopReason)).toEqual(['a string', 'a number'])
@@ -297,26 +297,26 @@ describe('an answer', () => {
     const { agent, post, get } = await initialize()
     await get()
     await post({ id: 1, method: 'session/new', params: {} })
-    await agent.hears('session/new')
+    await agent.receives('session/new')
     await until(() => bridge.stats().sessions === 1)
   })
 })
 
 describe('a request that is sent again', () => {
   it('is accepted and runs once. `7` and `"7"` are two ids', async () => {
-    const { agent, begin, post } = await scene().initialize()
-    const { session } = await begin()
+    const { agent, newSession, post } = await scene().initialize()
+    const { session } = await newSession()
     for (const id of [7, 7, '7', 7]) expect(await post(prompt(session, id))).toBe(202)
     await settle()
     expect(agent.of('session/prompt').map(({ id }) => id)).toEqual([7, '7'])
   })
 
   it('is known after its answer, until 256 others have followed', async () => {
-    const { agent, begin, post } = await scene().initialize()
-    const { session } = await begin()
+    const { agent, newSession, post } = await scene().initialize()
+    const { session } = await newSession()
     const call = async (id: number) => {
       await post(prompt(session, id))
-      agent.answer({ id }, {})
+      agent.respond({ id }, {})
     }
     await call(1000)
     for (let id = 1; id < 256; id++) await call(id)
@@ -328,8 +328,8 @@ describe('a request that is sent again', () => {
   })
 
   it('is known for as long as it waits for its answer', async () => {
-    const { agent, begin, post } = await scene().initialize()
-    const { session } = await begin()
+    const { agent, newSession, post } = await scene().initialize()
+    const { session } = await newSession()
     await post(prompt(session, 'long'))
     for (let id = 1; id <= 256; id++) await post(prompt(session, id))
     await post(prompt(session, 'long'))
@@ -341,17 +341,17 @@ describe('two connections', () => {
   it('have nothing in common, though ids of sessions, requests and questions are the same', async () => {
     const { initialize } = scene()
     const lines = [await initialize(), await initialize()] as const
-    const streams = [(await lines[0].begin()).stream, (await lines[1].begin()).stream]
+    const streams = [(await lines[0].newSession()).stream, (await lines[1].newSession()).stream]
     for (const [n, { agent, post }] of lines.entries()) {
       agent.chunk('s1', `of ${n}`)
-      agent.ask('s1', 'same')
+      agent.requestPermission('s1', 'same')
       expect(await post(prompt('s1', 1))).toBe(202)
     }
     await until(() => streams.every(({ messages }) => messages.length === 2))
     expect(streams.map(({ chunks }) => chunks)).toEqual([['of 0'], ['of 1']])
     expect(lines.map(({ agent }) => agent.of('session/prompt').length)).toEqual([1, 1])
     await lines[1].post({ id: 'same', result: { outcome: { outcome: 'cancelled' } } }, 's1')
-    await lines[1].agent.hears('same')
+    await lines[1].agent.receives('same')
     await settle()
     expect(lines[0].agent.of('same')).toEqual([])
   })

@@ -7,12 +7,12 @@ import {
   type AcpHttpStreamOptions,
   createAcpHttpStream,
   createAcpWebSocketStream,
-} from '../../src/acp/index.ts'
-import { toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
-import { userOf } from '../support/acp-client.ts'
-import { deploy, isReopened } from '../support/acp-deployment.ts'
-import { overWebSocket } from '../support/acp-wires.ts'
-import { until } from '../support/until.ts'
+} from '../../../src/acp/index.ts'
+import { toNodeHandler, toNodeUpgradeHandler } from '../../../src/node/index.ts'
+import { userOf } from '../../support/acp-client.ts'
+import { deploy, isReopened } from '../../support/acp-deployment.ts'
+import { overWebSocket } from '../../support/acp-wires.ts'
+import { until } from '../../support/until.ts'
 
 type Open = typeof createAcpHttpStream
 
@@ -45,7 +45,7 @@ async function outage(open: Open, head: string, options: AcpHttpStreamOptions = 
       ...options,
     }),
   )
-  await user.begin()
+  await user.start()
   isDown = true
   await restart()
   const recover = () => {
@@ -64,7 +64,7 @@ describe.each<[string, Open]>([
     const { user, delays, recover } = await outage(open, `${status} No${EMPTY}`)
     await until(() => delays.length > 3)
     recover()
-    expect((await user.reads(isReopened)).params.sessionId).toBe('s')
+    expect((await user.receives(isReopened)).params.sessionId).toBe('s')
   })
 
   it('honours Retry-After', async () => {

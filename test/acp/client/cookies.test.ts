@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import type { AcpHttpStreamOptions } from '../../src/acp/index.ts'
-import { scene } from '../support/acp-bridge.ts'
-import { clientOf } from '../support/acp-client.ts'
-import { until } from '../support/until.ts'
+import type { AcpHttpStreamOptions } from '../../../src/acp/index.ts'
+import { scene } from '../../support/acp-bridge.ts'
+import { clientOf } from '../../support/acp-client.ts'
+import { until } from '../../support/until.ts'
 
 /** The cookies of each request, from a client whose server sets these with its first response. */
 async function cookiesAfter(setCookies: string[], options: AcpHttpStreamOptions = {}, url?: string) {
@@ -17,7 +17,7 @@ async function cookiesAfter(setCookies: string[], options: AcpHttpStreamOptions 
     const answer = new Response(response.body, { headers: own })
     return url === undefined ? answer : Object.defineProperty(answer, 'url', { value: url })
   }
-  await client.begin()
+  await client.start()
   await client.close()
   await until(() => client.sent.at(-1) === 'DELETE')
   expect(client.sent.map((one) => one.split(' ')[0])).toEqual(['POST', 'GET', 'POST', 'GET', 'DELETE'])

@@ -1,14 +1,14 @@
 /** Both ends of a WebSocket talk at once, through a network that cuts. */
 
 import { describe, expect, it } from 'vitest'
-import type { MessageStream } from '../../src/acp/index.ts'
-import { type Message, permission, update } from '../support/acp-agent.ts'
-import { SocketClient, socketScene } from '../support/acp-socket.ts'
-import { type Draw, drawFate, drawFrom, type Fate } from '../support/chaos-plan.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
-import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
-import { settle, until } from '../support/until.ts'
-import { inBatches } from './in-batches.ts'
+import type { MessageStream } from '../../../src/acp/index.ts'
+import { type Message, permission, update } from '../../support/acp-agent.ts'
+import { SocketClient, socketScene } from '../../support/acp-socket.ts'
+import { type Draw, drawFate, drawFrom, type Fate } from '../../support/chaos-plan.ts'
+import { chaosProxy } from '../../support/chaos-proxy.ts'
+import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
+import { settle, until } from '../../support/until.ts'
+import { inBatches } from '../in-batches.ts'
 
 /** How many updates the agent sends, and how many notes and requests the client. */
 const UPDATES = 300
@@ -103,24 +103,24 @@ describe('a WebSocket through a network that cuts', () => {
         idleTimeoutMs: 200,
       })
       await client.initialize()
-      await client.ask('session/new')
-      await client.say({ method: '_test/talk' })
+      await client.request('session/new')
+      await client.send({ method: '_test/talk' })
       const answered = new Set<unknown>()
       const answerQuestions = async () => {
-        for (const { id, method } of client.read) {
+        for (const { id, method } of client.received) {
           if (method !== 'session/request_permission' || answered.has(id)) continue
           answered.add(id)
-          await client.say({ id, result: { outcome: { outcome: 'selected', optionId: 'yes' } } })
+          await client.send({ id, result: { outcome: { outcome: 'selected', optionId: 'yes' } } })
         }
       }
       for (const n of numbers(NOTES)) {
-        await client.say({ method: '_test/note', params: { n } })
-        await client.say({ id: `request ${n}`, method: '_test/request', params: { n } })
+        await client.send({ method: '_test/note', params: { n } })
+        await client.send({ id: `request ${n}`, method: '_test/request', params: { n } })
         await answerQuestions()
         await settle(1)
       }
       const isComplete = () =>
-        client.texts.length >= UPDATES && client.read.some(({ id }) => id === `request ${NOTES - 1}`)
+        client.texts.length >= UPDATES && client.received.some(({ id }) => id === `request ${NOTES - 1}`)
       await until(isComplete, `seed ${seed}`)
       await answerQuestions()
       await until(() => agent.answers.length >= UPDATES / 10, `the answers of seed ${seed}`)
@@ -129,12 +129,12 @@ describe('a WebSocket through a network that cuts', () => {
       const expected = numbers(NOTES)
       expect(client.texts, `seed ${seed}`).toEqual(numbers(UPDATES).map(String))
       expect([agent.notes, agent.requests], `seed ${seed}`).toEqual([expected, expected])
-      const answers = client.read.filter(({ id, result }) => result && `${id}`.startsWith('request'))
+      const answers = client.received.filter(({ id, result }) => result && `${id}`.startsWith('request'))
       expect(
         answers.map(({ result }) => result.n),
         `seed ${seed}`,
       ).toEqual(expected)
-      const questions = client.read.filter(({ method }) => method === 'session/request_permission')
+      const questions = client.received.filter(({ method }) => method === 'session/request_permission')
       expect(questions, `seed ${seed}`).toHaveLength(UPDATES / 10)
       expect(agent.answers, `seed ${seed}`).toEqual(questions.map(({ id }) => id))
       await client.close()

@@ -1,10 +1,10 @@
 import { runInNewContext } from 'node:vm'
 import { build } from 'esbuild'
 import { expect, it } from 'vitest'
-import { INITIALIZE } from '../support/acp-bridge.ts'
-import { userOf } from '../support/acp-client.ts'
-import { deploy, isReopened } from '../support/acp-deployment.ts'
-import { overWebSocket, SocketEnd } from '../support/acp-wires.ts'
+import { INITIALIZE } from '../../support/acp-bridge.ts'
+import { userOf } from '../../support/acp-client.ts'
+import { deploy, isReopened } from '../../support/acp-deployment.ts'
+import { overWebSocket, SocketEnd } from '../../support/acp-wires.ts'
 
 /** As in React Native, the signal has neither `reason` nor `throwIfAborted`. */
 class BareAbortController {
@@ -22,7 +22,7 @@ const { outputFiles } = await build({
   write: false,
   globalName: 'acp',
 })
-const acp: typeof import('../../src/acp/index.ts') = runInNewContext(`${outputFiles[0]?.text}; acp`, {
+const acp: typeof import('../../../src/acp/index.ts') = runInNewContext(`${outputFiles[0]?.text}; acp`, {
   ...{ ReadableStream, WritableStream, TextEncoder, TextDecoder, Headers, Request, URL, URLSearchParams },
   ...{ performance, setTimeout, clearTimeout, queueMicrotask },
   AbortController: BareAbortController,
@@ -37,9 +37,9 @@ it("the HTTP client survives a restart on React Native's globals", async () => {
       fetch: (url, init) => server.bridge.handleRequest(new Request(url, { ...init, signal: null })),
     }),
   )
-  await user.begin()
+  await user.start()
   await restart()
-  await user.reads(isReopened)
+  await user.receives(isReopened)
   await user.close()
   expect(server.bridge.stats().connections).toBe(0)
 })
@@ -57,6 +57,6 @@ it("the WebSocket client passes headers as React Native's third argument", async
     }
   }
   const headers = { authorization: 'Bearer token' }
-  await userOf(acp.createAcpWebSocketStream('https://host/acp#top', { WebSocket, headers })).say(INITIALIZE)
+  await userOf(acp.createAcpWebSocketStream('https://host/acp#top', { WebSocket, headers })).send(INITIALIZE)
   expect(given).toEqual(['wss://host/acp', undefined, { headers }])
 })

@@ -1,9 +1,9 @@
 import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { type AgentContext, createAcpBridge } from '../../src/acp/index.ts'
-import { HandAgent, scriptedAgent } from '../support/acp-agent.ts'
-import { INITIALIZE, JSON_HEADERS, scene } from '../support/acp-bridge.ts'
-import { settle, until, within } from '../support/until.ts'
+import { type AgentContext, createAcpBridge } from '../../../src/acp/index.ts'
+import { MockAgent, scriptedAgent } from '../../support/acp-agent.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../support/acp-bridge.ts'
+import { settle, until, within } from '../../support/until.ts'
 
 const INITIALIZE_JSON = JSON.stringify(INITIALIZE)
 
@@ -223,7 +223,7 @@ describe('initialize', () => {
     [
       'returns an agent that ends without a word',
       () => {
-        const agent = new HandAgent({ answers: false })
+        const agent = new MockAgent({ responds: false })
         agent.exit()
         return agent.stream
       },
@@ -238,7 +238,7 @@ describe('initialize', () => {
   })
 
   it('closes an agent that has not answered when its client leaves', async () => {
-    const agent = new HandAgent({ answers: false })
+    const agent = new MockAgent({ responds: false })
     let signal: AbortSignal | undefined
     const { bridge, postInitialize } = scene({
       connectAgent(context) {
@@ -248,7 +248,7 @@ describe('initialize', () => {
     })
     const client = new AbortController()
     const answered = postInitialize(client.signal)
-    await agent.hears('initialize')
+    await agent.receives('initialize')
     client.abort()
     await within(answered, 'the answer')
     expect([bridge.stats().connections, agent.closed, signal?.aborted]).toEqual([0, true, true])
@@ -267,14 +267,14 @@ describe('initialize', () => {
   })
 
   it('counts as one connection while the agent has not answered', async () => {
-    const silent = new HandAgent({ answers: false })
-    const agents = [silent, new HandAgent()]
+    const silent = new MockAgent({ responds: false })
+    const agents = [silent, new MockAgent()]
     const { postInitialize } = scene({
-      connectAgent: () => (agents.shift() as HandAgent).stream,
+      connectAgent: () => (agents.shift() as MockAgent).stream,
       limits: { maxConnections: 2 },
     })
     void postInitialize()
-    await silent.hears('initialize')
+    await silent.receives('initialize')
     expect((await postInitialize()).status).toBe(200)
   })
 
@@ -284,7 +284,7 @@ describe('initialize', () => {
     await initialize()
     const refused = await postInitialize()
     expect([refused.status, refused.headers.get('retry-after')]).toEqual([503, '15'])
-    expect(await line.remove()).toBe(202)
+    expect(await line.close()).toBe(202)
     await initialize()
   })
 })
@@ -292,7 +292,7 @@ describe('initialize', () => {
 describe('initialize, while `connectAgent` is pending', () => {
   /** `finish` makes `connectAgent` resolve. */
   async function pending(limits = {}) {
-    const agent = new HandAgent()
+    const agent = new MockAgent()
     let context: AgentContext | undefined
     let finish!: () => void
     const { bridge, postInitialize } = scene({
@@ -321,7 +321,7 @@ describe('initialize, while `connectAgent` is pending', () => {
     expect(found.signal?.aborted).toBe(true)
     found.finish()
     await until(() => found.agent.closed)
-    expect(found.agent.heard).toEqual([])
+    expect(found.agent.received).toEqual([])
     expect(found.bridge.stats().connections).toBe(0)
   })
 
@@ -381,7 +381,7 @@ describe('authorize', () => {
       authorize: () => 'ada',
       connectAgent(context) {
         owner = context.owner
-        return new HandAgent().stream
+        return new MockAgent().stream
       },
     })
     expect((await postInitialize()).status).toBe(200)
@@ -390,7 +390,7 @@ describe('authorize', () => {
 })
 
 describe('createAcpBridge', () => {
-  const connectAgent = () => new HandAgent().stream
+  const connectAgent = () => new MockAgent().stream
 
   it.each([
     ['connectAgent', undefined],

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { network, WHOLE } from '../support/acp-turn.ts'
-import { type Draw, drawFate, drawFrom, type Fate } from '../support/chaos-plan.ts'
-import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
-import { inBatches } from './in-batches.ts'
+import { network, WHOLE } from '../../support/acp-turn.ts'
+import { type Draw, drawFate, drawFrom, type Fate } from '../../support/chaos-plan.ts'
+import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
+import { inBatches } from '../in-batches.ts'
 
 /** About the size of a whole turn in bytes. */
 const BODY = 90_000

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, onTestFinished, test } from 'vitest'
-import { HandAgent } from '../support/acp-agent.ts'
-import { scene } from '../support/acp-bridge.ts'
+import { MockAgent } from '../../support/acp-agent.ts'
+import { scene } from '../../support/acp-bridge.ts'
 
 test('connectAgent runs in the context of its request, and onDiagnostic in that of the bridge', async () => {
   const context = new AsyncLocalStorage()
@@ -10,7 +10,7 @@ test('connectAgent runs in the context of its request, and onDiagnostic in that 
   const found = context.run('operator', () =>
     scene({ onDiagnostic: () => seen.diagnostics.add(context.getStore()) }, () => {
       seen.agents.push(context.getStore())
-      return new HandAgent()
+      return new MockAgent()
     }),
   )
   await Promise.all(['ada', 'bob'].map((user) => context.run(user, () => found.initialize())))

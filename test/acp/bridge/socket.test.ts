@@ -2,12 +2,12 @@ import { client } from '@agentclientprotocol/sdk'
 import { createWebSocketStream } from '@agentclientprotocol/sdk/experimental/ws-client'
 import { describe, expect, it } from 'vitest'
 import { WebSocket } from 'ws'
-import { connected, type Message, scriptedAgent } from '../support/acp-agent.ts'
-import { INITIALIZE, prompt } from '../support/acp-bridge.ts'
-import { SocketClient, socketScene } from '../support/acp-socket.ts'
-import type { Fate } from '../support/chaos-plan.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
-import { until } from '../support/until.ts'
+import { connected, type Message, scriptedAgent } from '../../support/acp-agent.ts'
+import { INITIALIZE, prompt } from '../../support/acp-bridge.ts'
+import { SocketClient, socketScene } from '../../support/acp-socket.ts'
+import type { Fate } from '../../support/chaos-plan.ts'
+import { chaosProxy } from '../../support/chaos-proxy.ts'
+import { until } from '../../support/until.ts'
 
 describe('the WebSocket client of the official SDK', () => {
   it('runs a whole turn with its permission over the bridge', async () => {
@@ -54,18 +54,18 @@ describe('our client', () => {
     const client = new SocketClient(url, { retryMs: 1 })
     expect(await client.initialize()).toEqual({ jsonrpc: '2.0', id: 0, result: { protocolVersion: 1 } })
     const [agent] = agents
-    const { sessionId } = (await client.ask('session/new')).result
-    await client.say(prompt(sessionId, 'turn'))
-    await agent?.hears('session/prompt')
+    const { sessionId } = (await client.request('session/new')).result
+    await client.send(prompt(sessionId, 'turn'))
+    await agent?.receives('session/prompt')
     for (let round = 0; round < 5; round++) {
       agent?.chunk(sessionId, `before ${round}`)
       for (const socket of sockets) socket.terminate()
       agent?.chunk(sessionId, `after ${round}`)
-      await client.say({ method: '_test/note', params: { round } })
+      await client.send({ method: '_test/note', params: { round } })
     }
-    agent?.answer({ id: 'turn' }, { stopReason: 'end_turn' })
-    await until(() => client.read.some(({ id }) => id === 'turn'))
-    await agent?.hears('_test/note', 5)
+    agent?.respond({ id: 'turn' }, { stopReason: 'end_turn' })
+    await until(() => client.received.some(({ id }) => id === 'turn'))
+    await agent?.receives('_test/note', 5)
     expect(client.texts).toEqual([0, 1, 2, 3, 4].flatMap((n) => [`before ${n}`, `after ${n}`]))
     expect(agent?.of('_test/note').map(({ params }) => params.round)).toEqual([0, 1, 2, 3, 4])
     expect(agent?.of('session/prompt')).toHaveLength(1)
@@ -79,12 +79,12 @@ describe('a question of the agent', () => {
     const { url, agents } = await socketScene()
     const client = new SocketClient(url)
     await client.initialize()
-    const { sessionId } = (await client.ask('session/new')).result
+    const { sessionId } = (await client.request('session/new')).result
     for (const id of [0, '', null, 'x'.repeat(2000)]) {
-      agents[0]?.ask(sessionId, id)
-      await until(() => client.read.at(-1).id === id)
-      await client.say({ id, result: {} })
-      await agents[0]?.hears(id)
+      agents[0]?.requestPermission(sessionId, id)
+      await until(() => client.received.at(-1).id === id)
+      await client.send({ id, result: {} })
+      await agents[0]?.receives(id)
     }
   })
 })
@@ -135,7 +135,7 @@ describe('a client', () => {
     agents[0]?.chunk('s1', 'last words')
     agents[0]?.exit()
     expect(await client.ended).toBe(undefined)
-    expect(client.read.map(({ method }) => method).slice(1)).toEqual([
+    expect(client.received.map(({ method }) => method).slice(1)).toEqual([
       'session/update',
       '_resumable_bus/stream_error',
     ])
@@ -193,7 +193,7 @@ describe('a client', () => {
     const proxy = await chaosProxy(port, () => slow)
     const client = new SocketClient(proxy.url, { retryMs: 1, idleTimeoutMs: 250 })
     await client.initialize()
-    await client.ask('session/new')
+    await client.request('session/new')
     const large = 'x'.repeat(300_000)
     agents[0]?.chunk('s1', large)
     await until(() => client.texts.length > 0)
