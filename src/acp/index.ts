@@ -10,9 +10,9 @@
  * - `agent`: the agents, and what the clients of one share (sessions.ts). It knows clients only by client-connection.ts.
  */
 
+export type { AgentContext } from './agent/settings.ts'
 export { type AcpBridge, type AcpBridgeStats, createAcpBridge } from './bridge/bridge.ts'
-export type { AcpDiagnostic, ConnectionEnd } from './bridge/diagnostics.ts'
-export type { AcpBridgeOptions, AcpLimits, AgentContext } from './bridge/options.ts'
+export type { AcpBridgeOptions, AcpLimits } from './bridge/options.ts'
 export type { ServerWebSocket } from './bridge/socket.ts'
 export type { AcpClientStream } from './client/client.ts'
 export { AcpClientError } from './client/errors.ts'
@@ -21,4 +21,5 @@ export type { AcpHttpStreamOptions } from './client/options.ts'
 export type { PageStorage } from './client/saved-state.ts'
 export type { ClientWebSocket, WebSocketConstructor } from './client/socket.ts'
 export { type AcpWebSocketStreamOptions, createAcpWebSocketStream } from './client/socket-stream.ts'
+export type { AcpDiagnostic, ConnectionEnd } from './diagnostics.ts'
 export type { MessageStream } from './messages.ts'

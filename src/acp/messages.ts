@@ -95,7 +95,7 @@ export function errorResponse(
 }
 
 /** Refuses a JSON-RPC batch. ACP has none. */
-export function batchRefusal(): Message {
+export function batchError(): Message {
   return errorResponse(null, 'JSON-RPC batches are not supported', undefined, RPC_INVALID_REQUEST)
 }
 
@@ -105,7 +105,7 @@ export function undeliverable(id: unknown): Message {
 }
 
 /** Answers a request of the agent in place of a client that will not answer any more. */
-export function cancelledAnswer({ id, method }: Message): Message {
+export function cancelledResponse({ id, method }: Message): Message {
   if (method === 'session/request_permission') return { jsonrpc: '2.0', id, result: CANCELLED_PERMISSION }
   return errorResponse(id, 'Request cancelled', undefined, RPC_REQUEST_CANCELLED)
 }

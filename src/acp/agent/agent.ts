@@ -11,8 +11,7 @@
  */
 
 import { after } from '../../util/timer.ts'
-import type { AcpDiagnostic } from '../bridge/diagnostics.ts'
-import type { AgentContext, BridgeSettings } from '../bridge/options.ts'
+import type { AcpDiagnostic } from '../diagnostics.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import { type Message, sessionOf } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
@@ -20,11 +19,12 @@ import type { ClientConnection } from './client-connection.ts'
 import { AgentPeer } from './peer.ts'
 import type { Questions } from './questions.ts'
 import { AgentSessions } from './sessions.ts'
+import type { AgentContext, AgentSettings } from './settings.ts'
 import type { Transcripts } from './transcript.ts'
 
 /** The bridge, as its agents see it. */
 export interface AgentHost {
-  readonly settings: BridgeSettings
+  readonly settings: AgentSettings
   readonly transcripts: Transcripts
   readonly report: (diagnostic: AcpDiagnostic) => void
   /** The agent can take no further clients. May be called again. */
@@ -92,12 +92,12 @@ export class Agent {
     return this.#peer.backlog
   }
 
-  get questions(): Questions {
+  get requests(): Questions {
     return this.#sessions.questions
   }
 
   /** Adds a client, and resolves with the answer to its `initialize`. Rejects if the agent does not start. */
-  async initialize(client: ClientConnection, message: Message): Promise<Message> {
+  async initialize(client: ClientConnection, message: Message): Promise<{ agent: Agent; response: Message }> {
     const { params } = message
     client.clientName = termsIn(params)?.client
     this.#clients.add(client)
@@ -105,10 +105,11 @@ export class Agent {
     const answer = await this.#greeting
     // It counts as present until it has opened a stream and left it, or its connection closes because it never did.
     this.#endGrace()
-    this.questions.ask([client], undefined)
-    if (!this.#recognize(client) || !('result' in answer)) return { ...answer, id: message.id }
-    const result = withTerms(answer.result, { openRequests: this.questions.idsAskedOf(client) })
-    return { ...answer, id: message.id, result }
+    this.requests.ask([client], undefined)
+    if (!this.#recognize(client) || !('result' in answer))
+      return { agent: this, response: { ...answer, id: message.id } }
+    const result = withTerms(answer.result, { openRequests: this.requests.idsAskedOf(client) })
+    return { agent: this, response: { ...answer, id: message.id, result } }
   }
 
   /** Remembers a client, and returns whether it was here before on another connection. */

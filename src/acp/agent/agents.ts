@@ -8,12 +8,12 @@
  *   does a client of protocol version 2, in which joining a session is a matter of the protocol.
  */
 
-import type { AgentContext } from '../bridge/options.ts'
 import { termsIn } from '../initialize-terms.ts'
 import type { Message } from '../messages.ts'
 import { fieldsOf } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { Agent, type AgentHost } from './agent.ts'
+import type { AgentContext } from './settings.ts'
 import { Transcripts } from './transcript.ts'
 
 interface Place {
@@ -37,9 +37,9 @@ export class Agents {
   }
 
   /** Questions that nobody has answered. */
-  get openQuestions(): number {
+  get pendingRequests(): number {
     let count = 0
-    for (const { questions } of this.#places.keys()) count += questions.size
+    for (const { requests } of this.#places.keys()) count += requests.size
     return count
   }
 

@@ -18,7 +18,7 @@ export interface ClientConnection {
    * Sends the answer to a request of this client, after everything that was sent about the same session before. False if the
    * client is gone, or gets an error instead because it can have no more sessions.
    */
-  reply(answer: Message, sessionId: string | undefined): boolean
+  respond(answer: Message, sessionId: string | undefined): boolean
   /** Whether the client has begun to read what is sent about the session. Stays true while it is cut off. */
   hasOpened(sessionId: string): boolean
   /**

@@ -10,7 +10,7 @@
  */
 
 import { after } from '../../util/timer.ts'
-import { cancelledAnswer, keyOf, type Message, notification } from '../messages.ts'
+import { cancelledResponse, keyOf, type Message, notification } from '../messages.ts'
 import type { ClientConnection } from './client-connection.ts'
 
 export interface QuestionsHost {
@@ -49,7 +49,7 @@ export class Questions {
   }
 
   /** Whether this very question is open, and not a later one with the same id. */
-  isOpen(question: Message): boolean {
+  isPending(question: Message): boolean {
     return this.#open.get(keyOf(question.id))?.message === question
   }
 
@@ -125,7 +125,7 @@ export class Questions {
   cancel(id: unknown): void {
     const question = this.#open.get(keyOf(id))
     if (!question) return
-    this.#host.answer(cancelledAnswer(question.message))
+    this.#host.answer(cancelledResponse(question.message))
     this.#close(question)
   }
 

@@ -1,6 +1,6 @@
 /* Sends the response to a client's request, on the stream where that client expects it. */
 
-import { cancelledAnswer, errorResponse, type Message } from '../messages.ts'
+import { cancelledResponse, errorResponse, type Message } from '../messages.ts'
 import type { LiveSession } from './live-session.ts'
 import type { ClientRequest } from './requests.ts'
 
@@ -16,20 +16,20 @@ function placeOfAnswer({ client, message, sessionId }: ClientRequest): string | 
 }
 
 export function answer(request: ClientRequest, result: unknown): void {
-  request.client.reply({ jsonrpc: '2.0', id: request.message.id, result }, placeOfAnswer(request))
+  request.client.respond({ jsonrpc: '2.0', id: request.message.id, result }, placeOfAnswer(request))
 }
 
 export function refuse(request: ClientRequest, reason = AGENT_GONE): void {
-  request.client.reply(errorResponse(request.message.id, reason), placeOfAnswer(request))
+  request.client.respond(errorResponse(request.message.id, reason), placeOfAnswer(request))
 }
 
 export function cancelWaiting(request: ClientRequest): void {
   if (request.message.method === 'session/prompt') answer(request, { stopReason: 'cancelled' })
-  else request.client.reply(cancelledAnswer(request.message), placeOfAnswer(request))
+  else request.client.respond(cancelledResponse(request.message), placeOfAnswer(request))
 }
 
 export function replyAfterHistory(request: ClientRequest, session: LiveSession, given: Message): void {
   const { client } = request
-  if (placeOfAnswer(request) === undefined) client.reply(given, undefined)
-  else session.onceJoined(client, () => client.reply(given, session.id))
+  if (placeOfAnswer(request) === undefined) client.respond(given, undefined)
+  else session.onceJoined(client, () => client.respond(given, session.id))
 }

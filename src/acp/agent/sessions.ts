@@ -21,9 +21,8 @@
  * asked for a history that is in no transcript.
  */
 
-import type { BridgeSettings } from '../bridge/options.ts'
 import {
-  cancelledAnswer,
+  cancelledResponse,
   fieldsOf,
   isRequest,
   isResponse,
@@ -47,12 +46,13 @@ import type { AgentPeer } from './peer.ts'
 import { Questions } from './questions.ts'
 import { AgentRequests, type ClientRequest } from './requests.ts'
 import { answer, cancelWaiting, refuse, replyAfterHistory } from './responses.ts'
+import type { AgentSettings } from './settings.ts'
 import type { Transcripts, Update } from './transcript.ts'
 import { RunningTurns } from './turns.ts'
 
 /** The agent, as its sessions see it. */
 export interface SessionsHost {
-  readonly settings: BridgeSettings
+  readonly settings: AgentSettings
   readonly transcripts: Transcripts
   readonly peer: AgentPeer
   readonly clients: ReadonlySet<ClientConnection>
@@ -323,7 +323,7 @@ export class AgentSessions {
       const waiting = session.removeWaiting(
         (request) => request.client === client && keyOf(request.message.id) === key,
       )
-      for (const request of waiting) client.reply(cancelledAnswer(request.message), request.sessionId)
+      for (const request of waiting) client.respond(cancelledResponse(request.message), request.sessionId)
     }
     const requestId = this.#requests.agentIdOf(client, params.requestId)
     if (requestId === undefined) return true
@@ -344,7 +344,7 @@ export class AgentSessions {
     if (!isResponse(message)) return this.#receiveCall(message)
     if (request) this.#receiveAnswer(request, { ...message, id: request.message.id })
     // With `id: null` the agent answers a message that it could not read.
-    else if (message.id === null) for (const client of this.#clients) client.reply(message, undefined)
+    else if (message.id === null) for (const client of this.#clients) client.respond(message, undefined)
     else if (typeof message.id !== 'string' || !message.id.startsWith(OWN_ID))
       this.#host.report('message_dropped')
     return undefined
@@ -358,11 +358,11 @@ export class AgentSessions {
       return
     }
     if (session && message.method === 'session/prompt') {
-      session.onceJoined(client, () => client.reply(given, sessionId))
+      session.onceJoined(client, () => client.respond(given, sessionId))
       this.#endTurn(session, client, given.result)
       return
     }
-    const wasSent = client.reply(given, sessionId)
+    const wasSent = client.respond(given, sessionId)
     const created = sessionInResult(given)
     // An answer may also repeat the session that was asked about.
     const isNew = created !== undefined && created !== sessionOf(message)

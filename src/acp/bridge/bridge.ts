@@ -16,7 +16,8 @@ import { bindContext } from '../../util/async-context.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import type { Agent } from '../agent/agent.ts'
 import { Agents } from '../agent/agents.ts'
-import { batchRefusal, errorResponse, isMessage, keyOf, type Message } from '../messages.ts'
+import type { AcpDiagnostic } from '../diagnostics.ts'
+import { batchError, errorResponse, isMessage, keyOf, type Message } from '../messages.ts'
 import {
   BRIDGE_CLOSED,
   CONNECTION_HEADER,
@@ -25,7 +26,6 @@ import {
   NOT_INITIALIZED,
   SESSION_HEADER,
 } from '../wire.ts'
-import type { AcpDiagnostic } from './diagnostics.ts'
 import { objectionTo } from './doors.ts'
 import { type SocketHost, serveSocket, TOO_MANY_AGENTS, TOO_MANY_CONNECTIONS } from './first-message.ts'
 import { accepted, jsonResponse, readJson, textResponse } from './http.ts'
@@ -176,8 +176,8 @@ class HttpBridge {
   }
 
   stats(): AcpBridgeStats {
-    const { openQuestions } = this.#agents
-    const total = { connections: this.#connections.size, sessions: 0, streams: 0, pending: openQuestions }
+    const { pendingRequests } = this.#agents
+    const total = { connections: this.#connections.size, sessions: 0, streams: 0, pending: pendingRequests }
     for (const { stats } of this.#connections.values()) {
       total.sessions += stats.sessions
       total.streams += stats.streams
@@ -210,7 +210,7 @@ class HttpBridge {
     const body = await readJson(request, this.#settings.limits.maxBodyBytes)
     if (body instanceof Response) return body
     const message = body.value
-    if (Array.isArray(message)) return jsonResponse(400, batchRefusal())
+    if (Array.isArray(message)) return jsonResponse(400, batchError())
     if (!isMessage(message)) return textResponse(400, 'Invalid JSON-RPC message')
     if (message.jsonrpc === '2.0' && message.method === 'initialize' && 'id' in message) {
       return this.#initialize(request, message, owner)

@@ -22,6 +22,7 @@ import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import { AGENT_GONE } from '../agent/responses.ts'
+import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
 import {
   isRequest,
   isResponse,
@@ -33,7 +34,6 @@ import {
 import { ruleOf } from '../protocol.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
 import { ClientRequests } from './client-requests.ts'
-import type { AcpDiagnostic, ConnectionEnd } from './diagnostics.ts'
 import { accepted, textResponse } from './http.ts'
 import type { BridgeSettings } from './options.ts'
 import { SessionStreams } from './session-streams.ts'
@@ -83,7 +83,7 @@ export class HttpConnection implements ClientConnection {
 
   /** Resolves with the agent's answer. Rejects if there is none, or if the connection closes before. */
   async initialize(message: Message): Promise<Message> {
-    const answer = await this.agent.initialize(this, message)
+    const { response: answer } = await this.agent.initialize(this, message)
     if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
     this.#state = 'open'
     if (this.agent.isGone) this.agentGone()
@@ -118,7 +118,7 @@ export class HttpConnection implements ClientConnection {
 
   /** Returns the response if the answer is not for the agent. */
   #checkAnswer(answer: Message, sessionId: string | undefined): Response | undefined {
-    const question = this.agent.questions.find(answer.id)
+    const question = this.agent.requests.find(answer.id)
     if (question?.sessionId === undefined) return undefined
     // The two differ for a subagent's request.
     return [question.sessionId, sessionOf(question.message)].includes(sessionId) ? undefined : otherSession()
@@ -186,7 +186,7 @@ export class HttpConnection implements ClientConnection {
     return stream?.publish(message) !== undefined
   }
 
-  reply(answer: Message, sessionId: string | undefined): boolean {
+  respond(answer: Message, sessionId: string | undefined): boolean {
     if (this.#state === 'closed') return false
     const request = this.#requests.remove(answer.id)
     const named = sessionInResult(answer)
@@ -247,7 +247,7 @@ export class HttpConnection implements ClientConnection {
           if (isOwn) this.close('overflow')
           else this.#sessionEnded(sessionId, reason)
         },
-        isOpen: (question) => this.agent.questions.isOpen(question),
+        isOpen: (question) => this.agent.requests.isPending(question),
       },
     })
   }

@@ -4,20 +4,9 @@ import { checkMaxDuration } from '../../stream/max-duration.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check, option, wrongType } from '../../util/check.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import type { AgentContext } from '../agent/settings.ts'
+import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { MessageStream } from '../messages.ts'
-import type { AcpDiagnostic } from './diagnostics.ts'
-
-/** Tells `connectAgent` which connection needs an agent. Later connections may share that agent. */
-export interface AgentContext {
-  /** The ID of that connection, as in diagnostics. Keep it secret: without `authorize`, it grants access. */
-  readonly connectionId: string
-  /** The POST of `initialize`, whose body has been read, or the WebSocket upgrade request. */
-  readonly request: Request
-  /** The user ID that `authorize` returned, if any. */
-  readonly owner: string | undefined
-  /** Aborts when the agent is no longer needed or the bridge closes. Use it to terminate the child process. */
-  readonly signal: AbortSignal
-}
 
 /** The resource limits of a bridge. Each is an integer ≥ 1, or `Infinity` for no limit. */
 export interface AcpLimits {
@@ -116,13 +105,26 @@ export interface AcpBridgeOptions {
    */
   connectionGraceMs?: number | undefined
   /**
-   * How many milliseconds an agent and its turns keep running with none of its owner's clients connected; 0 closes it
-   * immediately. Default: 600,000.
+   * How many milliseconds an idle agent keeps running with none of its owner's clients connected; 0 closes it
+   * immediately. The time counts from the end of its work. An agent that waits for a permission is idle.
+   * Default: 600,000.
    *
-   * Applies only if `authorize` returned an owner and the client declared neither `fs`, `terminal` nor protocol version
-   * 2. Other agents stop with their last connection.
+   * Applies only if `authorize` returned an owner and the agent uses neither its client's `fs` nor its `terminal`. Other
+   * agents stop with their last connection.
    */
   agentGraceMs?: number | undefined
+  /**
+   * How many milliseconds an agent may keep working after the last of its owner's clients has disconnected; 0 or
+   * `Infinity` means no limit. After that, its turns are canceled and it is closed. Default: 86,400,000 (24 hours), or
+   * `agentGraceMs` if that is longer.
+   */
+  maxUnattendedMs?: number | undefined
+  /**
+   * How many milliseconds an agent may stay silent about a session that it was asked to create, fork, load or resume; 0
+   * or `Infinity` disables the timeout. The request is then canceled, and fails with `data.code` set to `open_timeout`.
+   * Time spent waiting for a client does not count. Default: 60,000.
+   */
+  openTimeoutMs?: number | undefined
   /**
    * How many milliseconds an agent may stay silent after a client has canceled a turn or a request; 0 or `Infinity`
    * disables the timeout. The agent is pinged halfway. After that it counts as frozen and is closed, with all its turns
@@ -164,6 +166,8 @@ const BRIDGE_OPTIONS: OptionNames<AcpBridgeOptions> = {
   sessionGraceMs: true,
   connectionGraceMs: true,
   agentGraceMs: true,
+  maxUnattendedMs: true,
+  openTimeoutMs: true,
   cancelTimeoutMs: true,
   ringSize: true,
   limits: true,
@@ -210,6 +214,7 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     throw wrongType(name, 'an array of strings', values)
   }
   const limit = (name: keyof AcpLimits, fallback: number) => option(limits, name, 'number', fallback)
+  const agentGraceMs = ms('agentGraceMs', 600_000)
   const maxConnections = limit('maxConnections', 4096)
   return {
     connectAgent,
@@ -218,11 +223,13 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     allowedOrigins: list('allowedOrigins'),
     sessionGraceMs: ms('sessionGraceMs', 60_000),
     connectionGraceMs: ms('connectionGraceMs', 60_000),
-    agentGraceMs: ms('agentGraceMs', 600_000),
+    agentGraceMs,
     ringSize: option(options, 'ringSize', 'number', 8000, 0),
     heartbeatMs: ms('heartbeatMs', 8000),
     maxDurationMs: checkMaxDuration(options),
     // 0 also means no limit.
+    maxUnattendedMs: ms('maxUnattendedMs', Math.max(86_400_000, agentGraceMs)) || Infinity,
+    openTimeoutMs: ms('openTimeoutMs', 60_000) || Infinity,
     cancelTimeoutMs: ms('cancelTimeoutMs', 10_000) || Infinity,
     permissionTimeoutMs: ms('permissionTimeoutMs', Infinity) || Infinity,
     onDiagnostic: bindContext(option(options, 'onDiagnostic', 'function')),

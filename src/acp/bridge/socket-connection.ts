@@ -18,6 +18,7 @@ import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import { AGENT_GONE } from '../agent/responses.ts'
 import { limitDepth } from '../depth-limit.ts'
+import type { ConnectionEnd } from '../diagnostics.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
 import {
   errorResponse,
@@ -30,7 +31,6 @@ import {
   undeliverable,
 } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
-import type { ConnectionEnd } from './diagnostics.ts'
 import type { ConnectionHost } from './http-connection.ts'
 import { CLOSE, type ServerSocket } from './socket.ts'
 import { SocketTransport } from './socket-transport.ts'
@@ -85,7 +85,7 @@ export class SocketConnection implements ClientConnection {
       listener: {
         onChange: (type) => host.report({ type, connectionId: id }),
         onClose: () => this.close('overflow'),
-        isOpen: (question) => agent.questions.isOpen(question),
+        isOpen: (question) => agent.requests.isPending(question),
       },
     })
     host.report({ type: 'connection_opened', connectionId: id })
@@ -106,7 +106,7 @@ export class SocketConnection implements ClientConnection {
   /** Answers the first message of the client, and takes all others. Rejects if there is no answer. */
   async initialize(message: Message, socket: ServerSocket): Promise<void> {
     this.#watch(socket)
-    const answer = await this.#agent.initialize(this, message)
+    const { response: answer } = await this.#agent.initialize(this, message)
     if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
     this.#state = 'open'
     // An error has no place for the terms.
@@ -246,7 +246,7 @@ export class SocketConnection implements ClientConnection {
     return this.#stream.publish(message) !== undefined
   }
 
-  reply(answer: Message): boolean {
+  respond(answer: Message): boolean {
     if (this.#state === 'closed') return false
     const key = keyOf(answer.id)
     const request = this.#requests.get(key)

@@ -1,7 +1,7 @@
 /* A WebSocket that a client has opened, as the bridge reads it: its text frames as messages, which wait until they are taken. */
 
 import type { WebSocketLike } from '../../session/index.ts'
-import { batchRefusal, errorResponse, isMessage, type Message, RPC_INVALID_REQUEST } from '../messages.ts'
+import { batchError, errorResponse, isMessage, type Message, RPC_INVALID_REQUEST } from '../messages.ts'
 import type { BridgeSettings } from './options.ts'
 
 /** A server-side WebSocket, native or from the `ws` package. */
@@ -115,7 +115,7 @@ function parseClientFrame(data: unknown): { value: Message } | { refusal: Messag
   } catch {
     return { refusal: errorResponse(null, 'Parse error', undefined, RPC_PARSE_ERROR) }
   }
-  if (Array.isArray(value)) return { refusal: batchRefusal() }
+  if (Array.isArray(value)) return { refusal: batchError() }
   if (isMessage(value)) return { value }
   return { refusal: errorResponse(null, 'Invalid request', undefined, RPC_INVALID_REQUEST) }
 }
