@@ -29,25 +29,32 @@ interface OfStream {
  * What a bridge reports to `onDiagnostic`, by `type`:
  *
  * - `connection_opened`, `connection_closed`: a connection was opened, or ended for `reason`.
- * - `agent_closed`: an agent exceeded `cancelTimeoutMs` (`frozen`), or was idle and made room for another (`evicted`).
- *   `connectionId` is the connection that started it.
+ * - `agent_closed`: an agent exceeded `cancelTimeoutMs` (`frozen`) or `maxUnattendedMs` (`unattended`), or was idle and
+ *   made room for another (`evicted`). `connectionId` is the connection that started it.
+ * - `agent_error`: an agent's output failed with `error`, for example because `spawnAgent` did not find the command.
  * - `stream_detached`, `stream_reclaimed`, `stream_replaced`: a client disconnected from a stream, reconnected in time,
  *   or opened it again while it was still connected.
  * - `session_expired`: a client did not reconnect in time. Its turn is canceled if no other client can return to it.
  * - `session_closed`: a session's stream ended. `reason` is omitted if the client had closed the session.
  * - `invalid_last_event_id`: a client sent an invalid cursor. `value` is truncated and has no control characters.
  * - `permission_timeout`: no client responded within `permissionTimeoutMs`.
+ * - `open_timeout`: an agent did not open a session within `openTimeoutMs`.
  * - `message_dropped`: a message was invalid, was nested too deeply, responded to no request, or exceeded `maxSessions`.
  * - `callback_error`: `authorize` or `connectAgent` threw `error`.
  */
 export type AcpDiagnostic =
   | { readonly type: 'connection_opened'; readonly connectionId: string }
   | { readonly type: 'connection_closed'; readonly connectionId: string; readonly reason: ConnectionEnd }
-  | { readonly type: 'agent_closed'; readonly connectionId: string; readonly reason: 'frozen' | 'evicted' }
+  | {
+      readonly type: 'agent_closed'
+      readonly connectionId: string
+      readonly reason: 'frozen' | 'unattended' | 'evicted'
+    }
+  | { readonly type: 'agent_error'; readonly connectionId: string; readonly error: unknown }
   | ({ readonly type: 'stream_detached' | 'stream_reclaimed' | 'stream_replaced' } & OfStream)
   | ({ readonly type: 'session_expired' } & OfStream)
   | ({ readonly type: 'session_closed'; readonly reason?: string } & OfStream)
   | ({ readonly type: 'invalid_last_event_id'; readonly value: string } & OfStream)
-  | ({ readonly type: 'permission_timeout' } & OfStream)
+  | ({ readonly type: 'permission_timeout' | 'open_timeout' } & OfStream)
   | ({ readonly type: 'message_dropped' } & OfStream)
   | { readonly type: 'callback_error'; readonly error: unknown }

@@ -1,6 +1,6 @@
-/* JSON-RPC 2.0 messages of ACP: telling them apart, finding the session in them, and building those that we write ourselves. */
+/* JSON-RPC 2.0 messages of ACP: their types, the session that they name, and those that this package creates. */
 
-/** A JSON-RPC message. Only its shape is looked at; everything in it is passed on unchanged. */
+/** A JSON-RPC message. Only its shape is checked, and its content is forwarded unchanged. */
 export interface Message {
   readonly jsonrpc?: unknown
   readonly id?: unknown
@@ -26,12 +26,13 @@ export interface MessageStream {
 /** Prefix of the notifications that this library adds to ACP. */
 export const OWN_METHODS = '_resumable_bus/'
 
-/** The answer that ACP asks for when a turn is cancelled before the user has chosen. */
+/** The result that ACP requires if a turn is canceled before the user has decided. */
 const CANCELLED_PERMISSION = { outcome: { outcome: 'cancelled' } }
 
 const RPC_REQUEST_CANCELLED = -32_800
 const RPC_INTERNAL_ERROR = -32_603
 export const RPC_INVALID_REQUEST = -32_600
+export const RPC_INVALID_PARAMS = -32_602
 
 export function isMessage(value: unknown): value is Message {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
@@ -44,7 +45,7 @@ export function fieldsOf(value: unknown): Fields {
   return isMessage(value) ? (value as Fields) : {}
 }
 
-/** A call that expects an answer: it has a method, and an id that an answer can name. */
+/** A call that expects a response: it has a method and a valid ID. */
 export function isRequest({ jsonrpc, id, method }: Message): boolean {
   return jsonrpc === '2.0' && typeof method === 'string' && keyOf(id) !== ''
 }
@@ -66,7 +67,7 @@ export function sessionOf(message: Message): string | undefined {
   return 'method' in message ? sessionIdIn(message.params) : undefined
 }
 
-/** The session that an answer names, as the answers to `session/new` and `session/fork` do. */
+/** The session that a response names, as those to `session/new` and `session/fork` do. */
 export function sessionInResult(message: Message): string | undefined {
   return isResponse(message) ? sessionIdIn(message.result) : undefined
 }
@@ -94,17 +95,17 @@ export function errorResponse(
   return { jsonrpc: '2.0', id, error: { code, message, ...(data !== undefined && { data }) } }
 }
 
-/** Refuses a JSON-RPC batch. ACP has none. */
+/** The response to a JSON-RPC batch, which the bridge does not support. */
 export function batchError(): Message {
   return errorResponse(null, 'JSON-RPC batches are not supported', undefined, RPC_INVALID_REQUEST)
 }
 
-/** Replaces an answer that JSON cannot carry, or one that names a session which can have no stream. */
+/** Replaces a response that cannot be serialized, or that names a session which can have no stream. */
 export function undeliverable(id: unknown): Message {
   return errorResponse(id, 'no stream is available to deliver the message')
 }
 
-/** Answers a request of the agent in place of a client that will not answer any more. */
+/** The response to a request that its recipient will no longer handle. */
 export function cancelledResponse({ id, method }: Message): Message {
   if (method === 'session/request_permission') return { jsonrpc: '2.0', id, result: CANCELLED_PERMISSION }
   return errorResponse(id, 'Request cancelled', undefined, RPC_REQUEST_CANCELLED)

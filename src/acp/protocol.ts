@@ -1,9 +1,9 @@
 /*
- * How the bridge and the client treat each method, update kind and session parameter of ACP versions 1 and 2, stable and unstable.
+ * How the bridge and the client treat each method and session parameter of ACP versions 1 and 2, stable and unstable.
  * A test compares these tables with the SDK's schemas, so a new member needs a decision here.
  */
 
-import { type Fields, fieldsOf, type Message } from './messages.ts'
+import { type Fields, fieldsOf, type Message, notification } from './messages.ts'
 
 /**
  * With an empty rule, as for extension methods, a client's call goes to the agent and the response back to that client. An agent's
@@ -16,12 +16,15 @@ export interface MethodRule {
   readonly needsSession?: true
   /** The agent must stop the session's turn. */
   readonly cancelsTurn?: true
-  /** Only the client that hosts the MCP server gets the request. Otherwise every tab would run the tool. */
-  readonly toMcpHost?: true
+  /**
+   * The only client that gets a request which acts on a client, because otherwise every tab would run it: the one that declared the
+   * MCP server, or the connected one that last opened or prompted the session.
+   */
+  readonly recipient?: 'mcp-host' | 'active-client'
   /** The update that tells the session's other clients what the request changed. */
   readonly announce?: (params: Fields, result: Fields) => Fields | undefined
-  /** For a change that has no update kind: the fields to replace in the `session/load` result of later clients. */
-  readonly patchState?: (params: Fields, state: Fields) => Fields
+  /** For a change that has no update kind: the fields to replace in the result that later clients get for opening the session. */
+  readonly patchResult?: (params: Fields, result: Fields) => Fields
 }
 
 export const METHODS: Readonly<Record<string, MethodRule>> = {
@@ -63,7 +66,7 @@ export const METHODS: Readonly<Record<string, MethodRule>> = {
   // Not in the current schemas, but older agents have it.
   'session/set_model': {
     needsSession: true,
-    patchState: ({ modelId }, { models }) =>
+    patchResult: ({ modelId }, { models }) =>
       models ? { models: { ...fieldsOf(models), currentModelId: modelId } } : {},
   },
   'session/prompt': { needsSession: true },
@@ -71,71 +74,27 @@ export const METHODS: Readonly<Record<string, MethodRule>> = {
   'tool_call/cancel': { needsSession: true },
   'terminal/cancel': { needsSession: true },
 
-  // Agent to client. A client that offers files or a terminal never shares its agent.
+  // Agent to client
   'session/update': {},
   'session/request_permission': {},
   'elicitation/create': {},
   'elicitation/complete': {},
   'auth/status_update': {},
-  'fs/read_text_file': {},
-  'fs/write_text_file': {},
-  'terminal/create': {},
-  'terminal/output': {},
-  'terminal/release': {},
-  'terminal/wait_for_exit': {},
-  'terminal/kill': {},
+  'fs/read_text_file': { recipient: 'active-client' },
+  'fs/write_text_file': { recipient: 'active-client' },
+  'terminal/create': { recipient: 'active-client' },
+  'terminal/output': { recipient: 'active-client' },
+  'terminal/release': { recipient: 'active-client' },
+  'terminal/wait_for_exit': { recipient: 'active-client' },
+  'terminal/kill': { recipient: 'active-client' },
 
   // Both directions
   '$/cancel_request': {},
-  'mcp/message': { toMcpHost: true },
+  'mcp/message': { recipient: 'mcp-host' },
 
   // Proxy chains live behind the bridge. A connection cannot start with `proxy/initialize`.
   'proxy/initialize': {},
   'proxy/successor': {},
-}
-
-/**
- * What a client that joins a session later gets of an update:
- *
- * - `history`: every one, in order. This is the default for unknown kinds.
- * - `state`: the same, and the current value if it resumes without history or the history is truncated.
- * - `latest`: only the last one, after the history.
- * - `live`: nothing.
- */
-export type Retention = 'history' | 'state' | 'latest' | 'live'
-
-export const UPDATES: Readonly<Record<string, Retention>> = {
-  user_message: 'history',
-  user_message_chunk: 'history',
-  agent_message: 'history',
-  agent_message_chunk: 'history',
-  agent_thought: 'history',
-  agent_thought_chunk: 'history',
-  session_message: 'history',
-  session_message_chunk: 'history',
-  tool_call: 'history',
-  tool_call_update: 'history',
-  tool_call_content_chunk: 'history',
-  terminal_update: 'history',
-  terminal_output_chunk: 'history',
-  plan: 'history',
-  plan_update: 'history',
-  plan_removed: 'history',
-  compaction_update: 'history',
-  compaction_summary_chunk: 'history',
-  cursor_update: 'history',
-  // The current values of these two are in the response that opens the session.
-  current_mode_update: 'history',
-  config_option_update: 'history',
-  // Version 2 sessions are not shared. Their transcript only buffers the agent's replay, where these two must keep their place.
-  state_update: 'history',
-  replay_complete: 'history',
-  available_commands_update: 'state',
-  session_info_update: 'state',
-  usage_update: 'state',
-  subagent_update: 'state',
-  prompt_suggestions_update: 'latest',
-  notice: 'live',
 }
 
 /**
@@ -157,12 +116,10 @@ export const SESSION_PARAMS: Readonly<Record<string, 'repeat' | 'sticky' | 'once
   replayFrom: 'once',
 }
 
-export function ruleOf({ method }: Pick<Message, 'method'>): MethodRule {
-  return lookUp(METHODS, method) ?? {}
-}
+const EMPTY_RULE: MethodRule = {}
 
-export function retentionOf({ sessionUpdate }: Fields): Retention {
-  return lookUp(UPDATES, sessionUpdate) ?? 'history'
+export function ruleOf({ method }: Pick<Message, 'method'>): MethodRule {
+  return (typeof method === 'string' && Object.hasOwn(METHODS, method) && METHODS[method]) || EMPTY_RULE
 }
 
 /** The payload of a `session/update`; undefined for any other message. */
@@ -170,6 +127,6 @@ export function updateIn({ method, params }: Message): Fields | undefined {
   return method === 'session/update' ? fieldsOf(fieldsOf(params).update) : undefined
 }
 
-function lookUp<Value>(table: Readonly<Record<string, Value>>, name: unknown): Value | undefined {
-  return typeof name === 'string' && Object.hasOwn(table, name) ? table[name] : undefined
+export function updateNotification(sessionId: string, update: Fields): Message {
+  return notification('session/update', { sessionId, update })
 }

@@ -1,6 +1,7 @@
 /* Everything in which ACP versions 1 and 2 differ for the bridge and the client. */
 
 import { type Fields, fieldsOf, type Message } from './messages.ts'
+import { TEXT_CONTENT, TOOL_CALL, UPDATES, type UpdateRules } from './updates.ts'
 
 /** The history that a request to open a session asks for. Only the agent understands a `custom` cursor. */
 export type RequestedHistory = 'none' | 'all' | 'custom'
@@ -8,6 +9,8 @@ export type RequestedHistory = 'none' | 'all' | 'custom'
 export interface ProtocolVersion {
   /** The agent implements the method, according to its `initialize` result. */
   supports(method: 'session/load' | 'session/resume', initializeResult: Fields): boolean
+  /** The method that can replay a session's history. */
+  readonly historyMethod: 'session/load' | 'session/resume'
   /** To be called with a `session/load` or `session/resume` request. */
   historyRequestedBy(request: Pick<Message, 'method' | 'params'>): RequestedHistory
   /**
@@ -15,6 +18,11 @@ export interface ProtocolVersion {
    * its prompt, and the bridge does the rest.
    */
   readonly agentManagesTurns: boolean
+  /** A replay empties each entity before its chunks, and ends with `replay_complete`. */
+  readonly delimitsReplay: boolean
+  /** The agent may use a client's `fs` and `terminal`. */
+  readonly hasClientResources: boolean
+  readonly updates: UpdateRules
 }
 
 const VERSION_1: ProtocolVersion = {
@@ -22,19 +30,37 @@ const VERSION_1: ProtocolVersion = {
     const { loadSession, sessionCapabilities } = fieldsOf(agentCapabilities)
     return method === 'session/load' ? loadSession === true : Boolean(fieldsOf(sessionCapabilities).resume)
   },
+  historyMethod: 'session/load',
   historyRequestedBy: ({ method }) => (method === 'session/load' ? 'all' : 'none'),
   agentManagesTurns: false,
+  delimitsReplay: false,
+  hasClientResources: true,
+  updates: {
+    ...UPDATES,
+    // A message is a run of consecutive chunks. Its ID is optional.
+    user_message_chunk: {},
+    agent_message_chunk: { text: TEXT_CONTENT },
+    agent_thought_chunk: { text: TEXT_CONTENT },
+    // Agents stream terminal output in `_meta`.
+    tool_call_update: { entity: TOOL_CALL, operation: 'patch', ignoresNull: 'all', retainsEachMeta: true },
+    // The result that opens a session has no commands.
+    available_commands_update: { retention: 'current', operation: 'replace' },
+  },
 }
 
 const VERSION_2: ProtocolVersion = {
   supports: (method, { capabilities }) =>
     method === 'session/resume' && Boolean(fieldsOf(capabilities).session),
+  historyMethod: 'session/resume',
   historyRequestedBy({ params }) {
     const { replayFrom } = fieldsOf(params)
     if (replayFrom === undefined || replayFrom === null) return 'none'
     return fieldsOf(replayFrom).type === 'start' ? 'all' : 'custom'
   },
   agentManagesTurns: true,
+  delimitsReplay: true,
+  hasClientResources: false,
+  updates: UPDATES,
 }
 
 /** The `protocolVersion` in the params or the result of `initialize`. Anything but a number counts as 1. */

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { METHODS, ruleOf, SESSION_PARAMS, UPDATES } from '../../src/acp/protocol.ts'
+import { METHODS, ruleOf, SESSION_PARAMS } from '../../src/acp/protocol.ts'
+import { UPDATES } from '../../src/acp/updates.ts'
 import type { Message } from '../support/acp-agent.ts'
 
 const folder = new URL('../../node_modules/@agentclientprotocol/sdk/schema/', import.meta.url)
@@ -26,7 +27,7 @@ describe.each(files)("the SDK's %s", (file) => {
     )
   })
 
-  it('has no update kind without a retention', () => {
+  it('has no update kind without a rule', () => {
     const kinds: Message[] = $defs.SessionUpdate.oneOf ?? $defs.SessionUpdate.anyOf
     expectAllIn(
       UPDATES,

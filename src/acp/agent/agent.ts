@@ -1,90 +1,102 @@
 /*
- * An agent and the clients that share it: who is there, and how long the agent lives. It is initialized once; every client gets
- * the same answer. What they say to each other is in sessions.ts.
+ * An agent and the clients that share it: who is connected, and how long the agent runs. It is initialized once, and every client
+ * gets the same result. All later messages pass through router.ts.
  *
- * The end of an agent:
+ * An agent ends in one of three ways:
  *
- * - One that is *kept*, because its owner's next connection can find it, is closed when no client was there for `agentGraceMs`.
- *   Its turns go on until then.
- * - Any other is closed with its last connection. A turn is cancelled as soon as the last client has left its session.
- * - If it exits by itself, or is closed because it is frozen (freeze-watch.ts), every connection ends after what it has said last.
+ * - If its owner's next connection can find it, it outlives its clients for as long as unattended-watch.ts allows.
+ * - Any other is closed with its last connection, and a turn is canceled once the last client has left its session.
+ * - If it exits or is frozen (freeze-watch.ts), every connection ends after its last message.
  */
 
-import { after } from '../../util/timer.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
-import { type Message, sessionOf } from '../messages.ts'
+import { type Fields, fieldsOf, type Message, sessionOf } from '../messages.ts'
+import { updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
+import { retentionOf } from '../updates.ts'
+import type { AgentRequests } from './agent-requests.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AgentPeer } from './peer.ts'
-import type { Questions } from './questions.ts'
-import { AgentSessions } from './sessions.ts'
+import { Router } from './router.ts'
 import type { AgentContext, AgentSettings } from './settings.ts'
-import type { Transcripts } from './transcript.ts'
+import type { TranscriptBudget } from './transcript.ts'
+import { UnattendedWatch } from './unattended-watch.ts'
 
 /** The bridge, as its agents see it. */
 export interface AgentHost {
   readonly settings: AgentSettings
-  readonly transcripts: Transcripts
-  readonly report: (diagnostic: AcpDiagnostic) => void
-  /** The agent can take no further clients. May be called again. */
-  readonly onEnd: () => void
-  /** Has the owner's other agents let go of a session. False if one still works on it. */
-  readonly releaseElsewhere: (sessionId: string) => boolean
+  readonly budget: TranscriptBudget
+  report(diagnostic: AcpDiagnostic): void
+  /** Any later connection of the owner can find the agent. */
+  isShared(): boolean
+  /** The agent has responded to `initialize`. Returns a running agent that its clients should use instead. */
+  onInitialized(): Agent | undefined
+  /** The agent accepts no further clients. May be called again. */
+  onEnd(): void
+  /** Takes a session from the owner's other agents. False if one of them still needs it. */
+  claim(sessionId: string): boolean
+}
+
+export interface Initialized {
+  /** The agent that the client has joined, which is not always the one that it asked. */
+  readonly agent: Agent
+  readonly response: Message
 }
 
 export class Agent {
   readonly #context: Omit<AgentContext, 'signal'>
-  readonly #isKept: boolean
   readonly #host: AgentHost
   readonly #peer: AgentPeer
+  readonly #router: Router
   readonly #clients = new Set<ClientConnection>()
-  /** The names of the clients that it has had. */
+  /** The names of its past and present clients. */
   readonly #clientNames = new RecentIds()
-  readonly #sessions: AgentSessions
-  /** The answer to the first `initialize`. */
-  #greeting: Promise<Message> | undefined
-  /** No further clients can join. */
-  #refusesClients = false
-  /** Undefined while a client is there. */
-  #stopGrace: (() => void) | undefined
+  #started: Promise<Initialized> | undefined
+  #initializeResult: Fields | undefined
+  #acceptsClients = true
+  /** Defined while a shared agent has no connected client. */
+  #unattended: UnattendedWatch | undefined
 
-  /** `isShared`: later connections may join. */
-  constructor(context: Omit<AgentContext, 'signal'>, isShared: boolean, host: AgentHost) {
-    const { connectionId, owner } = context
+  constructor(context: Omit<AgentContext, 'signal'>, host: AgentHost) {
+    const { connectionId } = context
     this.#context = context
-    this.#isKept = isShared && owner !== undefined
     this.#host = host
-    const report = (type: 'message_dropped' | 'permission_timeout', sessionId?: string) =>
-      host.report({ type, connectionId, ...(sessionId !== undefined && { sessionId }) })
     this.#peer = new AgentPeer({
-      onInitialized: ({ result }) => this.#sessions.initialized(result),
-      onMessage: (message) => this.#sessions.receiveFromAgent(message),
-      onInvalidMessage: () => report('message_dropped'),
+      onInitialized: (response) => {
+        if ('result' in response) this.#initializeResult = fieldsOf(response.result)
+      },
+      onMessage: (message) => this.#receiveFromAgent(message),
+      onInvalidMessage: () => host.report({ type: 'message_dropped', connectionId }),
+      onError: (error) => host.report({ type: 'agent_error', connectionId, error }),
       onGone: () => this.#onPeerGone(),
     })
-    this.#sessions = new AgentSessions(isShared, {
+    this.#router = new Router({
       settings: host.settings,
-      transcripts: host.transcripts,
+      budget: host.budget,
       peer: this.#peer,
       clients: this.#clients,
-      isKept: this.#isKept,
-      releaseElsewhere: host.releaseElsewhere,
-      report,
-      onFrozen: () => {
-        host.report({ type: 'agent_closed', connectionId, reason: 'frozen' })
-        this.close()
-      },
+      initializeResult: () => this.#initializeResult ?? {},
+      outlivesClients: () => host.isShared(),
+      claim: (sessionId) => host.claim(sessionId),
+      report: (type, sessionId) =>
+        host.report({ type, connectionId, ...(sessionId !== undefined && { sessionId }) }),
+      onFrozen: () => this.closeBecause('frozen'),
     })
+  }
+
+  /** Undefined until the agent has accepted `initialize`. */
+  get initializeResult(): Fields | undefined {
+    return this.#initializeResult
   }
 
   get isGone(): boolean {
     return this.#peer.state === 'gone' || this.#peer.state === 'closed'
   }
 
-  /** It has no connection and no running turn. */
-  get isIdle(): boolean {
-    return this.#clients.size === 0 && !this.#sessions.hasRunningTurn
+  /** It has no connection and no unfinished work. */
+  get isUnused(): boolean {
+    return this.#clients.size === 0 && !this.#router.sessions.all.some(({ isBusy }) => isBusy)
   }
 
   /** Client messages that the agent has not read yet. */
@@ -92,24 +104,113 @@ export class Agent {
     return this.#peer.backlog
   }
 
-  get requests(): Questions {
-    return this.#sessions.questions
+  /** The agent's requests that no client has responded to. */
+  get requests(): AgentRequests {
+    return this.#router.agentRequests
   }
 
-  /** Adds a client, and resolves with the answer to its `initialize`. Rejects if the agent does not start. */
-  async initialize(client: ClientConnection, message: Message): Promise<{ agent: Agent; response: Message }> {
-    const { params } = message
+  /** Adds a client, and resolves with the response to its `initialize`. Rejects if the agent does not start. */
+  async initialize(client: ClientConnection, message: Message): Promise<Initialized> {
+    const { id, params } = message
     client.clientName = termsIn(params)?.client
     this.#clients.add(client)
-    this.#greeting ??= this.#start({ ...message, params: withTerms(params, undefined) })
-    const answer = await this.#greeting
-    // It counts as present until it has opened a stream and left it, or its connection closes because it never did.
-    this.#endGrace()
-    this.requests.ask([client], undefined)
-    if (!this.#recognize(client) || !('result' in answer))
-      return { agent: this, response: { ...answer, id: message.id } }
-    const result = withTerms(answer.result, { openRequests: this.requests.idsAskedOf(client) })
-    return { agent: this, response: { ...answer, id: message.id, result } }
+    this.#started ??= this.#start({ ...message, params: withTerms(params, undefined) })
+    const { agent, response } = await this.#started
+    if (agent !== this && this.#clients.has(client)) {
+      this.leave(client)
+      return agent.initialize(client, message)
+    }
+    // The client counts as connected until it has opened a stream and left it, or its connection expires without one.
+    if (this.#clients.has(client)) this.#stopUnattendedWatch()
+    this.requests.deliver([client], undefined)
+    if (!this.#recognize(client) || !('result' in response))
+      return { agent: this, response: { ...response, id } }
+    const result = withTerms(response.result, { openRequests: this.requests.idsSentTo(client) })
+    return { agent: this, response: { ...response, id, result } }
+  }
+
+  /**
+   * Takes any message of a client but `initialize`. The response to a request is sent on the stream of `sessionId`. Resolves when the
+   * agent has read the message or does not need to. False if it never will, in which case there is no response.
+   */
+  async receive(
+    client: ClientConnection,
+    message: Message,
+    sessionId = sessionOf(message),
+  ): Promise<boolean> {
+    return !this.isGone && this.#router.receiveFromClient(client, message, sessionId)
+  }
+
+  /** To be called when a client has connected or disconnected. */
+  presenceChanged(): void {
+    const { sessions } = this.#router
+    sessions.presenceChanged()
+    if (!this.#acceptsClients || !this.#host.isShared()) return
+    if ([...this.#clients].some(({ isAttached }) => isAttached)) {
+      this.#stopUnattendedWatch()
+      return
+    }
+    this.#unattended ??= new UnattendedWatch(this.#host.settings, {
+      isWorking: () => sessions.all.some(({ isWorking }) => isWorking),
+      onTimeout: (reason) => (reason === 'idle' ? this.close() : this.closeBecause(reason)),
+    })
+  }
+
+  /** To be called when a client can no longer be reached about a session. */
+  leaveSession(client: ClientConnection, sessionId: string): void {
+    this.#router.sessions.leave(client, sessionId)
+  }
+
+  /** To be called when a client's connection has ended for good. */
+  leave(client: ClientConnection): void {
+    this.#clients.delete(client)
+    this.#router.sessions.leaveAll(client)
+    this.requests.clientLeft(client, undefined)
+    const canBeFound = this.#acceptsClients && this.#peer.state === 'open' && this.#host.isShared()
+    if (this.#clients.size === 0 && !canBeFound) this.close()
+    else this.presenceChanged()
+  }
+
+  /** Gives a session up to another agent. False if it is still needed here. */
+  release(sessionId: string): boolean {
+    // Without an owner, the other agent may belong to someone else, who must not displace a client that is reconnecting.
+    return this.#router.sessions.release(sessionId, this.#context.owner !== undefined)
+  }
+
+  closeBecause(reason: 'frozen' | 'unattended' | 'evicted'): void {
+    this.#host.report({ type: 'agent_closed', connectionId: this.#context.connectionId, reason })
+    this.close()
+  }
+
+  /** Cancels the agent's turns and requests, and closes its streams. */
+  close(): void {
+    if (this.#peer.state === 'closed') return
+    const { sessions } = this.#router
+    for (const session of sessions.all) sessions.abandon(session)
+    this.requests.cancelAll()
+    this.#peer.close()
+    this.#onPeerGone()
+  }
+
+  async #start(message: Message): Promise<Initialized> {
+    const connect = async (signal: AbortSignal) => {
+      try {
+        return await this.#host.settings.connectAgent({ ...this.#context, signal })
+      } catch (error) {
+        if (!signal.aborted) this.#host.report({ type: 'callback_error', error })
+        throw error
+      }
+    }
+    try {
+      const response = await this.#peer.start(connect, message)
+      const replacement = 'result' in response ? this.#host.onInitialized() : undefined
+      // After an error, the next client may succeed with a new agent.
+      if (replacement || !('result' in response)) this.#stopAcceptingClients()
+      return { agent: replacement ?? this, response }
+    } catch (error) {
+      this.#stopAcceptingClients()
+      throw error
+    }
   }
 
   /** Remembers a client, and returns whether it was here before on another connection. */
@@ -121,95 +222,31 @@ export class Agent {
     return isKnown
   }
 
-  /**
-   * Takes any message of a client but `initialize`. The answer to a request is sent about `sessionId`. Resolves when the agent
-   * has read the message, or does not need to. False if the agent will never read it: there is no answer then.
-   */
-  async receive(
-    client: ClientConnection,
-    message: Message,
-    sessionId = sessionOf(message),
-  ): Promise<boolean> {
-    return !this.isGone && this.#sessions.receive({ client, message, sessionId })
-  }
-
-  /** To be called when a client has come, or is away and may come back. */
-  presenceChanged(): void {
-    this.#sessions.presenceChanged()
-    if (!this.#isKept || this.#refusesClients) return
-    if ([...this.#clients].some((client) => client.isAttached)) this.#endGrace()
-    else this.#stopGrace ??= after(this.#host.settings.agentGraceMs, () => this.close())
-  }
-
-  /** To be called when a client cannot be reached about a session any more. */
-  leaveSession(client: ClientConnection, sessionId: string): void {
-    this.#sessions.leaveSession(client, sessionId)
-  }
-
-  /** To be called when a client's connection has ended for good. */
-  leave(client: ClientConnection): void {
-    this.#clients.delete(client)
-    this.#sessions.leave(client)
-    const canBeFound = this.#isKept && !this.#refusesClients && this.#peer.state === 'open'
-    if (this.#clients.size === 0 && !canBeFound) this.close()
-    else this.presenceChanged()
-  }
-
-  /** Lets another agent load the session. False if a client or a turn still needs it here. */
-  release(sessionId: string): boolean {
-    return this.#sessions.release(sessionId)
-  }
-
-  /** Closes an idle agent to make room for another. */
-  evict(): void {
-    this.close()
-    this.#host.report({ type: 'agent_closed', connectionId: this.#context.connectionId, reason: 'evicted' })
-  }
-
-  close(): void {
-    if (this.#peer.state === 'closed') return
-    this.#sessions.abandonAll()
-    this.#peer.close()
-    this.#onPeerGone()
-  }
-
-  async #start(message: Message): Promise<Message> {
-    const { settings, report } = this.#host
-    const connect = async (signal: AbortSignal) => {
-      try {
-        return await settings.connectAgent({ ...this.#context, signal })
-      } catch (error) {
-        if (!signal.aborted) report({ type: 'callback_error', error })
-        throw error
-      }
+  #receiveFromAgent(message: Message): Promise<void> | undefined {
+    const pause = this.#router.receiveFromAgent(message)
+    if (this.#unattended) {
+      const update = updateIn(message)
+      this.#unattended.check(update && retentionOf(update) === 'history')
     }
-    try {
-      const answer = await this.#peer.start(connect, message)
-      // The next client may have more luck with a new agent.
-      if (!('result' in answer)) this.#refuseClients()
-      return answer
-    } catch (error) {
-      this.#refuseClients()
-      throw error
-    }
+    return pause
   }
 
   #onPeerGone(): void {
-    this.#refuseClients()
-    this.#sessions.refuseAll()
+    this.#stopAcceptingClients()
+    this.#router.failAll()
     for (const client of [...this.#clients]) client.agentGone()
-    // Otherwise the last one that leaves closes it.
+    // Otherwise the last client to leave closes it.
     if (this.#clients.size === 0) this.close()
   }
 
-  #refuseClients(): void {
-    this.#refusesClients = true
-    this.#endGrace()
+  #stopAcceptingClients(): void {
+    this.#acceptsClients = false
+    this.#stopUnattendedWatch()
     this.#host.onEnd()
   }
 
-  #endGrace(): void {
-    this.#stopGrace?.()
-    this.#stopGrace = undefined
+  #stopUnattendedWatch(): void {
+    this.#unattended?.stop()
+    this.#unattended = undefined
   }
 }

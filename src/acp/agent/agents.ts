@@ -2,121 +2,174 @@
  * The agents of a bridge, and which of them a new connection gets.
  *
  * - Connections of one owner at one URL share an agent. `authorize` names the owner.
- * - Without an owner, a connection gets an agent of its own, unless it names an earlier one, as a reloaded page does. Nobody but
- *   its client can know that id, so it proves the ownership.
- * - A client that offers files or a terminal gets an agent of its own, since the agent works with what this one client has. So
- *   does a client of protocol version 2, in which joining a session is a matter of the protocol.
+ * - Any other connection gets a new agent, unless it names an earlier connection, as a reloaded page does. Only its client can know
+ *   that ID, so it proves ownership.
+ * - An agent that may use a client's files or terminal is not shared, because it depends on that one client.
+ * - An agent speaks one protocol version. If an offer does not show which one the agent would choose, a new agent is asked. If that
+ *   chooses the version of a running one, it is closed and the connection joins the running one.
  */
 
 import { termsIn } from '../initialize-terms.ts'
-import type { Message } from '../messages.ts'
-import { fieldsOf } from '../messages.ts'
+import { fieldsOf, type Message } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
+import { negotiatedVersion, versionNumberIn } from '../versions.ts'
 import { Agent, type AgentHost } from './agent.ts'
 import type { AgentContext } from './settings.ts'
-import { Transcripts } from './transcript.ts'
+import { SharedTranscriptBudget } from './transcript-budget.ts'
 
-interface Place {
+/** What a connection asks for with its `initialize` request. */
+interface Offer {
   readonly owner: string | undefined
-  /** Path and query, which may choose between agents. Not the host, since one server has several names. */
+  /** The path and query may choose between agents. The host does not, since one server has several names. */
   readonly pathname: string
   readonly search: string
-  readonly isShared: boolean
-  /** The connections that the agent has, or had. */
+  readonly version: number
+  /** The client declares `fs` or `terminal`. */
+  readonly hasResources: boolean
+  readonly previousConnection: unknown
+}
+
+interface RunningAgent {
+  readonly agent: Agent
+  /** The offer that started it. */
+  readonly offer: Offer
+  /** The highest version that is known to negotiate to this agent's. */
+  highestOffer: number
+  /** Its past and present connections. */
   readonly connectionIds: RecentIds
+  acceptsClients: boolean
 }
 
 export class Agents {
-  readonly #host: Pick<AgentHost, 'settings' | 'report' | 'transcripts'>
-  readonly #places = new Map<Agent, Place>()
-  /** Every running agent with its owner, including those that nobody can join. The least recently joined comes first. */
-  readonly #running = new Map<Agent, string | undefined>()
+  readonly #host: Pick<AgentHost, 'settings' | 'report' | 'budget'>
+  /** The least recently joined comes first. */
+  readonly #running = new Set<RunningAgent>()
 
   constructor(host: Pick<AgentHost, 'settings' | 'report'>) {
-    this.#host = { ...host, transcripts: new Transcripts(host.settings.limits) }
+    this.#host = { ...host, budget: new SharedTranscriptBudget(host.settings.limits) }
   }
 
-  /** Questions that nobody has answered. */
+  /** Agent requests that no client has responded to. */
   get pendingRequests(): number {
     let count = 0
-    for (const { requests } of this.#places.keys()) count += requests.size
+    for (const { agent } of this.#running) count += agent.requests.size
     return count
   }
 
-  /** The agent for a connection that begins with this `initialize`. Undefined if it needs a new one and there is no room. */
+  /** The agent for a connection that starts with this `initialize`. Undefined if it needs a new one and there is no room. */
   agentFor({ params }: Message, context: Omit<AgentContext, 'signal'>): Agent | undefined {
-    const { connectionId, request, owner } = context
-    const { pathname, search } = new URL(request.url)
-    const isShared = !needsOwnAgent(params)
-    const last = termsIn(params)?.connection
-    const joinable = [...this.#places].filter(
-      ([, place]) => isShared && place.isShared && place.owner === owner && place.pathname === pathname,
-    )
-    // A client that comes back may have a new token in its query.
-    const had = joinable.find(([, place]) => typeof last === 'string' && place.connectionIds.has(last))
-    const found = had ?? joinable.find(([, place]) => owner !== undefined && place.search === search)
-    if (!found) {
-      if (!this.#makeRoomFor(owner)) return undefined
-      return this.#create(context, { owner, pathname, search, isShared, connectionIds: new RecentIds() })
-    }
-    const [agent, place] = found
-    place.connectionIds.add(connectionId)
-    this.#running.delete(agent)
-    this.#running.set(agent, owner)
-    return agent
+    const offer = offerIn(params, context)
+    const found = this.#find(offer, (running) => wouldNegotiateSame(running, offer.version))
+    if (!found && !this.#makeRoomFor(offer.owner)) return undefined
+    const running = found ?? this.#create(offer, context)
+    this.#join(running, context.connectionId)
+    return running.agent
   }
 
   closeAll(): void {
-    for (const agent of [...this.#places.keys()]) agent.close()
+    for (const { agent } of [...this.#running]) agent.close()
   }
 
-  /** At a limit, closes one idle agent, the owner's own if possible. False if there is none. */
+  #find(offer: Offer, speaksVersion: (running: RunningAgent) => boolean): RunningAgent | undefined {
+    const { owner, search, previousConnection } = offer
+    const candidates = this.#siblingsOf(offer).filter(
+      (running) =>
+        speaksVersion(running) &&
+        usesResources(running.agent, offer) === usesResources(running.agent, running.offer),
+    )
+    // A returning client may have a new token in its query.
+    const previous = candidates.find(
+      ({ connectionIds }) => typeof previousConnection === 'string' && connectionIds.has(previousConnection),
+    )
+    if (previous || owner === undefined) return previous
+    return candidates.find((running) => running.offer.search === search && isShared(running))
+  }
+
+  /** The agents that store sessions in the same place: those of one owner, or all without an owner, whatever their query. */
+  #siblingsOf({ owner, pathname }: Offer): RunningAgent[] {
+    return [...this.#running].filter(
+      ({ offer, acceptsClients }) => acceptsClients && offer.owner === owner && offer.pathname === pathname,
+    )
+  }
+
+  #join(running: RunningAgent, connectionId: string): void {
+    running.connectionIds.add(connectionId)
+    this.#running.delete(running)
+    this.#running.add(running)
+  }
+
+  /** At a limit, closes one unused agent, the owner's own if possible. False if there is none. */
   #makeRoomFor(owner: string | undefined): boolean {
     const { maxAgents, maxAgentsPerOwner } = this.#host.settings.limits
-    const all = [...this.#running.keys()]
-    const own = owner === undefined ? [] : all.filter((agent) => this.#running.get(agent) === owner)
+    const all = [...this.#running]
+    const own = owner === undefined ? [] : all.filter(({ offer }) => offer.owner === owner)
     const isOwnerFull = own.length >= maxAgentsPerOwner
     if (!isOwnerFull && all.length < maxAgents) return true
-    const idle = (isOwnerFull ? own : [...own, ...all]).find((agent) => agent.isIdle)
-    idle?.evict()
-    return idle !== undefined
+    const unused = (isOwnerFull ? own : [...own, ...all]).find(({ agent }) => agent.isUnused)
+    unused?.agent.closeBecause('evicted')
+    return unused !== undefined
   }
 
-  #create(context: Omit<AgentContext, 'signal'>, place: Place): Agent {
-    const agent: Agent = new Agent(context, place.isShared, {
+  #create(offer: Offer, context: Omit<AgentContext, 'signal'>): RunningAgent {
+    const agent: Agent = new Agent(context, {
       ...this.#host,
+      isShared: () => isShared(running),
+      onInitialized: () => this.#findReplacement(running, context.connectionId),
       onEnd: () => {
-        this.#places.delete(agent)
-        if (agent.isGone) this.#running.delete(agent)
+        running.acceptsClients = false
+        if (agent.isGone) this.#running.delete(running)
       },
-      releaseElsewhere: (sessionId) => this.#releaseElsewhere(sessionId, agent, place),
+      // Two agents in one session would corrupt its files.
+      claim: (sessionId) =>
+        this.#siblingsOf(offer).every((other) => other === running || other.agent.release(sessionId)),
     })
-    place.connectionIds.add(context.connectionId)
-    this.#places.set(agent, place)
-    this.#running.set(agent, place.owner)
-    return agent
+    const connectionIds = new RecentIds()
+    const running = { agent, offer, highestOffer: offer.version, connectionIds, acceptsClients: true }
+    return running
   }
 
-  /**
-   * Has the other agents of the same owner let go of a session, since two would spoil what is kept of it on the disk. False if one
-   * still works on it. Agents without an owner have the same disk. So do agents whose queries differ, as those of two pages with
-   * tokens do.
-   */
-  #releaseElsewhere(sessionId: string, self: Agent, { owner, pathname }: Place): boolean {
-    for (const [agent, place] of this.#places) {
-      const isSame = place.owner === owner && place.pathname === pathname
-      if (isSame && agent !== self && !agent.release(sessionId)) return false
-    }
-    return true
+  /** A running agent that has negotiated the same version as the new one, and that its client can join. */
+  #findReplacement(created: RunningAgent, connectionId: string): Agent | undefined {
+    const version = versionOf(created.agent)
+    const found = this.#find(
+      created.offer,
+      (other) => other !== created && versionOf(other.agent) === version,
+    )
+    if (!found) return undefined
+    found.highestOffer = Math.max(found.highestOffer, created.highestOffer)
+    this.#join(found, connectionId)
+    return found.agent
   }
 }
 
-function needsOwnAgent(params: unknown): boolean {
-  const { protocolVersion, clientCapabilities } = (params ?? {}) as {
-    protocolVersion?: unknown
-    clientCapabilities?: { fs?: object | null; terminal?: unknown } | null
+function offerIn(params: unknown, { request, owner }: Omit<AgentContext, 'signal'>): Offer {
+  const { pathname, search } = new URL(request.url)
+  const { fs, terminal } = fieldsOf(fieldsOf(params).clientCapabilities)
+  return {
+    owner,
+    pathname,
+    search,
+    version: versionNumberIn(params),
+    hasResources: Boolean(terminal) || Object.values(fieldsOf(fs)).includes(true),
+    previousConnection: termsIn(params)?.connection,
   }
-  const { fs, terminal } = clientCapabilities ?? {}
-  const isVersion2 = typeof protocolVersion !== 'object' && Number(protocolVersion) >= 2
-  return isVersion2 || Boolean(terminal) || Object.values(fieldsOf(fs)).includes(true)
+}
+
+/** Undefined while the agent is starting. */
+function versionOf({ initializeResult }: Agent): number | undefined {
+  return initializeResult && versionNumberIn(initializeResult)
+}
+
+/** An agent chooses its highest version that does not exceed the offer. */
+function wouldNegotiateSame({ agent, offer, highestOffer }: RunningAgent, offered: number): boolean {
+  return offered === offer.version || ((versionOf(agent) ?? Infinity) <= offered && offered <= highestOffer)
+}
+
+/** An agent that is still starting may yet choose a version with `fs` and `terminal`. */
+function usesResources({ initializeResult }: Agent, { hasResources }: Offer): boolean {
+  return hasResources && negotiatedVersion(initializeResult).hasClientResources
+}
+
+function isShared({ agent, offer }: RunningAgent): boolean {
+  return offer.owner !== undefined && !usesResources(agent, offer)
 }

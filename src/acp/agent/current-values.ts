@@ -1,29 +1,50 @@
 import { keyOf } from '../messages.ts'
-import { type Retention, retentionOf } from '../protocol.ts'
-import type { TranscriptEntry } from './transcript.ts'
+import { SUBAGENT, type UpdateRule } from '../updates.ts'
+import { FoldedUpsert, type SessionUpdate } from './stored-updates.ts'
 
-/** Only subagents make the number grow. The oldest of theirs go first. */
-const MAX_VALUES = 1024
+/** Only subagents make the number of values grow, so only theirs are dropped, oldest first. */
+const MAX_SUBAGENT_VALUES = 1024
 
-/** The current value of each `state` and `latest` update kind of a session and its subagents, in order of first appearance. */
+/** The current values of a session and its subagents, including the subagents themselves. They outlast a truncated transcript. */
 export class CurrentValues {
-  readonly #values = new Map<string, TranscriptEntry>()
+  readonly #own = new Map<string, FoldedUpsert>()
+  readonly #ofSubagents = new Map<string, FoldedUpsert>()
 
-  set({ update, childId }: TranscriptEntry): void {
-    const key = JSON.stringify([childId, update.sessionUpdate, keyOf(update.sessionId)])
-    // Updates are patches: an omitted field keeps its value.
-    this.#values.set(key, { childId, update: { ...this.#values.get(key)?.update, ...update } })
-    for (const [oldest, entry] of this.#values) {
-      if (this.#values.size <= MAX_VALUES) break
-      if (entry.childId !== undefined || 'sessionId' in entry.update) this.#values.delete(oldest)
+  /** Ignores an update that is only history, or that cannot be serialized. */
+  apply({ update, childId }: SessionUpdate, rule: UpdateRule): void {
+    const isSubagent = rule.entity === SUBAGENT
+    if (!isSubagent && rule.retention !== 'current') return
+    const values = isSubagent || childId !== undefined ? this.#ofSubagents : this.#own
+    const key = JSON.stringify([childId, update.sessionUpdate, isSubagent && keyOf(update.sessionId)])
+    const value = values.get(key) ?? new FoldedUpsert(childId)
+    try {
+      value.apply(update, rule)
+    } catch {
+      return
     }
+    values.set(key, value)
+    if (values.size > MAX_SUBAGENT_VALUES) values.delete(values.keys().next().value as string)
   }
 
-  of(retention: Retention): TranscriptEntry[] {
-    return [...this.#values.values()].filter(({ update }) => retentionOf(update) === retention)
+  /** The `subagent_update` of each subagent, parents first. */
+  subagents(): SessionUpdate[] {
+    return read(this.#ofSubagents).filter(({ update }) => update.sessionUpdate === SUBAGENT.upsert)
+  }
+
+  /** Everything but the subagents themselves. */
+  values(): SessionUpdate[] {
+    const ofSubagents = read(this.#ofSubagents).filter(
+      ({ update }) => update.sessionUpdate !== SUBAGENT.upsert,
+    )
+    return [...ofSubagents, ...read(this.#own)]
   }
 
   clear(): void {
-    this.#values.clear()
+    this.#own.clear()
+    this.#ofSubagents.clear()
   }
+}
+
+function read(values: ReadonlyMap<string, FoldedUpsert>): SessionUpdate[] {
+  return [...values.values()].map((value) => ({ update: value.read() ?? {}, childId: value.childId }))
 }

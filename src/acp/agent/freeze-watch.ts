@@ -27,7 +27,12 @@ export class FreezeWatch {
   cancelled(key: string, isRunning: () => boolean): void {
     if (!isRunning()) return
     this.#cancelled.set(key, isRunning)
-    if (!this.#stopTimer) this.restart()
+    this.probe()
+  }
+
+  /** Expects any message from the agent, as if work had been canceled. */
+  probe(): void {
+    if (!this.#stopTimer) this.#startTimer()
   }
 
   /** To be called after each message from the agent. */
@@ -35,16 +40,19 @@ export class FreezeWatch {
     this.#stopTimer?.()
     this.#stopTimer = undefined
     for (const [key, isRunning] of this.#cancelled) if (!isRunning()) this.#cancelled.delete(key)
-    if (this.#cancelled.size === 0) return
-    this.#afterHalfTimeout(() => {
-      this.#afterHalfTimeout(() => this.#host.onFrozen())
-      this.#host.ping()
-    })
+    if (this.#cancelled.size > 0) this.#startTimer()
   }
 
   stop(): void {
     this.#cancelled.clear()
     this.restart()
+  }
+
+  #startTimer(): void {
+    this.#afterHalfTimeout(() => {
+      this.#afterHalfTimeout(() => this.#host.onFrozen())
+      this.#host.ping()
+    })
   }
 
   #afterHalfTimeout(callback: () => void): void {

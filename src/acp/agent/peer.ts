@@ -1,11 +1,11 @@
 /*
- * The agent itself: its start, the messages to it and from it, and its end.
+ * The streams of one agent, from its start to its end.
  *
  * States:
  *
- * - *Starting*: `connectAgent` is pending, or the agent has not answered `initialize`.
+ * - *Starting*: `connectAgent` is pending, or the agent has not responded to `initialize`.
  * - *Open*: messages pass both ways. Those of the agent are read one by one, no faster than the listener wants them.
- * - *Gone*: the agent says no more. Its output has ended or failed, or it takes no input any more and has fallen silent.
+ * - *Gone*: its output has ended or failed, or it has stopped accepting input and fallen silent.
  * - *Closed*, by `close`, or because it has not started: its signal is aborted, and its streams are closed.
  */
 
@@ -15,21 +15,23 @@ import { limitDepth } from '../depth-limit.ts'
 import { isMessage, isResponse, keyOf, type Message, type MessageStream } from '../messages.ts'
 
 export interface AgentListener {
-  /** The answer to `initialize`, before `start` resolves with it. */
-  onInitialized(answer: Message): void
+  /** The response to `initialize`, before `start` resolves with it. */
+  onInitialized(response: Message): void
   /** If a promise is returned, the next message is read once that has settled. */
   onMessage(message: Message): Promise<void> | undefined
-  /** The agent has sent something that is no JSON-RPC message, or is nested too deeply. */
+  /** The agent has sent something that is not a JSON-RPC message, or is nested too deeply. */
   onInvalidMessage(): void
+  /** The agent's output has failed before it was closed. */
+  onError(error: unknown): void
   /** Called once, if the agent had started and is not closed before. */
   onGone(): void
 }
 
 /**
- * How long an agent that takes no input any more may be silent until it counts as gone. When a process dies, what it said last
+ * How long an agent that has stopped accepting input may be silent until it counts as gone. When a process dies, its last output
  * may arrive after its input has failed.
  */
-const LAST_WORDS_MS = 500
+const FINAL_OUTPUT_MS = 500
 
 export class AgentPeer {
   readonly #listener: AgentListener
@@ -37,8 +39,8 @@ export class AgentPeer {
   readonly #life = new AbortController()
   #reader: ReadableStreamDefaultReader<unknown> | undefined
   #writer: WritableStreamDefaultWriter<unknown> | undefined
-  /** Waits for the answer to `initialize`. */
-  #initializing: { readonly key: string; readonly onAnswer: (answer: Message) => void } | undefined
+  /** Waits for the response to `initialize`. */
+  #initializing: { readonly key: string; readonly onResponse: (response: Message) => void } | undefined
   /** One function for each message that the agent has not read yet. It is called with whether the agent has read it. */
   readonly #deliveries = new Set<(wasRead: boolean) => void>()
   /** The read that waits for the agent's next message. */
@@ -55,8 +57,8 @@ export class AgentPeer {
   }
 
   /**
-   * Connects the agent, sends it the first message of the protocol, and resolves with its answer. Rejects with the error of
-   * `connect`, or with the reason of the signal if the agent says nothing or is closed before.
+   * Connects the agent, sends it `initialize`, and resolves with its response. Rejects with the error of
+   * `connect`, or with the reason of the signal if the agent exits or is closed first.
    */
   start(connect: (signal: AbortSignal) => Promise<MessageStream> | MessageStream, message: Message) {
     const { signal } = this.#life
@@ -70,7 +72,7 @@ export class AgentPeer {
   ): Promise<Message> {
     try {
       const { readable, writable } = await connect(this.#life.signal)
-      // Both throw `TypeError` if these are no streams, or if somebody else uses them.
+      // Both throw a `TypeError` if these are not streams, or are locked.
       this.#reader = readable.getReader()
       this.#writer = writable.getWriter()
     } catch (error) {
@@ -84,8 +86,8 @@ export class AgentPeer {
     const inputEnded = () => this.#awaitSilence()
     this.#writer.closed.then(inputEnded, inputEnded)
     void this.#listen(this.#reader)
-    return new Promise((onAnswer) => {
-      this.#initializing = { key: keyOf(message.id), onAnswer }
+    return new Promise((onResponse) => {
+      this.#initializing = { key: keyOf(message.id), onResponse }
       this.send(message)
     })
   }
@@ -147,8 +149,8 @@ export class AgentPeer {
         const paused = this.#receive(value)
         if (paused) await paused
       }
-    } catch {
-      // An output that fails has ended.
+    } catch (error) {
+      if (this.#state !== 'closed') this.#listener.onError(error)
     }
     if (this.#state === 'closed') return
     if (this.#state === 'starting') {
@@ -173,15 +175,15 @@ export class AgentPeer {
     this.#initializing = undefined
     this.#state = 'open'
     this.#listener.onInitialized(value)
-    initializing.onAnswer(value)
+    initializing.onResponse(value)
     return undefined
   }
 
-  /** The agent takes no input any more. Ends its output, too, once nothing has come from there for `LAST_WORDS_MS`. */
+  /** The agent has stopped accepting input. Ends its output, too, after `FINAL_OUTPUT_MS` of silence. */
   #awaitSilence(): void {
     if (this.#state === 'gone' || this.#state === 'closed') return
     const read = this.#pendingRead
-    this.#stopTimer = after(LAST_WORDS_MS, () => {
+    this.#stopTimer = after(FINAL_OUTPUT_MS, () => {
       if (read && read === this.#pendingRead) this.#reader?.cancel().catch(() => {})
       else this.#awaitSilence()
     })

@@ -1,192 +1,228 @@
 /*
- * The updates of one session, in order, for the clients that join it later: at most `maxTranscriptBytes` of JSON.
- * The oldest ones go first. All transcripts of a bridge together have `maxTotalTranscriptBytes`: above that, those of the sessions
- * that were silent for longest are emptied.
+ * The history of one session, folded so that its size follows its content rather than the number of its updates.
  *
- * Texts of the agent that follow each other are joined, since a model says them in pieces of a word. What the agent replays when
- * it loads a session is kept as it comes.
+ * It is a sequence of records, each of which is replayed as one update. The first update of an entity fixes its position:
+ *
+ * - An upsert is folded into that first record. If it replaces the content, it deletes the entity's chunks.
+ * - A chunk is joined to the entity's last chunk if possible, and otherwise gets a record at the end.
+ *
+ * Positions are never reused, so a client can read the transcript while it changes. Beyond `maxTranscriptBytes`, the oldest records
+ * are dropped.
  */
 
-import { fieldsOf } from '../messages.ts'
+import { type Fields, fieldsOf } from '../messages.ts'
+import { type EntityType, type UpdateRule, updateRuleOf } from '../updates.ts'
+import type { ProtocolVersion } from '../versions.ts'
+import { FoldedUpsert, type SessionUpdate, StoredChunk } from './stored-updates.ts'
 
-/** The `update` of a notification `session/update`. */
-export interface Update {
-  readonly sessionUpdate?: unknown
-  readonly content?: unknown
-  readonly [key: string]: unknown
+/** A change to an existing record. A client that has already read that position needs `change` separately. */
+export interface Fold {
+  readonly position: number
+  readonly change: SessionUpdate
 }
 
-export interface TranscriptEntry {
-  readonly update: Update
-  /** The subagent session that the update is about. Undefined for the session itself. */
-  readonly childId?: string | undefined
+/** The memory that all transcripts of a bridge share. */
+export interface TranscriptBudget {
+  readonly maxBytes: number
+  /** The transcript has grown or shrunk by `bytes`. This may clear any transcript. */
+  resized(transcript: Transcript, bytes: number): void
 }
 
-/** A text of the agent that may go on. Its pieces are joined when it is over: strings that are joined one by one take six times the memory. */
-interface OpenText {
-  readonly first: TranscriptEntry
-  readonly pieces: string[]
-  length: number
-}
+/** The first record of an entity. */
+class Entity extends FoldedUpsert {
+  readonly type: EntityType
+  readonly id: string
+  readonly position: number
+  /** The positions of the chunks since the content was last replaced. */
+  chunks: number[] = []
+  /** The position of the last record that holds a `_meta` of this entity. */
+  lastMeta = -1
 
-/** Joined texts grow up to this many characters, so that no message to a client becomes large. */
-const MAX_JOINED_LENGTH = 65_536
-
-/** The transcripts of a bridge, which share its memory. */
-export class Transcripts {
-  readonly #limits: { readonly maxTranscriptBytes: number; readonly maxTotalTranscriptBytes: number }
-  /** The transcripts that are not empty, in the order in which they were last added to. */
-  readonly #filled = new Set<Transcript>()
-  #bytes = 0
-
-  constructor(limits: { readonly maxTranscriptBytes: number; readonly maxTotalTranscriptBytes: number }) {
-    this.#limits = limits
-  }
-
-  /** `isWhole`: the session begins with the first update that is added. */
-  create(isWhole: boolean): Transcript {
-    return new Transcript(this.#limits.maxTranscriptBytes, isWhole, (transcript, bytes) => {
-      this.#bytes += bytes
-      this.#filled.delete(transcript)
-      if (transcript.end > transcript.start) this.#filled.add(transcript)
-      for (const oldest of this.#filled) {
-        if (this.#bytes <= this.#limits.maxTotalTranscriptBytes) break
-        oldest.empty()
-      }
-    })
+  constructor(childId: string | undefined, type: EntityType, id: string, position: number) {
+    super(childId)
+    this.type = type
+    this.id = id
+    this.position = position
   }
 }
 
 export class Transcript {
-  readonly #maxBytes: number
-  /** Called with how many bytes it has more, or fewer. */
-  readonly #onResize: (transcript: Transcript, bytes: number) => void
-  /** The JSON of each update, by its position. An object may take much more memory. */
-  readonly #updates = new Map<number, string>()
-  /** The entry at the last position, if it is not among the others yet. */
-  #openText: OpenText | undefined
+  readonly #version: ProtocolVersion
+  readonly #budget: TranscriptBudget
+  readonly #records = new Map<number, Entity | StoredChunk>()
+  readonly #entities = new Map<string, Entity>()
+  /** The position of the last record of the session and of each subagent, which a chunk without an entity may continue. */
+  readonly #lastPositions = new Map<string | undefined, number>()
+  /** The chunk that was joined to last. All others are compacted. */
+  #growing: StoredChunk | undefined
   #bytes = 0
-  /** The position of the first update that is still there. */
   #start = 0
   #end = 0
-  #isWhole: boolean
 
-  constructor(maxBytes: number, isWhole: boolean, onResize: (transcript: Transcript, bytes: number) => void) {
-    this.#maxBytes = maxBytes
-    this.#isWhole = isWhole
-    this.#onResize = onResize
-    // The first update counts as dropped.
-    if (!isWhole) this.#start = this.#end = 1
+  constructor(version: ProtocolVersion, budget: TranscriptBudget) {
+    this.#version = version
+    this.#budget = budget
   }
 
-  /** It has begun with the session. What was more than `maxTranscriptBytes` is missing all the same. */
-  get isWhole(): boolean {
-    return this.#isWhole
-  }
-
+  /** Records before this position were dropped. */
   get start(): number {
     return this.#start
   }
 
-  /** The position that the next update will have. */
+  /** The position of the next record. */
   get end(): number {
     return this.#end
   }
 
-  /** Undefined if the update was dropped. */
-  at(position: number): TranscriptEntry | undefined {
-    if (this.#openText && position === this.#end - 1) return joinedEntry(this.#openText)
-    const json = this.#updates.get(position)
-    return json === undefined ? undefined : decode(json)
+  /** It covers the session from its beginning. */
+  get isComplete(): boolean {
+    return this.#start === 0
   }
 
-  /** Does nothing with an update that JSON cannot carry. */
-  add(entry: TranscriptEntry, joinsText: boolean): void {
-    const before = this.#bytes
-    const text = textOf(entry.update)
-    const last = this.#openText
-    if (joinsText && last && text !== undefined && continues(last, entry, text)) {
-      last.pieces.push(text)
-      last.length += text.length
-      this.#bytes += text.length
-    } else {
-      const json = text === undefined ? encode(entry) : ''
-      if (json === undefined) return
-      this.#closeText()
-      if (text === undefined) this.#updates.set(this.#end, json)
-      else this.#openText = { first: entry, pieces: [text], length: text.length }
-      this.#end++
-      this.#bytes += text?.length ?? json.length
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** The update to replay for a position. Undefined if there is none, because later updates superseded it. */
+  at(position: number): SessionUpdate | undefined {
+    const record = this.#records.get(position)
+    const update = record instanceof Entity ? this.#upsertBeforeChunks(record) : record?.read()
+    return record && update && { update, childId: record.childId }
+  }
+
+  /** The current fields of the entity that an upsert names, without content that was streamed in chunks. */
+  find({ update, childId }: SessionUpdate): SessionUpdate | undefined {
+    const { entity: type } = updateRuleOf(update, this.#version.updates)
+    const entity = type && this.#entities.get(entityKey(childId, type, update[type.id]))
+    const fields = entity?.read()
+    if (!entity || !fields) return undefined
+    const streamed = entity.chunks.length > 0 ? entity.type.chunked?.[0] : undefined
+    return {
+      childId,
+      update: Object.fromEntries(Object.entries(fields).filter(([name]) => name !== streamed)),
     }
-    while (this.#bytes > this.#maxBytes) this.#dropFirst()
-    this.#onResize(this, this.#bytes - before)
   }
 
-  /** Forgets everything. What is added from then on does not begin with the session. */
-  empty(): void {
+  /** Returns the change if it went into an existing record. Ignores an update that cannot be serialized. */
+  add(added: SessionUpdate): Fold | undefined {
+    const before = this.#bytes
+    let fold: Fold | undefined
+    try {
+      fold = this.#add(added, updateRuleOf(added.update, this.#version.updates))
+    } catch {
+      // No client can be sent this update either.
+    }
+    while (this.#bytes > this.#budget.maxBytes) this.#delete(this.#start++)
+    this.#budget.resized(this, this.#bytes - before)
+    return fold
+  }
+
+  /** Drops all records. From then on, the transcript is incomplete. */
+  clear(): void {
     const bytes = this.#bytes
-    this.#updates.clear()
-    this.#openText = undefined
+    this.#records.clear()
+    this.#entities.clear()
+    this.#lastPositions.clear()
+    this.#growing = undefined
     this.#bytes = 0
-    // As in the constructor: the first update was dropped.
     this.#start = this.#end = Math.max(this.#end, 1)
-    this.#isWhole = false
-    this.#onResize(this, -bytes)
+    this.#budget.resized(this, -bytes)
   }
 
-  #closeText(): void {
-    const text = this.#openText
-    if (!text) return
-    const json = encode(joinedEntry(text)) as string
-    this.#updates.set(this.#end - 1, json)
-    this.#bytes += json.length - text.length
-    this.#openText = undefined
+  #add(added: SessionUpdate, rule: UpdateRule): Fold | undefined {
+    const { update, childId } = added
+    const { entity: type, operation, within } = rule
+    const id = type && (within === undefined ? update : fieldsOf(update[within]))[type.id]
+    if (!type || typeof id !== 'string') return this.#addChunk(added, rule, this.#lastPositions.get(childId))
+    const known = operation === 'create' ? undefined : this.#entities.get(entityKey(childId, type, id))
+    if (operation === 'remove') {
+      if (!known) return this.#addChunk(added, rule, undefined)
+      this.#delete(known.position)
+      return { position: known.position, change: added }
+    }
+    const entity = known ?? this.#addEntity(childId, type, id)
+    if (operation === 'append') {
+      const fold = this.#addChunk(added, rule, entity.chunks.at(-1))
+      if (!fold) entity.chunks.push(this.#end - 1)
+      return fold
+    }
+    const change = known && rule.retainsEachMeta ? this.#splitOffMeta(known, update) : update
+    this.#upsert(entity, change, rule)
+    return known && { position: known.position, change: { update: change, childId } }
   }
 
-  #dropFirst(): void {
-    // A text that is open is the last.
-    if (this.#start === this.#end - 1) this.#closeText()
-    this.#bytes -= this.#updates.get(this.#start)?.length ?? 0
-    this.#updates.delete(this.#start++)
+  #addEntity(childId: string | undefined, type: EntityType, id: string): Entity {
+    const entity = new Entity(childId, type, id, this.#end)
+    this.#entities.set(entityKey(childId, type, id), entity)
+    this.#append(entity)
+    return entity
+  }
+
+  #upsert(entity: Entity, update: Fields, rule: UpdateRule): void {
+    const before = entity.bytes
+    const changed = entity.apply(update, rule)
+    this.#bytes += entity.bytes - before
+    const { chunked } = entity.type
+    if (!chunked || !changed.includes(chunked[0])) return
+    for (const position of entity.chunks.splice(0)) this.#delete(position)
+  }
+
+  /** Joins the chunk to the one at `position`, or appends it. */
+  #addChunk(added: SessionUpdate, { text }: UpdateRule, position = -1): Fold | undefined {
+    const chunk = new StoredChunk(added, text)
+    const previous = this.#records.get(position)
+    const before = previous?.bytes ?? 0
+    if (!(previous instanceof StoredChunk && previous.join(chunk))) {
+      this.#append(chunk)
+      return undefined
+    }
+    this.#bytes += previous.bytes - before
+    if (this.#growing !== previous) this.#growing?.compact()
+    this.#growing = previous
+    return { position, change: added }
+  }
+
+  /** Gives the `_meta` of a patch its own record, and returns the rest of the patch. */
+  #splitOffMeta(entity: Entity, { _meta, ...patch }: Fields): Fields {
+    if (_meta === undefined || _meta === null) return patch
+    const { type, id, childId, lastMeta } = entity
+    const record = new StoredChunk({ update: { sessionUpdate: type.upsert, [type.id]: id, _meta }, childId })
+    // Equal pieces of output may follow each other. Beside a snapshot of the content, though, an equal `_meta` is only a label.
+    const last = this.#records.get(lastMeta)
+    if (patch.content && last instanceof StoredChunk && last.json === record.json) return patch
+    entity.lastMeta = this.#end
+    this.#append(record)
+    return patch
+  }
+
+  /** If earlier chunks were dropped, emptying the entity would take them from a client that has already read them. */
+  #upsertBeforeChunks(entity: Entity): Fields | undefined {
+    const { upsert, id, chunked } = entity.type
+    const fields = entity.read()
+    const needsReset = this.#version.delimitsReplay && this.isComplete && entity.chunks.length > 0
+    if (!chunked || !needsReset) return fields
+    const [field, empty] = chunked
+    return { sessionUpdate: upsert, [id]: entity.id, [field]: empty, ...fields }
+  }
+
+  #append(record: Entity | StoredChunk): void {
+    this.#lastPositions.set(record.childId, this.#end)
+    this.#records.set(this.#end++, record)
+    this.#bytes += record.bytes
+  }
+
+  #delete(position: number): void {
+    const record = this.#records.get(position)
+    if (!record) return
+    this.#records.delete(position)
+    this.#bytes -= record.bytes
+    if (this.#lastPositions.get(record.childId) === position) this.#lastPositions.delete(record.childId)
+    if (!(record instanceof Entity)) return
+    const key = entityKey(record.childId, record.type, record.id)
+    if (this.#entities.get(key) === record) this.#entities.delete(key)
   }
 }
 
-function joinedEntry({ first, pieces }: OpenText): TranscriptEntry {
-  return { ...first, update: { ...first.update, content: { type: 'text', text: pieces.join('') } } }
-}
-
-function continues({ first, length }: OpenText, { update, childId }: TranscriptEntry, text: string): boolean {
-  return (
-    first.childId === childId &&
-    first.update.sessionUpdate === update.sessionUpdate &&
-    first.update.messageId === update.messageId &&
-    length + text.length <= MAX_JOINED_LENGTH
-  )
-}
-
-/** The text, if the update is a piece of the agent's text and nothing besides. */
-function textOf(update: Update): string | undefined {
-  const { sessionUpdate, messageId, content } = update
-  if (sessionUpdate !== 'agent_message_chunk' && sessionUpdate !== 'agent_thought_chunk') return undefined
-  const { type, text, ...others } = fieldsOf(content)
-  const isPlain = Object.keys(update).length === (messageId === undefined ? 2 : 3) && isEmpty(others)
-  return type === 'text' && typeof text === 'string' && isPlain ? text : undefined
-}
-
-function isEmpty(object: object): boolean {
-  for (const _ in object) return false
-  return true
-}
-
-function encode({ update, childId }: TranscriptEntry): string | undefined {
-  try {
-    return JSON.stringify(childId === undefined ? update : [childId, update])
-  } catch {
-    return undefined
-  }
-}
-
-function decode(json: string): TranscriptEntry {
-  const value = JSON.parse(json)
-  return Array.isArray(value) ? { childId: value[0], update: value[1] } : { update: value }
+function entityKey(childId: string | undefined, { upsert }: EntityType, id: unknown): string {
+  return JSON.stringify([childId, upsert, id])
 }

@@ -1,66 +1,178 @@
-import { isResponse, keyOf, type Message, sessionOf } from '../messages.ts'
+/* The work in one session. In version 2 the agent reports it; in version 1 the bridge derives it from prompts and their responses. */
 
-/**
- * The turns that run in the sessions of one agent, as its messages show.
- *
- * A turn begins with `session/prompt`. With protocol version 1 the answer ends it. With version 2 the answer says only that
- * the prompt was accepted: the turn ends when the agent reports the state `idle`.
- */
-export class RunningTurns {
-  readonly #protocolVersion: number
-  /** Sessions of the prompts that the agent has not answered, by the id of the request. */
-  readonly #prompts = new Map<string, string>()
-  /** Sessions in which the agent is working after the answer to a prompt. Protocol version 2 only. */
-  readonly #workingSessions = new Set<string>()
+import { cancelledResponse, type Fields, fieldsOf, type Message, ownNotification } from '../messages.ts'
+import { updateNotification } from '../protocol.ts'
+import type { ProtocolVersion } from '../versions.ts'
+import type { ClientConnection } from './client-connection.ts'
+import type { ClientRequest } from './client-request.ts'
+import { PromptEcho } from './prompt-echo.ts'
 
-  constructor(protocolVersion: number) {
-    this.#protocolVersion = protocolVersion
+/** The session, as its turns see it. */
+export interface TurnsHost {
+  readonly id: string
+  /** Sends a notification to the live clients. */
+  broadcast(message: Message, except?: ClientConnection): void
+  /** Retains and broadcasts an update that the agent does not send itself. */
+  announce(update: Fields, except?: ClientConnection): void
+}
+
+export interface Turns {
+  /** The prompts that the agent has not responded to. */
+  readonly prompts: ReadonlySet<ClientRequest>
+  /** There is work that `session/cancel` would stop. */
+  readonly isRunning: boolean
+  /** The agent says that this work cannot continue without its user. */
+  readonly requiresAction: boolean
+  readonly hasBackgroundWork: boolean
+  /** The client that sent the running prompt, and displays it by itself. */
+  readonly prompter: ClientConnection | undefined
+  /** Whether a prompt has to wait in the bridge. Without a client: one that has already been waiting. */
+  mustQueue(client?: ClientConnection): boolean
+  /** The response to a queued prompt that is canceled. */
+  responseToCanceled(prompt: ClientRequest): Message
+  /** The prompt is about to be forwarded. */
+  start(prompt: ClientRequest): void
+  settle(prompt: ClientRequest, response: Message): void
+  /** Takes an update of the top-level session. False if it repeats a prompt that the bridge has announced. */
+  observe(update: Fields): boolean
+  /** A client opens the session, so its view starts over. */
+  reset(client: ClientConnection): void
+  /** What that client needs beside the current values. `promptIds` are its own pending prompts. */
+  snapshot(promptIds: readonly unknown[], isFromTranscript: boolean): Message[]
+}
+
+export function createTurns(version: ProtocolVersion, host: TurnsHost): Turns {
+  return version.agentManagesTurns ? new AgentManagedTurns(host.id) : new BridgeManagedTurns(host)
+}
+
+/** A turn lasts until the response to its prompt. The bridge runs one client's turn at a time, and tells the others about it. */
+class BridgeManagedTurns implements Turns {
+  readonly prompts = new Set<ClientRequest>()
+  readonly requiresAction = false
+  readonly hasBackgroundWork = false
+  prompter: ClientConnection | undefined
+  readonly #host: TurnsHost
+  #echo = new PromptEcho()
+
+  constructor(host: TurnsHost) {
+    this.#host = host
   }
 
-  get isAnyRunning(): boolean {
-    return this.#workingSessions.size > 0 || this.#prompts.size > 0
+  get isRunning(): boolean {
+    return this.prompts.size > 0
   }
 
-  isRunning(sessionId: string): boolean {
-    return this.#workingSessions.has(sessionId) || [...this.#prompts.values()].includes(sessionId)
+  mustQueue(client?: ClientConnection): boolean {
+    return this.isRunning && (!client || client !== this.prompter)
   }
 
-  /** To be called with each message to the agent. */
-  sent(message: Message): void {
-    const sessionId = sessionOf(message)
-    if (message.method === 'session/prompt' && sessionId !== undefined) {
-      this.#prompts.set(keyOf(message.id), sessionId)
+  responseToCanceled({ message }: ClientRequest): Message {
+    return { jsonrpc: '2.0', id: message.id, result: { stopReason: 'cancelled' } }
+  }
+
+  start(request: ClientRequest): void {
+    const { prompt } = fieldsOf(request.message.params)
+    this.prompts.add(request)
+    this.prompter = request.predatesView ? undefined : request.client
+    for (const content of Array.isArray(prompt) ? prompt : []) {
+      this.#echo.expect(content)
+      this.#host.announce({ sessionUpdate: 'user_message_chunk', content }, this.prompter)
     }
+    this.#host.broadcast(turnNotification(this.#host.id, true), this.prompter)
   }
 
-  /** To be called with each message from the agent. */
-  received(message: Message): void {
-    if (isResponse(message)) this.#answered(message)
-    else if (message.method === 'session/update') this.#updated(message)
+  settle(request: ClientRequest, { result }: Message): void {
+    this.prompts.delete(request)
+    if (this.isRunning) return
+    const { stopReason } = fieldsOf(result)
+    this.#host.broadcast(turnNotification(this.#host.id, false, { stopReason }), this.prompter)
+    this.prompter = undefined
+    this.#echo = new PromptEcho()
   }
 
-  /** The session was closed, and with it whatever ran in it. */
-  end(sessionId: string): void {
-    this.#workingSessions.delete(sessionId)
-    for (const [key, prompted] of this.#prompts) if (prompted === sessionId) this.#prompts.delete(key)
+  observe({ sessionUpdate, content }: Fields): boolean {
+    return !(this.isRunning && sessionUpdate === 'user_message_chunk' && this.#echo.consume(content))
   }
 
-  #answered(answer: Message): void {
-    const key = keyOf(answer.id)
-    const sessionId = this.#prompts.get(key)
-    if (sessionId === undefined) return
-    this.#prompts.delete(key)
-    if (this.#protocolVersion >= 2 && 'result' in answer) this.#workingSessions.add(sessionId)
+  reset(client: ClientConnection): void {
+    if (this.prompter === client) this.prompter = undefined
   }
 
-  #updated(message: Message): void {
-    const sessionId = sessionOf(message)
-    const { update } = (message.params ?? {}) as {
-      update?: { sessionUpdate?: unknown; state?: unknown } | null
+  snapshot(prompts: readonly unknown[], isFromTranscript: boolean): Message[] {
+    const isNeeded = isFromTranscript || prompts.length > 0
+    return isNeeded ? [turnNotification(this.#host.id, this.isRunning, { prompts })] : []
+  }
+}
+
+/** The response to a prompt only acknowledges it. Work lasts until the agent reports `idle`, and may start without a prompt. */
+class AgentManagedTurns implements Turns {
+  readonly prompts = new Set<ClientRequest>()
+  readonly prompter = undefined
+  readonly #sessionId: string
+  /** The last `state_update`. */
+  #reported: Fields | undefined
+  /** Prompts that were forwarded since then. */
+  readonly #unreportedPrompts = new Set<ClientRequest>()
+  /** The agent has accepted one of those, so it is about to report work. */
+  #isStarting = false
+
+  constructor(sessionId: string) {
+    this.#sessionId = sessionId
+  }
+
+  /** `unknown` and custom states count as running. */
+  get isRunning(): boolean {
+    return this.prompts.size > 0 || this.#isStarting || (this.#reported?.state ?? 'idle') !== 'idle'
+  }
+
+  get requiresAction(): boolean {
+    return this.#reported?.state === 'requires_action'
+  }
+
+  get hasBackgroundWork(): boolean {
+    const background = this.#reported?.background
+    return Array.isArray(background) && background.length > 0
+  }
+
+  mustQueue(): boolean {
+    return false
+  }
+
+  responseToCanceled({ message }: ClientRequest): Message {
+    return cancelledResponse(message)
+  }
+
+  start(request: ClientRequest): void {
+    this.prompts.add(request)
+    this.#unreportedPrompts.add(request)
+  }
+
+  settle(request: ClientRequest, response: Message): void {
+    this.prompts.delete(request)
+    if (this.#unreportedPrompts.delete(request) && 'result' in response) this.#isStarting = true
+  }
+
+  observe(update: Fields): boolean {
+    if (update.sessionUpdate === 'state_update') {
+      this.#reported = update
+      this.#unreportedPrompts.clear()
+      this.#isStarting = false
     }
-    if (update?.sessionUpdate !== 'state_update' || sessionId === undefined) return
-    // Also prompts that are not answered yet: a short turn may be over by then.
-    if (update.state === 'idle') this.end(sessionId)
-    else this.#workingSessions.add(sessionId)
+    return true
   }
+
+  reset(): void {}
+
+  /** A reported state is among the current values. Until there is one, the session is idle. */
+  snapshot(prompts: readonly unknown[]): Message[] {
+    const idle = updateNotification(this.#sessionId, { sessionUpdate: 'state_update', state: 'idle' })
+    return [
+      ...(this.#reported ? [] : [idle]),
+      ...(prompts.length > 0 ? [turnNotification(this.#sessionId, this.isRunning, { prompts })] : []),
+    ]
+  }
+}
+
+function turnNotification(sessionId: string, isRunning: boolean, details?: object): Message {
+  return ownNotification('turn', { sessionId, state: isRunning ? 'running' : 'idle', ...details })
 }

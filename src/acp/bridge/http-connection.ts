@@ -21,7 +21,7 @@ import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
-import { AGENT_GONE } from '../agent/responses.ts'
+import { AGENT_GONE } from '../agent/client-request.ts'
 import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
 import {
   isRequest,
@@ -53,7 +53,7 @@ export class HttpConnection implements ClientConnection {
   readonly id: string
   /** Who opened the connection, if `authorize` says so. Nobody else may use it. */
   readonly owner: string | undefined
-  readonly agent: Agent
+  agent: Agent
   clientName: unknown
   readonly #host: ConnectionHost
   readonly #requests = new ClientRequests()
@@ -83,7 +83,9 @@ export class HttpConnection implements ClientConnection {
 
   /** Resolves with the agent's answer. Rejects if there is none, or if the connection closes before. */
   async initialize(message: Message): Promise<Message> {
-    const { response: answer } = await this.agent.initialize(this, message)
+    const { agent, response: answer } = await this.agent.initialize(this, message)
+    this.agent = agent
+    if (this.#state === 'closed') agent.leave(this)
     if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
     this.#state = 'open'
     if (this.agent.isGone) this.agentGone()

@@ -16,7 +16,7 @@ import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
-import { AGENT_GONE } from '../agent/responses.ts'
+import { AGENT_GONE } from '../agent/client-request.ts'
 import { limitDepth } from '../depth-limit.ts'
 import type { ConnectionEnd } from '../diagnostics.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
@@ -55,7 +55,7 @@ export class SocketConnection implements ClientConnection {
   clientName: unknown
   #canResume: boolean
   readonly #id: string
-  readonly #agent: Agent
+  #agent: Agent
   readonly #host: ConnectionHost
   readonly #stream: AcpStream
   /** The client's socket, or the one that was lost last. */
@@ -85,7 +85,7 @@ export class SocketConnection implements ClientConnection {
       listener: {
         onChange: (type) => host.report({ type, connectionId: id }),
         onClose: () => this.close('overflow'),
-        isOpen: (question) => agent.requests.isPending(question),
+        isOpen: (question) => this.#agent.requests.isPending(question),
       },
     })
     host.report({ type: 'connection_opened', connectionId: id })
@@ -106,7 +106,9 @@ export class SocketConnection implements ClientConnection {
   /** Answers the first message of the client, and takes all others. Rejects if there is no answer. */
   async initialize(message: Message, socket: ServerSocket): Promise<void> {
     this.#watch(socket)
-    const { response: answer } = await this.#agent.initialize(this, message)
+    const { agent, response: answer } = await this.#agent.initialize(this, message)
+    this.#agent = agent
+    if (this.#state === 'closed') agent.leave(this)
     if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
     this.#state = 'open'
     // An error has no place for the terms.

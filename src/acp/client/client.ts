@@ -29,8 +29,9 @@ import {
   sessionInResult,
   sessionOf,
 } from '../messages.ts'
-import { retentionOf, ruleOf, updateIn } from '../protocol.ts'
+import { ruleOf, updateIn } from '../protocol.ts'
 import { Subagents } from '../subagents.ts'
+import { retentionOf } from '../updates.ts'
 import { HISTORY, LOGGED_OUT } from '../wire.ts'
 import { AgentSetup, wantsAuthentication } from './agent-setup.ts'
 import type { BridgeConnection, Connected, Wire } from './connection.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { isChunk } from '../../support/acp-client.ts'
+import { isChunk, prompt } from '../../support/acp-client.ts'
 import { deploy, isCall } from '../../support/acp-deployment.ts'
 import { TRANSPORTS } from '../../support/acp-wires.ts'
 import { fakeClock } from '../../support/http-surfaces.ts'
@@ -35,6 +35,9 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
   it('a truncated history still announces its subagents', async () => {
     const { page, agent, update } = deploy(connect, { limits: { maxTranscriptBytes: 200 } })
     const first = await page('session/new')
+    // The agent is not asked for the history during a turn.
+    await first.send(prompt('s'))
+    await agent().receives('session/prompt')
     update('s', 'subagent_update', { sessionId: 'child' })
     agent().chunk('s', 'x'.repeat(300))
     agent().chunk('child', 'hi')
@@ -55,13 +58,13 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       update('s', kind)
     await first.receives(isChunk, 5)
     expect((await page('session/load')).updates()).toEqual([
-      's usage_update',
       's constructor',
       's prompt_suggestions_update',
+      's usage_update',
     ])
     expect((await page('session/resume')).updates()).toEqual([
-      's usage_update',
       's prompt_suggestions_update',
+      's usage_update',
     ])
   })
 

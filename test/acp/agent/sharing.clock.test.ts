@@ -61,7 +61,6 @@ describe('which agent a connection gets', () => {
   it.each([
     ['files', { clientCapabilities: { fs: { readTextFile: true } } }, 2],
     ['a terminal', { clientCapabilities: { terminal: true } }, 2],
-    ['protocol version 2', { protocolVersion: 2 }, 2],
     ['no files', { clientCapabilities: { fs: { readTextFile: false }, terminal: false } }, 1],
   ])('is its own if the client offers %s', async (_, params, agents) => {
     const found = scene(BY_NAME)
@@ -770,9 +769,9 @@ describe('a page that leaves', () => {
     await agent.receives('session/close')
   })
 
-  it('cancels nothing, whether it says so or not, until nobody was there for `agentGraceMs`', async () => {
+  it('cancels nothing, whether it says so or not, until nobody was there for `maxUnattendedMs`', async () => {
     const clock = fakeClock()
-    const { found, agent, first, second } = await together({ agentGraceMs: 300_000 })
+    const { found, agent, first, second } = await together({ agentGraceMs: 1000, maxUnattendedMs: 300_000 })
     await first.connection.close()
     second.vanish()
     await settle()
@@ -828,8 +827,8 @@ describe('what belongs to one owner', () => {
     const eve = await Tab.open(found, EVE)
     const load = await eve.load(first.session)
     await eve.respond('q', 'yes')
-    await eve.prompt('mine')
     await eve.cancel()
+    await eve.prompt('mine')
     const evesAgent = found.agents[1] as MockAgent
     await evesAgent.receives('session/load')
     await settle()
