@@ -39,8 +39,8 @@ export interface UpdateRule {
   readonly text?: ChunkText
   /** In a patch, `null` clears a field, except these, which it leaves unchanged. */
   readonly ignoresNull?: 'all' | readonly string[]
-  /** `_meta` is not a patch, so each one is retained. */
-  readonly retainsEachMeta?: true
+  /** A patch merges `_meta` by key, unless that replaces the earlier one, or each one has to be retained. */
+  readonly meta?: 'replace' | 'retain-each'
   /** Applies the update to the result that later clients get for opening the session. */
   readonly patchResult?: (update: Fields, result: Fields) => Fields
 }

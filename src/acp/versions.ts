@@ -36,13 +36,15 @@ const VERSION_1: ProtocolVersion = {
   delimitsReplay: false,
   hasClientResources: true,
   updates: {
-    ...UPDATES,
+    ...Object.fromEntries(
+      Object.entries(UPDATES).map(([kind, rule]) => [kind, { ...rule, meta: 'replace' }]),
+    ),
     // A message is a run of consecutive chunks. Its ID is optional.
     user_message_chunk: {},
     agent_message_chunk: { text: TEXT_CONTENT },
     agent_thought_chunk: { text: TEXT_CONTENT },
     // Agents stream terminal output in `_meta`.
-    tool_call_update: { entity: TOOL_CALL, operation: 'patch', ignoresNull: 'all', retainsEachMeta: true },
+    tool_call_update: { entity: TOOL_CALL, operation: 'patch', ignoresNull: 'all', meta: 'retain-each' },
     // The result that opens a session has no commands.
     available_commands_update: { retention: 'current', operation: 'replace' },
   },

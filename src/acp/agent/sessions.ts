@@ -4,7 +4,8 @@ import { type Message, notification } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest } from './client-request.ts'
-import { LiveSession, type SessionHost } from './live-session.ts'
+import { LiveSession } from './live-session.ts'
+import type { SessionHost } from './session-host.ts'
 
 /** How many sessions stay live without clients or work. Beyond that, those that were left first are forgotten. */
 const MAX_UNUSED_SESSIONS = 16

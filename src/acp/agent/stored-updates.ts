@@ -31,14 +31,14 @@ export class FoldedUpsert {
   }
 
   /** Returns the names of the fields that were set. Throws without a change if the update cannot be serialized. */
-  apply(update: Fields, { operation, ignoresNull }: UpdateRule): string[] {
+  apply(update: Fields, { operation, ignoresNull, meta }: UpdateRule): string[] {
     const isPatch = operation === 'patch' && this.#fields.size > 0
     const changes = new Map<string, string>()
     for (const [name, value] of Object.entries(update)) {
       const isIgnored = value === null && (ignoresNull === 'all' || ignoresNull?.includes(name))
       // In version 1, a patched `tool_call` must keep its kind.
       if (isPatch && (isIgnored || name === 'sessionUpdate')) continue
-      const json = JSON.stringify(isPatch && name === '_meta' ? this.#patchedMeta(value) : value)
+      const json = JSON.stringify(isPatch && name === '_meta' && !meta ? this.#patchedMeta(value) : value)
       if (json !== undefined) changes.set(name, json)
     }
     if (!isPatch) this.#fields.clear()

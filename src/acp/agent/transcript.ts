@@ -146,7 +146,7 @@ export class Transcript {
       if (!fold) entity.chunks.push(this.#end - 1)
       return fold
     }
-    const change = known && rule.retainsEachMeta ? this.#splitOffMeta(known, update) : update
+    const change = known && rule.meta === 'retain-each' ? this.#splitOffMeta(known, update) : update
     this.#upsert(entity, change, rule)
     return known && { position: known.position, change: { update: change, childId } }
   }

@@ -1,0 +1,222 @@
+/*
+ * Handles `session/load` and `session/resume` for one session.
+ *
+ * A session is *live* from the agent's response that creates or opens it until it is closed. Clients then open it from the bridge's
+ * transcript, because agents omit the text of a running turn from their replay, or respond only after the turn. While there is no
+ * work, the agent is still asked for what only it can do: supply a missing history, or apply other settings.
+ *
+ * Whoever replays, the client receives, in this order: `_resumable_bus/history` and the history, if it asked for them; the current
+ * values; the state of the turn; the agent's pending requests; and the response.
+ */
+
+import { type Fields, fieldsOf, type Message, RPC_INVALID_PARAMS } from '../messages.ts'
+import type { RequestedHistory } from '../versions.ts'
+import type { ClientConnection } from './client-connection.ts'
+import { type ClientRequest, SESSION_CLOSED, SESSION_IN_USE } from './client-request.ts'
+import type { SessionHistory } from './history.ts'
+import type { Participants } from './participants.ts'
+import type { SessionHost } from './session-host.ts'
+import { SessionSettings } from './session-settings.ts'
+import type { Turns } from './turns.ts'
+
+/** The session, as its opener sees it. */
+export interface OpenedSession {
+  readonly id: string
+  readonly participants: Participants
+  readonly history: SessionHistory
+  readonly turns: Turns
+  readonly isBusy: boolean
+  /** Directs the responses to a client's prompts to this connection. Returns their IDs. */
+  takeOverPrompts(client: ClientConnection): unknown[]
+  deliverAgentRequests(): void
+  /** The agent has responded to a request to open the session, or that has timed out. */
+  openingEnded(response: Message): void
+}
+
+/** A request that is with the agent. */
+interface Opening {
+  readonly request: ClientRequest
+  readonly history: RequestedHistory
+  /** The client was in the session before, so it has a view to keep if the agent fails. */
+  readonly hadView: boolean
+  /** The client was told that the replay begins, and has cleared its view. */
+  isAnnounced: boolean
+}
+
+export class SessionOpener {
+  readonly #session: OpenedSession
+  readonly #host: SessionHost
+  readonly #settings = new SessionSettings()
+  /** The result for clients that open the session, with the current modes and options. Undefined unless the session is live. */
+  #result: Fields | undefined
+  #opening: Opening | undefined
+
+  constructor(session: OpenedSession, host: SessionHost) {
+    this.#session = session
+    this.#host = host
+  }
+
+  get isLive(): boolean {
+    return this.#result !== undefined
+  }
+
+  /** The client whose request is with the agent, if there is one. */
+  get requester(): ClientConnection | undefined {
+    return this.#opening?.request.client
+  }
+
+  get agentCanReplay(): boolean {
+    return this.#agentSupports(this.#host.version.historyMethod)
+  }
+
+  /** The agent has created or opened the session. */
+  becomeLive({ params }: Message, result: unknown): void {
+    const { sessionId: _, ...fields } = fieldsOf(result)
+    this.#result = fields
+    this.#settings.apply(params)
+  }
+
+  patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
+    if (patch && this.#result) this.#result = { ...this.#result, ...patch(change, this.#result) }
+  }
+
+  /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
+  async open(request: ClientRequest): Promise<boolean> {
+    const history = this.#host.version.historyRequestedBy(request.message)
+    if (!this.isLive && !this.#host.claim(this.#session.id)) request.fail('session_in_use', SESSION_IN_USE)
+    else if (!this.isLive || this.#needsAgent(request, history)) return this.#openInAgent(request, history)
+    else if (history !== 'custom') this.#openFromTranscript(request, history)
+    else request.fail('invalid_argument', 'unsupported replayFrom', RPC_INVALID_PARAMS)
+    return true
+  }
+
+  /** To be called before each history update. Until the first one, the agent may still fail and leave the client its view. */
+  announceReplay(): void {
+    const opening = this.#opening
+    if (opening?.history !== 'all' || opening.isAnnounced) return
+    opening.isAnnounced = true
+    this.#session.history.announceReplay(opening.request.client)
+  }
+
+  /** The session has ended. A request that is with the agent gets its response and nothing else. */
+  close(): void {
+    this.#opening = undefined
+  }
+
+  #needsAgent({ client, message }: ClientRequest, history: RequestedHistory): boolean {
+    const session = this.#session
+    if (session.isBusy || !this.#agentSupports(message.method)) return false
+    if (history === 'custom' || (history === 'all' && !session.history.isComplete)) return true
+    // A second tab does not replace the settings of one that is connected.
+    const isAlone = session.participants.all.every((other) => other === client || !other.isAttached)
+    return isAlone && this.#settings.differFrom(message.params)
+  }
+
+  #agentSupports(method: unknown): boolean {
+    const { version, initializeResult } = this.#host
+    return (
+      (method === 'session/load' || method === 'session/resume') && version.supports(method, initializeResult)
+    )
+  }
+
+  #openFromTranscript(request: ClientRequest, history: RequestedHistory): void {
+    if (history === 'all') this.#session.history.announceReplay(request.client)
+    this.#join(request.client, history)
+    this.#finish(request, history, true)
+  }
+
+  #openInAgent(request: ClientRequest, history: RequestedHistory): Promise<boolean> {
+    const { client } = request
+    const session = this.#session
+    const opening = { request, history, hadView: session.participants.has(client), isAnnounced: false }
+    this.#opening = opening
+    if (!this.isLive) {
+      session.history.reset()
+      session.history.dropTranscript()
+    }
+    if (history !== 'none') {
+      session.history.startAgentReplay()
+      session.participants.suspendAllBut(client)
+    }
+    this.#join(client, history)
+    // The agent may need a response from this client before it can send its own.
+    session.participants.afterReplay(client, () => {
+      if (this.#opening) session.deliverAgentRequests()
+    })
+    return this.#host.forward(request, (response) => {
+      if (this.#opening === opening) this.#agentResponded(opening, response)
+      else request.respond(response)
+    })
+  }
+
+  #join(client: ClientConnection, history: RequestedHistory): void {
+    if (history === 'all') void this.#session.history.replayTo(client)
+    else this.#session.participants.add(client)
+  }
+
+  #agentResponded(opening: Opening, response: Message): void {
+    const { request, history } = opening
+    const session = this.#session
+    if ('result' in response) this.announceReplay()
+    this.#opening = undefined
+    session.history.endAgentReplay('result' in response && history === 'all')
+    if ('result' in response) {
+      this.becomeLive(request.message, response.result)
+      this.#finish(request, history, false, response)
+    } else this.#agentFailed(opening, response)
+    for (const client of session.participants.resumeSuspended()) {
+      session.history.sendCurrentValues(client)
+      // The agent began to work during its replay, and its first updates cannot be told from history.
+      if (session.isBusy) session.history.requireResync(client, 'history_available')
+    }
+    session.deliverAgentRequests()
+    session.openingEnded(response)
+  }
+
+  /** A live session continues with what the bridge has, unless the agent has rejected the request's parameters. */
+  #agentFailed({ request, history, hadView, isAnnounced }: Opening, response: Message): void {
+    const { client } = request
+    const { participants, history: retained } = this.#session
+    const keepsView = this.isLive && hadView && !isAnnounced
+    const isRejected = history === 'custom' || fieldsOf(response.error).code === RPC_INVALID_PARAMS
+    if (!this.isLive || isRejected || !participants.has(client)) {
+      if (keepsView) participants.endReplay(client)
+      else participants.remove(client)
+      // A new session may get the ID of one that failed to load.
+      if (!this.isLive) retained.reset()
+      request.respond(response)
+    } else if (keepsView && history === 'all' && !retained.isComplete) {
+      participants.endReplay(client)
+      retained.announceTruncation(client)
+      this.#finish(request, history, false)
+    } else this.#openFromTranscript(request, history)
+  }
+
+  /** Sends everything that follows the history. Without a response of the agent, the result is the current one. */
+  #finish(
+    request: ClientRequest,
+    history: RequestedHistory,
+    isFromTranscript: boolean,
+    response?: Message,
+  ): void {
+    const { client } = request
+    const session = this.#session
+    const promptIds = session.takeOverPrompts(client)
+    const respond = () => (response ? request.respond(response) : request.succeed(this.#result))
+    const respondsFirst = request.precedesSessionStream
+    if (respondsFirst) respond()
+    session.participants.afterReplay(client, () => {
+      if (!session.participants.has(client)) {
+        if (!respondsFirst) request.fail('closed', SESSION_CLOSED)
+        return
+      }
+      if (history === 'none') session.history.sendActiveEntities(client)
+      else session.history.sendReplayEnd(client)
+      session.history.sendCurrentValues(client)
+      for (const message of session.turns.snapshot(promptIds, isFromTranscript))
+        client.send(message, session.id)
+      session.deliverAgentRequests()
+      if (!respondsFirst) respond()
+    })
+  }
+}
