@@ -65,7 +65,7 @@ export function scriptedAgent(): AgentApp {
 }
 
 interface MockAgentOptions {
-  /** False: it answers nothing by itself. */
+  /** False: it responds to nothing by itself. */
   responds?: boolean
   protocolVersion?: number
   agentCapabilities?: object
@@ -73,11 +73,11 @@ interface MockAgentOptions {
   write?: (message: Message) => unknown
 }
 
-/** An agent that says what the test tells it to. It answers `initialize` and `session/new` by itself. */
+/** An agent that sends what the test tells it to. It responds to `initialize` and `session/new` by itself. */
 export class MockAgent {
   readonly received: Message[] = []
   readonly stream: MessageStream
-  #says!: ReadableStreamDefaultController<Message>
+  #output!: ReadableStreamDefaultController<Message>
   /** The bridge has closed its input. */
   closed = false
   #sessions = 0
@@ -86,7 +86,7 @@ export class MockAgent {
     this.stream = {
       readable: new ReadableStream<Message>({
         start: (controller) => {
-          this.#says = controller
+          this.#output = controller
         },
       }),
       writable: new WritableStream<Message>({
@@ -108,12 +108,12 @@ export class MockAgent {
   }
 
   send(...messages: Message[]): void {
-    for (const message of messages) this.#says.enqueue({ jsonrpc: '2.0', ...message })
+    for (const message of messages) this.#output.enqueue({ jsonrpc: '2.0', ...message })
   }
 
-  /** Says something that may be no message at all. */
+  /** Sends a value that may not be a message. */
   sendRaw(value: unknown): void {
-    this.#says.enqueue(value)
+    this.#output.enqueue(value)
   }
 
   respond({ id }: Message, result: Message = {}): void {
@@ -129,16 +129,16 @@ export class MockAgent {
   }
 
   exit(): void {
-    this.#says.close()
+    this.#output.close()
   }
 
-  /** The messages of that method, or the answers to that id, which it has heard. */
+  /** The messages of that method, or the responses with that ID, that it has received. */
   of(name: Message): Message[] {
     return this.received.filter(({ method, id }) => (method === undefined ? id === name : method === name))
   }
 
   async receives(name: Message, times = 1): Promise<Message> {
-    await until(() => this.of(name).length >= times, `the agent to hear ${name}`)
+    await until(() => this.of(name).length >= times, `the agent to receive ${name}`)
     return this.of(name)[times - 1]
   }
 }

@@ -1,4 +1,4 @@
-/** A page of a user whose other pages and devices share the agent. It reads one session, and comes back after each cut. */
+/** A page of a user whose other pages and devices share the agent. It reads one session, and reconnects after each disconnect. */
 
 import type { Message } from './acp-agent.ts'
 import type { RawConnection, Reader, Scene } from './acp-bridge.ts'
@@ -39,15 +39,15 @@ export class Tab {
     return this.#streams.at(-1)?.ended ?? true
   }
 
-  /** Everything that came about the session, in order. Answers are repeated until they are confirmed, and count once. */
+  /** Everything received about the session, in order. Responses are repeated until they are acknowledged, and count once. */
   get messages(): Message[] {
-    const answered = new Set<unknown>()
+    const responded = new Set<unknown>()
     return this.#streams
       .flatMap(({ messages }) => messages)
-      .filter(({ id, method }) => method !== undefined || (!answered.has(id) && answered.add(id)))
+      .filter(({ id, method }) => method !== undefined || (!responded.has(id) && responded.add(id)))
   }
 
-  /** The conversation as the page shows it: what users say in brackets. */
+  /** The conversation as the page shows it: user messages in brackets. */
   get text(): string {
     return this.messages
       .map(({ params }) => params?.update)
@@ -65,7 +65,7 @@ export class Tab {
       .map(({ params }) => params.stopReason ?? params.state)
   }
 
-  /** The questions that are open on the page. */
+  /** The agent requests that are pending on the page. */
   get pendingRequests(): unknown[] {
     const open = new Set<unknown>()
     for (const { method, id, params } of this.messages) {
@@ -80,7 +80,7 @@ export class Tab {
     const id = `${method} ${++this.#calls}`
     const message = { id, method, params: { ...(this.#session && { sessionId: this.#session }), ...params } }
     const status = await this.connection.post(message)
-    if (status !== 202) throw new Error(`${method} was answered ${status}`)
+    if (status !== 202) throw new Error(`${method} got the status ${status}`)
     return id
   }
 
@@ -90,7 +90,7 @@ export class Tab {
 
   async request(method: string, params?: object): Promise<Message> {
     const id = await this.send(method, params)
-    await until(() => this.responseTo(id) !== undefined, `the answer to ${id}`)
+    await until(() => this.responseTo(id) !== undefined, `the response to ${id}`)
     return this.responseTo(id)
   }
 
@@ -109,12 +109,12 @@ export class Tab {
     return this.connection.post({ method: 'session/cancel', params: { sessionId: this.#session } })
   }
 
-  /** Answers a question of the agent. Without an option, it says that it cannot. */
+  /** Responds to a request of the agent. Without an option, it responds with an error. */
   respond(id: unknown, optionId?: string): Promise<number> {
-    const answer = optionId
+    const response = optionId
       ? { result: { outcome: { outcome: 'selected', optionId } } }
       : { error: { code: -32601, message: 'Method not found' } }
-    return this.connection.post({ id, ...answer }, this.#session)
+    return this.connection.post({ id, ...response }, this.#session)
   }
 
   disconnect(): void {
@@ -134,7 +134,8 @@ export class Tab {
 
   async #read(cursor: string | number | undefined): Promise<void> {
     const stream = await this.connection.get(this.#session, cursor)
-    if (stream.status !== 200) throw new Error(`the stream of ${this.#session} was answered ${stream.status}`)
+    if (stream.status !== 200)
+      throw new Error(`the stream of ${this.#session} got the status ${stream.status}`)
     this.#streams.push(stream)
   }
 }

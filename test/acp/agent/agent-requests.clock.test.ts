@@ -7,19 +7,19 @@ const CANCELLED = { outcome: { outcome: 'cancelled' } }
 const CHOSEN = { outcome: { outcome: 'selected', optionId: 'yes' } }
 
 describe('a permission request', () => {
-  it('comes again with the same ids while nobody has answered it', async () => {
+  it('is replayed with the same IDs while it is pending', async () => {
     const { agent, newSession, get } = await scene().initialize()
     const { session, stream } = await newSession()
     agent.requestPermission(session, 'p1')
     await stream.until(({ messages }) => messages.length === 1)
-    const [asked] = stream.messages
-    expect(asked).toMatchObject({ id: 'p1', params: { _meta: { requestId: 'permission-1' } } })
+    const [request] = stream.messages
+    expect(request).toMatchObject({ id: 'p1', params: { _meta: { requestId: 'permission-1' } } })
     stream.disconnect()
     const again = await (await get(session, 0)).untilReplayed()
-    expect(again.messages).toEqual([asked])
+    expect(again.messages).toEqual([request])
   })
 
-  it('does not come again once it was answered', async () => {
+  it('is not replayed once it is settled', async () => {
     const { agent, newSession, get, post } = await scene().initialize()
     const { session, stream } = await newSession()
     agent.chunk(session, 'before')
@@ -32,7 +32,7 @@ describe('a permission request', () => {
     expect(again.logWithoutCursors).toEqual(['1 session/update', '3 session/update', ': replay_complete'])
   })
 
-  it('is answered once: the agent gets no second answer, though the client may send one', async () => {
+  it('gets one response, however many the client sends', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session, stream } = await newSession()
     agent.requestPermission(session, 'p1')
@@ -56,7 +56,7 @@ describe('a permission request', () => {
     expect(agent.of(0).map(({ result }) => result)).toEqual([CHOSEN, CANCELLED])
   })
 
-  it('comes again though it has left the ring, after the notification of the gap', async () => {
+  it('is resent after the gap notification if it has left the ring', async () => {
     const { agent, newSession, get, post } = await scene({ ringSize: 2 }).initialize()
     const { session, stream } = await newSession()
     stream.disconnect()
@@ -72,7 +72,7 @@ describe('a permission request', () => {
     expect((await agent.receives('p1')).result).toEqual(CHOSEN)
   })
 
-  it('comes once with each resume if it is too large for the ring, until it was answered', async () => {
+  it('is resent once per resume while it is pending, if it is too large for the ring', async () => {
     const { agent, newSession, get, post } = await scene({ limits: { maxRingBytes: 64 } }).initialize()
     const { session, stream } = await newSession()
     agent.requestPermission(session, 'p1')
@@ -90,7 +90,7 @@ describe('a permission request', () => {
     expect(last.messages.filter(({ id }) => id === 'p1')).toEqual([])
   })
 
-  it('is answered from its own session only', async () => {
+  it('accepts a response from its own session only', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session, stream } = await newSession()
     agent.requestPermission(session, 'p1')
@@ -101,7 +101,7 @@ describe('a permission request', () => {
     expect(await post({ id: 'p1', result: CHOSEN }, session)).toBe(202)
   })
 
-  it('is answered from its own connection only', async () => {
+  it('accepts a response from its own connection only', async () => {
     const { initialize } = scene()
     const [one, other] = [await initialize(), await initialize()]
     const { session, stream } = await one.newSession()
@@ -112,7 +112,7 @@ describe('a permission request', () => {
     expect([one.agent.of('p1'), other.agent.of('p1')]).toEqual([[], []])
   })
 
-  it('waits for a client that is away, and is not denied meanwhile', async () => {
+  it('waits for a disconnected client, and is not denied meanwhile', async () => {
     const { agent, newSession, get, post } = await scene().initialize()
     const { session, stream } = await newSession()
     stream.disconnect()
@@ -126,7 +126,7 @@ describe('a permission request', () => {
     expect((await agent.receives('p1')).result).toEqual(CHOSEN)
   })
 
-  it('is cancelled after `permissionTimeoutMs`, which the agent and the client are told', async () => {
+  it('is cancelled after `permissionTimeoutMs`, and both the agent and the client are notified', async () => {
     const clock = fakeClock()
     const { initialize, diagnostics } = scene({ permissionTimeoutMs: 5000 })
     const { agent, newSession, get, post } = await initialize()
@@ -146,7 +146,7 @@ describe('a permission request', () => {
     expect(agent.of('p1')).toHaveLength(1)
   })
 
-  it('is not cancelled if it was answered in time', async () => {
+  it('is not cancelled if the response arrives in time', async () => {
     const clock = fakeClock()
     const { agent, newSession, post } = await scene({ permissionTimeoutMs: 5000 }).initialize()
     const { session, stream } = await newSession()
@@ -158,8 +158,8 @@ describe('a permission request', () => {
   })
 })
 
-describe('every question of the agent', () => {
-  it('is cancelled when its connection ends, also one without a session', async () => {
+describe('every request of the agent', () => {
+  it('is cancelled when its connection ends, even without a session', async () => {
     const { agent, newSession, close } = await scene().initialize()
     const { own } = await newSession()
     agent.send({ id: 'q1', method: '_ask' })

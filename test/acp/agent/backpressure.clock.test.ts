@@ -21,7 +21,7 @@ function fakeTime(): (ms: number) => Promise<void> {
 /** A millisecond for each read is slow: the agent needs some microseconds for a message. */
 const slowly = () => pause(1)
 
-describe('an agent that says more than its client takes', () => {
+describe('an agent that sends faster than its client reads', () => {
   /** A stream that nobody reads until the test does. */
   async function unread(options: Partial<AcpBridgeOptions>) {
     const { bridge, initialize } = scene(options)
@@ -40,7 +40,7 @@ describe('an agent that says more than its client takes', () => {
     expect(stream.logWithoutCursors).toHaveLength(5000)
   })
 
-  it('waits for a client that takes nothing for seconds, as behind a slow link, but not for ever', async () => {
+  it('waits for a client that reads nothing for seconds, as behind a slow link, but not forever', async () => {
     const hurry = fakeTime()
     const { agent, response } = await unread({ ringSize: 8 })
     for (const text of numbers(1000)) agent.chunk('s', text)
@@ -80,7 +80,7 @@ describe('an agent that says more than its client takes', () => {
     await hurry(1000)
   })
 
-  it('goes on while the client is away: the ring keeps the last messages', async () => {
+  it('continues while the client is disconnected, and the ring retains the last messages', async () => {
     const { agent, newSession, get } = await scene({ ringSize: 10 }).initialize()
     const { session, stream } = await newSession()
     stream.disconnect()
@@ -93,7 +93,7 @@ describe('an agent that says more than its client takes', () => {
 })
 
 describe('a client that is slow', () => {
-  it('holds up no other client of the same agent', async () => {
+  it('delays no other client of the same agent', async () => {
     const hurry = fakeTime()
     const found = scene({ authorize: () => 'ada' })
     const line = await found.initialize()
@@ -112,7 +112,7 @@ describe('a client that is slow', () => {
 })
 
 describe('a client that reads', () => {
-  it('misses nothing because another one in the session is away', async () => {
+  it('misses nothing because another one in the session is disconnected', async () => {
     const found = scene({ authorize: () => 'ada', ringSize: 100 })
     const line = await found.initialize()
     const { session, stream } = await line.newSession()
@@ -148,7 +148,7 @@ describe('a client that reads', () => {
 })
 
 describe('a client that stops reading and resets its connection', () => {
-  it('gets the answer that had been written to its socket when it resumes', async () => {
+  it('receives the response that had been written to its socket when it resumes', async () => {
     const { bridge, initialize } = scene()
     const line = await initialize()
     const { session, stream } = await line.newSession()
@@ -170,12 +170,12 @@ describe('a client that stops reading and resets its connection', () => {
     const writes = spyOnWrites(res)
     line.agent.chunk(session, 'not read')
     line.agent.respond({ id: 1 }, { stopReason: 'end_turn' })
-    // This cursor block is written when the write of the answer has succeeded.
+    // This cursor block is written when the write of the response has succeeded.
     await until(() => writes.join('').includes(':3\nevent: cursor'))
     client.socket.resetAndDestroy()
-    const isAnswer = ({ method, id }: Message) => method === undefined && id === 1
+    const isResponse = ({ method, id }: Message) => method === undefined && id === 1
     const again = await line.get(session, client.transcript.cursor)
-    await again.until(({ messages }) => messages.some(isAnswer))
+    await again.until(({ messages }) => messages.some(isResponse))
     expect(again.logWithoutCursors).toEqual(['2 session/update', ': replay_complete', 'answer 1'])
   })
 })

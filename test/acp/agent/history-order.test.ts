@@ -15,7 +15,7 @@ import { within } from '../../support/until.ts'
 const UPDATES = 2000
 const words = Array.from({ length: UPDATES }, (_, n) => `${n}`)
 
-/** An agent that brings the history in answer to `method`, as fast as the bridge reads. */
+/** An agent that replays the history in response to `method`, as fast as the bridge reads. */
 function remembering(method: string): MockAgent {
   const agent: MockAgent = new MockAgent({
     agentCapabilities: { loadSession: true, sessionCapabilities: { resume: {} } },
@@ -28,13 +28,13 @@ function remembering(method: string): MockAgent {
   return agent
 }
 
-/** What a client has read of the session up to the answer. */
+/** What a client has read of the session up to the response. */
 async function read({ readable, writable }: MessageStream, method: string): Promise<string[]> {
   const writer = writable.getWriter()
-  const say = (message: Message) => void writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
+  const send = (message: Message) => void writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
   const found: string[] = []
-  say({ id: 0, method: 'initialize', params: { protocolVersion: 1 } })
-  say({ id: 1, method, params: { sessionId: 's', cwd: '/', mcpServers: [] } })
+  send({ id: 0, method: 'initialize', params: { protocolVersion: 1 } })
+  send({ id: 1, method, params: { sessionId: 's', cwd: '/', mcpServers: [] } })
   const reader = readable.getReader()
   for (let one = await reader.read(); one.value?.id !== 1; one = await reader.read()) {
     if (one.done) throw new Error('the stream ended')
@@ -44,7 +44,7 @@ async function read({ readable, writable }: MessageStream, method: string): Prom
   return found
 }
 
-describe('the answer that opens a session', () => {
+describe('the response that opens a session', () => {
   const official = createHttpStream as (url: string) => MessageStream
   const socket = (url: string) => createAcpWebSocketStream(url, { WebSocket })
   const officialSocket = (url: string): MessageStream =>
@@ -93,7 +93,7 @@ describe.each(TRANSPORTS)('the history that a client asks for again, over %s', (
     params: { sessionId, cwd: '/', mcpServers: [] },
   })
 
-  it('begins with a notification, after what was on its way when the client asked', async () => {
+  it('begins with a notification, after what was in transit when the client requested it', async () => {
     const { agents, bridge } = scene()
     const { user } = connect({ bridge })
     const session = await user.start()
@@ -111,7 +111,7 @@ describe.each(TRANSPORTS)('the history that a client asks for again, over %s', (
     expect(texts(user.received.slice(beginning)).join('')).toBe('one two three')
   })
 
-  it('does not begin if the agent refuses to bring it. The client hears of that, and stays in the session', async () => {
+  it('does not begin if the agent fails to supply it: the client is told, and stays in the session', async () => {
     const agent: MockAgent = new MockAgent({
       agentCapabilities: { loadSession: true },
       write(message) {

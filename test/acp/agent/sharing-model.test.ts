@@ -10,14 +10,14 @@ const PAGE_STEPS = [
   'load',
   'prompt',
   'cancel',
-  'cut',
-  'come back',
+  'disconnect',
+  'reconnect',
   'reload',
   'leave',
   'allow',
   'refuse',
 ] as const
-const AGENT_STEPS = ['say', 'ask', 'finish', 'wait'] as const
+const AGENT_STEPS = ['stream', 'request', 'finish', 'wait'] as const
 
 /** What one of three pages does next, or the agent. */
 type Step = readonly [(typeof PAGE_STEPS)[number], number] | readonly [(typeof AGENT_STEPS)[number]]
@@ -36,18 +36,18 @@ interface Page {
   readonly prompts: Map<string, string>
 }
 
-/** Three pages of one user in one session, and what the agent has heard and said. */
+/** Three pages of one user in one session, and what the agent has received and sent. */
 class World {
   readonly #scene = scene({ authorize: () => 'ada' })
   readonly #pages: Page[] = []
   #session = ''
   /** The conversation as the agent knows it, with prompts in brackets. */
   readonly #conversation: string[] = []
-  #heard = 0
+  #received = 0
   #finished = 0
   #count = 0
-  readonly #questions: string[] = []
-  readonly #replies: { question: unknown; page: Page; isResult: boolean }[] = []
+  readonly #requests: string[] = []
+  readonly #replies: { request: unknown; page: Page; isResult: boolean }[] = []
 
   get #agent(): MockAgent {
     return this.#scene.agents[0] as MockAgent
@@ -65,11 +65,11 @@ class World {
 
   async take([what, n = 0]: Step): Promise<void> {
     this.#listen()
-    const isRunning = this.#heard > this.#finished
+    const isRunning = this.#received > this.#finished
     if (what === 'wait') await settle(1)
-    else if (what === 'say' && isRunning) this.#say(`a${++this.#count}`)
-    else if (what === 'ask' && isRunning) {
-      this.#questions.push(`q${++this.#count}`)
+    else if (what === 'stream' && isRunning) this.#stream(`a${++this.#count}`)
+    else if (what === 'request' && isRunning) {
+      this.#requests.push(`q${++this.#count}`)
       this.#agent.requestPermission(this.#session, `q${this.#count}`)
     } else if (what === 'finish') this.#finish()
     else await this.#act(this.#pages[n] as Page, what, n)
@@ -92,23 +92,24 @@ class World {
       prompts.set(await tab.prompt(text), text)
     }
     if (what === 'cancel') await tab.cancel()
-    if (what === 'cut') tab.disconnect()
-    if (what === 'come back' && tab.isDisconnected) await tab.reconnect()
-    const question = tab.pendingRequests.at(-1)
-    if (!question || (what !== 'allow' && what !== 'refuse')) return
-    this.#replies.push({ question, page, isResult: what === 'allow' })
-    await tab.respond(question, what === 'allow' ? 'yes' : undefined)
+    if (what === 'disconnect') tab.disconnect()
+    if (what === 'reconnect' && tab.isDisconnected) await tab.reconnect()
+    const request = tab.pendingRequests.at(-1)
+    if (!request || (what !== 'allow' && what !== 'refuse')) return
+    this.#replies.push({ request, page, isResult: what === 'allow' })
+    await tab.respond(request, what === 'allow' ? 'yes' : undefined)
   }
 
   /** Notes the prompts that have reached the agent. There is never more than one turn. */
   #listen(): void {
     const prompts = this.#agent.of('session/prompt')
-    for (const { params } of prompts.slice(this.#heard)) this.#conversation.push(`[${params.prompt[0].text}]`)
-    this.#heard = prompts.length
-    expect(this.#heard - this.#finished, 'turns at once').toBeLessThan(2)
+    for (const { params } of prompts.slice(this.#received))
+      this.#conversation.push(`[${params.prompt[0].text}]`)
+    this.#received = prompts.length
+    expect(this.#received - this.#finished, 'turns at once').toBeLessThan(2)
   }
 
-  #say(text: string): void {
+  #stream(text: string): void {
     this.#conversation.push(text)
     this.#agent.chunk(this.#session, text)
   }
@@ -127,51 +128,51 @@ class World {
       if (!page.tab.session) page.load = await page.tab.load(this.#session)
       else if (page.tab.isDisconnected) await page.tab.reconnect()
     }
-    const isAnswered = ({ tab, load, prompts }: Page) =>
+    const isSettled = ({ tab, load, prompts }: Page) =>
       [...(load ? [load] : []), ...prompts.keys()].every((id) => tab.responseTo(id))
     await until(() => {
       this.#finish()
-      return this.#heard === this.#finished && this.#pages.every(isAnswered)
-    }, 'every answer')
-    this.#say('the end')
-    await until(() => this.#pages.every(({ tab }) => tab.text.endsWith('the end')), 'the last words')
+      return this.#received === this.#finished && this.#pages.every(isSettled)
+    }, 'every response')
+    this.#stream('the end')
+    await until(() => this.#pages.every(({ tab }) => tab.text.endsWith('the end')), 'the last update')
   }
 
   check(): void {
     expect(this.#agent.of('initialize')).toHaveLength(1)
     expect(this.#agent.of('session/load')).toEqual([])
     for (const page of this.#pages) this.#checkPage(page)
-    for (const question of this.#questions) this.#checkQuestion(question)
+    for (const request of this.#requests) this.#checkRequest(request)
   }
 
   #checkPage({ tab, prompts }: Page): void {
-    // What the page has said itself does not come back to it.
+    // What the page has sent itself does not come back to it.
     const own = new Set([...prompts.values()].map((text) => `[${text}]`))
-    expect(tab.text).toBe(this.#conversation.filter((said) => !own.has(said)).join(''))
+    expect(tab.text).toBe(this.#conversation.filter((text) => !own.has(text)).join(''))
     expect(tab.turns.at(-1)).not.toBe('running')
     for (const [id, text] of prompts) {
-      const wasHeard = this.#conversation.includes(`[${text}]`)
+      const wasReceived = this.#conversation.includes(`[${text}]`)
       expect(tab.responseTo(id)).toMatchObject({
-        result: { stopReason: wasHeard ? 'end_turn' : 'cancelled' },
+        result: { stopReason: wasReceived ? 'end_turn' : 'cancelled' },
       })
     }
   }
 
-  #checkQuestion(question: string): void {
-    const answers = this.#agent.of(question)
-    const replies = this.#replies.filter((reply) => reply.question === question)
-    expect(answers.length, question).toBeLessThan(2)
-    if (replies.length > 0 && replies.every(({ isResult }) => isResult)) expect(answers).toHaveLength(1)
+  #checkRequest(request: string): void {
+    const responses = this.#agent.of(request)
+    const replies = this.#replies.filter((reply) => reply.request === request)
+    expect(responses.length, request).toBeLessThan(2)
+    if (replies.length > 0 && replies.every(({ isResult }) => isResult)) expect(responses).toHaveLength(1)
     for (const page of this.#pages) {
-      // A page that has answered knows that the question is closed.
+      // A page that has responded knows that the request is settled.
       if (replies.some((reply) => reply.page === page)) continue
-      expect(page.tab.pendingRequests.includes(question), question).toBe(answers.length === 0)
+      expect(page.tab.pendingRequests.includes(request), request).toBe(responses.length === 0)
     }
   }
 }
 
 describe('three pages of one user', () => {
-  it('see one conversation, run one turn at a time, and answer each question once, whatever they do', {
+  it('see one conversation, run one turn at a time, and settle each request once, whatever they do', {
     timeout: PROPERTY_TIMEOUT,
   }, async () => {
     await fc.assert(
