@@ -1,13 +1,12 @@
 /*
- * The Agent Client Protocol over Streamable HTTP and WebSockets, with connections that survive disconnects: {@link createAcpBridge} for
- * the server, {@link createAcpHttpStream} and {@link createAcpWebSocketStream} for the client. All speak the wire of
- * `@agentclientprotocol/sdk` 2.12, and work with it or without it.
+ * The Agent Client Protocol, versions 1 and 2, over Streamable HTTP and WebSockets, with connections that survive disconnects. The
+ * bridge and the clients use the wire format of `@agentclientprotocol/sdk` 2.12, and work with or without that package.
  *
- * Not supported: the resume of ACP's protocol version 2.
- *
- * - `client`: the client. One pair of message streams (client.ts), over either wire.
- * - `bridge`: the doors, and the connections of clients. What they are sent is kept for them in streams (stream.ts).
- * - `agent`: the agents, and what the clients of one share (sessions.ts). It knows clients only by client-connection.ts.
+ * - `client`: one pair of message streams over either transport.
+ * - `bridge`: the connections of clients, and the streams that retain what they are sent.
+ * - `agent`: the agents, and the sessions that their clients share (start at live-session.ts). It sees clients only as
+ *   client-connection.ts describes them.
+ * - protocol.ts, updates.ts and versions.ts: the rules for each method and update kind, and where the versions differ.
  */
 
 export type { AgentContext } from './agent/settings.ts'

@@ -179,7 +179,10 @@ export class LiveSession implements OpenedSession {
   notify(message: Message, childId: string | undefined): boolean {
     const update = updateIn(message)
     const rule = update && updateRuleOf(update, this.#host.version.updates)
-    if (update?.sessionUpdate === 'replay_complete' && this.#host.version.delimitsReplay) return true
+    if (update?.sessionUpdate === 'replay_complete' && this.#host.version.delimitsReplay) {
+      if (childId === undefined) this.#opener.replayEnded()
+      return true
+    }
     if (!update || !rule || rule.retention === 'live') {
       this.participants.hold(message)
       return this.participants.broadcast(message)

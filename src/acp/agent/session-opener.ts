@@ -98,6 +98,17 @@ export class SessionOpener {
     this.#session.history.announceReplay(opening.request.client)
   }
 
+  /** The agent has sent `replay_complete` or its response, so the other clients receive its messages again. */
+  replayEnded(): void {
+    const session = this.#session
+    for (const client of session.participants.resumeSuspended()) {
+      session.history.sendCurrentValues(client)
+      // The agent began to work during its replay, and its first updates cannot be told from history.
+      if (session.isBusy) session.history.requireResync(client, 'history_available')
+    }
+    session.deliverAgentRequests()
+  }
+
   /** The session has ended. A request that is with the agent gets its response and nothing else. */
   close(): void {
     this.#opening = undefined
@@ -164,12 +175,7 @@ export class SessionOpener {
       this.becomeLive(request.message, response.result)
       this.#finish(request, history, false, response)
     } else this.#agentFailed(opening, response)
-    for (const client of session.participants.resumeSuspended()) {
-      session.history.sendCurrentValues(client)
-      // The agent began to work during its replay, and its first updates cannot be told from history.
-      if (session.isBusy) session.history.requireResync(client, 'history_available')
-    }
-    session.deliverAgentRequests()
+    this.replayEnded()
     session.openingEnded(response)
   }
 
