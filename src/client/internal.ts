@@ -32,6 +32,7 @@ export {
   NOT_FOUND_GRACE_MS,
   RetryPolicy,
   type RetryPolicyOptions,
+  type SseRetry,
 } from './retry-policy.ts'
 export { RetrySchedule } from './retry-schedule.ts'
 export { ResumingStream } from './stream.ts'

@@ -111,6 +111,8 @@ export type ErrorCode =
   | 'not_found'
   | 'cross_origin'
   | 'not_initialized'
+  | 'version_changed'
+  | 'reopen_failed'
   | 'bridge_closed'
   | 'expired'
   | 'agent_gone'

@@ -1,16 +1,15 @@
 import { type Fields, fieldsOf, keyOf, type Message } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
-
-const RPC_AUTHENTICATION_REQUIRED = -32_000
+import { requiresAuthentication } from './open-errors.ts'
 
 /** Sends a request that the user does not see. Resolves with the response, or undefined if the connection is lost. */
-export type Ask = (method: string, params: object) => Promise<Message | undefined>
+type SendRequest = (method: string, params: object, maxHttpRetries?: number) => Promise<Message | undefined>
 
 type Call = readonly [method: string, params: Fields]
 
 /** The login and the provider settings, which a restarted agent may have forgotten. They are kept in memory only. */
 export class AgentSetup {
-  readonly #ask: Ask
+  readonly #send: SendRequest
   #login: Call | undefined
   /** Settles when the agent of this connection has responded to the repeated login. */
   #loggingIn: Promise<Message | undefined> | undefined
@@ -19,8 +18,8 @@ export class AgentSetup {
   #needsProviders = false
   #restoring: Promise<void> | undefined
 
-  constructor(ask: Ask) {
-    this.#ask = ask
+  constructor(send: SendRequest) {
+    this.#send = send
   }
 
   /** Defined while the provider settings are being repeated. Never rejects. */
@@ -42,36 +41,31 @@ export class AgentSetup {
     this.#login = undefined
   }
 
-  /** `onRefused` must end the client: its prompts would go to a provider that the user did not choose. */
-  reconnected(isNewAgent: boolean, onRefused: (error: unknown) => void): void {
+  /** `onRejected` must end the client: its prompts would go to a provider that the user did not choose. */
+  reconnected(isNewAgent: boolean, onRejected: (error: unknown) => void): void {
     this.#loggingIn = undefined
     this.#needsProviders ||= isNewAgent && this.#providers.size > 0
     if (!this.#needsProviders) return
-    const restoring = this.#restoreProviders(onRefused).then(() => {
+    const restoring = this.#restoreProviders(onRejected).then(() => {
       if (this.#restoring === restoring) this.#restoring = undefined
     })
     this.#restoring = restoring
   }
 
   /** Sends a request. Logs in only if the agent demands it, since the user may have to take part. */
-  async ask(method: string, params: object): Promise<Message | undefined> {
-    const response = await this.#ask(method, params)
-    if (!this.#login || !wantsAuthentication(response)) return response
-    this.#loggingIn ??= this.#ask(...this.#login)
-    return (await this.#loggingIn) && this.#ask(method, params)
+  async request(method: string, params: object, maxHttpRetries?: number): Promise<Message | undefined> {
+    const response = await this.#send(method, params, maxHttpRetries)
+    if (!this.#login || !requiresAuthentication(response?.error)) return response
+    this.#loggingIn ??= this.#send(...this.#login)
+    return (await this.#loggingIn) && this.#send(method, params, maxHttpRetries)
   }
 
-  async #restoreProviders(onRefused: (error: unknown) => void): Promise<void> {
+  async #restoreProviders(onRejected: (error: unknown) => void): Promise<void> {
     for (const call of this.#providers.values()) {
-      const response = await this.ask(...call)
+      const response = await this.request(...call)
       if (!response) return
-      if ('error' in response) return onRefused(response.error)
+      if ('error' in response) return onRejected(response.error)
     }
     this.#needsProviders = false
   }
-}
-
-/** The request may succeed once the user has logged in. */
-export function wantsAuthentication(response: Message | undefined): boolean {
-  return fieldsOf(response?.error).code === RPC_AUTHENTICATION_REQUIRED
 }

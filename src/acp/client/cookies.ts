@@ -1,6 +1,6 @@
 /**
- * The cookies of one client, where `fetch` keeps none: outside browsers. A load balancer may use them to send a client back to the
- * same server. They go to the one URL of the client, so their domain and path make no difference.
+ * The cookies of one client outside browsers, where `fetch` stores none. A load balancer may use them for sticky sessions. The client
+ * has only one URL, so their domain and path are ignored.
  */
 export class CookieJar {
   readonly #origin: string
@@ -10,31 +10,31 @@ export class CookieJar {
     this.#origin = originOf(url)
   }
 
-  /** Keeps the cookies that a response sets. A browser does not show them. */
+  /** Stores the cookies that a response sets. Browsers hide them. */
   store({ url, headers }: Pick<Response, 'url' | 'headers'>): void {
-    // A redirect may have led elsewhere. The response of a `fetch` of the caller's may have no URL.
+    // A redirect may have led elsewhere. The response of a custom `fetch` may have no URL.
     if (url && originOf(url) !== this.#origin) return
     for (const line of headers.getSetCookie?.() ?? []) {
       const [pair = '', ...attributes] = line.split(';')
       const [, name, value = ''] = /^\s*([^=\s]+)\s*=\s*(.*?)\s*$/.exec(pair) ?? []
       if (name === undefined) continue
-      if (attributes.some(isInThePast)) this.#cookies.delete(name)
+      if (attributes.some(isExpired)) this.#cookies.delete(name)
       else this.#cookies.set(name, value)
     }
   }
 
-  /** Adds the cookies to a request. Those that it has already, by the caller's `headers`, win. */
+  /** Adds the cookies to a request. Those from the `headers` option take precedence. */
   addTo(headers: Headers): void {
     if (this.#cookies.size === 0) return
     const given = headers.get('cookie')
     const named = new Set(given?.split(';').map((pair) => pair.split('=', 1)[0]?.trim()))
-    const kept = [...this.#cookies].filter(([name]) => !named.has(name)).map((pair) => pair.join('='))
-    headers.set('cookie', [...(given ? [given] : []), ...kept].join('; '))
+    const stored = [...this.#cookies].filter(([name]) => !named.has(name)).map((pair) => pair.join('='))
+    headers.set('cookie', [...(given ? [given] : []), ...stored].join('; '))
   }
 }
 
 /** Whether an attribute says that the cookie is to be deleted. */
-function isInThePast(attribute: string): boolean {
+function isExpired(attribute: string): boolean {
   const [, name = '', value = ''] = /^\s*([^=\s]+)\s*=\s*(.*)$/.exec(attribute) ?? []
   if (/^max-age$/i.test(name)) return Number(value) <= 0
   return /^expires$/i.test(name) && Date.parse(value) <= Date.now()

@@ -1,7 +1,7 @@
-/* Why a client of ACP cannot go on, and what to do about it. */
+/* The errors that end an ACP client, each with a suggested fix. */
 
 import type { CodedError } from '../../util/errors.ts'
-import { isHttpError } from './posts.ts'
+import { isHttpError } from './http-request.ts'
 
 /** A fatal error on both sides of a client stream. The message suggests a fix. `cause` is the last request's error. */
 export class AcpClientError extends Error implements CodedError {
@@ -11,8 +11,15 @@ export class AcpClientError extends Error implements CodedError {
    * - `cross_origin`: CORS blocks the page from reading the response.
    * - `connection_lost`: the server repeatedly fails to recognize its connections, or a restarted agent rejects the
    *   provider settings.
+   * - `version_changed`: after a reconnect, the agent chose another protocol version than at first.
    */
-  readonly code: 'unauthorized' | 'forbidden' | 'not_found' | 'cross_origin' | 'connection_lost'
+  readonly code:
+    | 'unauthorized'
+    | 'forbidden'
+    | 'not_found'
+    | 'cross_origin'
+    | 'connection_lost'
+    | 'version_changed'
   /** The status of the last response; 0 if there was none. */
   readonly status: number
   /** The last response body, truncated to 65,536 characters. */
@@ -32,8 +39,8 @@ export class AcpClientError extends Error implements CodedError {
 const EXPOSE =
   'allow its origin on the server, with the header Acp-Connection-Id exposed, as `cors({ exposedHeaders })` does'
 
-/** The error for a final refusal, with what to do about it. Any other error is returned as it is. */
-export function explainRefusal(error: unknown): unknown {
+/** Adds a suggested fix to a final HTTP error. Returns any other error unchanged. */
+export function explainHttpError(error: unknown): unknown {
   if (!isHttpError(error)) return error
   const { status, body } = error
   // The bridge says in a line of text which option would let the client in.
@@ -57,17 +64,17 @@ export function explainRefusal(error: unknown): unknown {
 }
 
 /** The error for an `initialize` that failed without a response. A browser does not tell a page why. */
-export function explainFailure(error: unknown, isCrossOrigin: boolean): unknown {
-  if (!isCrossOrigin || !(error instanceof TypeError)) return explainRefusal(error)
+export function explainConnectError(error: unknown, isCrossOrigin: boolean): unknown {
+  if (!isCrossOrigin || !(error instanceof TypeError)) return explainHttpError(error)
   const message = `the server cannot be reached, or CORS blocks this page from reading its responses: ${EXPOSE}`
   return new AcpClientError('cross_origin', message, error)
 }
 
-export function hiddenConnection(): AcpClientError {
+export function connectionIdHidden(): AcpClientError {
   return new AcpClientError('cross_origin', `this page cannot read the header Acp-Connection-Id: ${EXPOSE}`)
 }
 
-export function forgottenAgain(cause: unknown): AcpClientError {
+export function repeatedlyLost(cause: unknown): AcpClientError {
   const advice = 'if it runs as several processes, its load balancer must use sticky sessions'
   return new AcpClientError(
     'connection_lost',
@@ -76,7 +83,14 @@ export function forgottenAgain(cause: unknown): AcpClientError {
   )
 }
 
-export function providersRefused(cause: unknown): AcpClientError {
+export function versionChanged(before: number, after: number): AcpClientError {
+  return new AcpClientError(
+    'version_changed',
+    `the agent now uses protocol version ${after} instead of ${before}: create a new stream and initialize it`,
+  )
+}
+
+export function providersRejected(cause: unknown): AcpClientError {
   return new AcpClientError(
     'connection_lost',
     'the restarted agent refused the provider settings: connect and configure it again',

@@ -1,43 +1,35 @@
-/* The client of ACP over HTTP. */
+/* The ACP client over HTTP. */
 
 import { checkUrl } from '../../client/internal.ts'
-import { check } from '../../util/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
-import { httpWire } from './http-connection.ts'
-import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
+import { httpTransport } from './http-transport.ts'
+import { type AcpHttpStreamOptions, clientSettings, SHARED_RULES } from './options.ts'
 
-const HTTP_OPTIONS: OptionNames<AcpHttpStreamOptions> = {
-  headers: true,
-  signal: true,
-  state: true,
-  retryMs: true,
-  maxRetryMs: true,
-  maxRetries: true,
-  connectTimeoutMs: true,
-  idleTimeoutMs: true,
-  notFoundGraceMs: true,
-  onRetry: true,
-  onError: true,
-  fetch: true,
-  credentials: true,
-  maxBufferSize: true,
-}
+// Bundlers cannot drop an object with a spread.
+const HTTP_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
+  fetch: { type: 'function' },
+  credentials: { type: 'string' },
+  maxBufferSize: {},
+} as const) satisfies OptionRules<AcpHttpStreamOptions>
 
 /**
  * The client for {@link createAcpBridge}. Use it with `client().connect(stream)` from `@agentclientprotocol/sdk` or any
  * JSON-RPC client. The first message must be `initialize`.
  *
  * - Connection and session streams resume automatically after any disconnect. Messages arrive once and in stream order.
- *   A response follows everything sent before it, so the `session/load` response follows the history. One
- *   `_resumable_bus/state_resync_required` notification reports messages that are no longer retained.
+ *   A response follows everything sent before it, so that of `session/load` or `session/resume` follows the history.
+ *   One `_resumable_bus/state_resync_required` notification reports messages that are no longer retained.
  * - `write` retries until the server acknowledges the message, then resolves. The server deduplicates requests and
  *   responses; a notification may arrive twice. `initialize` is retried only if it was definitely never sent, which
  *   browsers do not report.
  * - If the server has lost the connection or a session, the client reopens it and emits
- *   `_resumable_bus/state_resync_required` with the reason `session_reopened`: load the session again.
- *   `_resumable_bus/session_expired` reports a session that cannot be reopened. Requests whose response was lost fail
- *   with `data.code` set to `connection_lost` or `session_expired`.
+ *   `_resumable_bus/state_resync_required`: load the session again. The reason is `session_reopened`, or `reopen_failed`
+ *   if the session is unavailable for now. `_resumable_bus/session_expired` reports a session that the agent no longer
+ *   has. Requests whose response was lost fail with `data.code` set to `connection_lost` or `session_expired`, and are
+ *   never sent again.
+ * - A `session/cancel` that could stop newer work after such a loss is not sent. `_resumable_bus/cancel_dropped`
+ *   reports it.
  * - A request that the server rejects fails with `data: { status, body }`. A 401 or 403 fails both sides of the stream
  *   with an `AcpClientError`, as does any rejection of a message that expects no response.
  * - `readable` applies no backpressure to the server. Unread messages are buffered in memory.
@@ -60,7 +52,7 @@ const HTTP_OPTIONS: OptionNames<AcpHttpStreamOptions> = {
  * ```
  */
 export function createAcpHttpStream(url: string | URL, options: AcpHttpStreamOptions = {}): AcpClientStream {
-  warnOfMisspelledOptions(check('options', options, 'object'), HTTP_OPTIONS)
-  const settings = checkClientOptions(checkUrl(url, options.fetch), options)
-  return new AcpClient(settings, httpWire(settings)).stream
+  const checked = readOptions(options, HTTP_RULES)
+  const settings = clientSettings(checkUrl(url, checked.fetch), checked)
+  return new AcpClient(settings, httpTransport(settings)).stream
 }

@@ -1,11 +1,11 @@
-/* The two streams of messages that a client of ACP is to its user. */
+/* The `readable` and `writable` streams that the user of an ACP client sees. */
 
 import { wrongType } from '../../util/check.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { isMessage, type Message, type MessageStream } from '../messages.ts'
 
 export interface PairListener {
-  /** The user writes a message. Rejects where it cannot be sent, which fails the writable end. */
+  /** The user writes a message. Rejects if it cannot be sent, which fails `writable`. */
   write(message: Message): Promise<void>
   /** The user has closed, cancelled or aborted either end. */
   close(): Promise<void>
@@ -14,7 +14,7 @@ export interface PairListener {
 export class MessagePair {
   readonly stream: MessageStream
   #incoming!: ReadableStreamDefaultController<Message>
-  #isOver = false
+  #hasEnded = false
 
   constructor(listener: PairListener) {
     const close = () => listener.close()
@@ -26,7 +26,7 @@ export class MessagePair {
         cancel: close,
       }),
       writable: new WritableStream<unknown>({
-        // `abort` below waits for the write under way, which may last for ever. The signal does not wait.
+        // `abort` below waits for the write in progress, which may never finish. The signal does not wait.
         start: ({ signal }) => void onAbort(signal, close),
         write: async (message) => {
           if (!isMessage(message)) throw wrongType('message', 'a JSON-RPC message', message)
@@ -38,14 +38,14 @@ export class MessagePair {
     }
   }
 
-  /** Hands a message to the reader. What is not read is kept. */
+  /** Unread messages are buffered without a limit. */
   deliver(message: Message): void {
-    if (!this.#isOver) this.#incoming.enqueue(message)
+    if (!this.#hasEnded) this.#incoming.enqueue(message)
   }
 
-  /** Nothing more comes. What was delivered may still be read, but not after an error. */
+  /** Delivered messages can still be read, except after an error. */
   end(error?: unknown): void {
-    this.#isOver = true
+    this.#hasEnded = true
     try {
       if (error === undefined) this.#incoming.close()
       else this.#incoming.error(error)

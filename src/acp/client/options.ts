@@ -1,8 +1,8 @@
-/* The options of the client's stream, checked and with their defaults. */
+/* The options of the ACP clients, and the settings derived from them. */
 
 import { checkRequestHeaders, checkStreamOptions, type SseOptions } from '../../client/internal.ts'
 import { bindContext } from '../../util/async-context.ts'
-import { option } from '../../util/check.ts'
+import { checkOptions, type OptionRules } from '../../util/read-options.ts'
 import { CookieJar } from './cookies.ts'
 import type { PageStorage } from './saved-state.ts'
 
@@ -43,28 +43,47 @@ export interface AcpHttpStreamOptions
   state?: PageStorage | undefined
 }
 
-export type ClientSettings = ReturnType<typeof checkClientOptions>
+/** The options of both transports. `clientSettings` checks those without a type, by the rules of `connectSse`. */
+export const SHARED_RULES = {
+  headers: {},
+  signal: {},
+  retryMs: { default: 1000 },
+  maxRetryMs: {},
+  maxRetries: {},
+  connectTimeoutMs: {},
+  idleTimeoutMs: {},
+  notFoundGraceMs: {},
+  onRetry: {},
+  onError: { type: 'function' },
+  state: { type: 'object' },
+} as const satisfies Partial<OptionRules<AcpHttpStreamOptions>>
 
-/** Throws `TypeError` or `RangeError` naming the option. */
-export function checkClientOptions(url: string, options: AcpHttpStreamOptions) {
-  const { retryMs = 1000 } = options
-  const checked = checkStreamOptions({ ...options, retryMs } as SseOptions)
+const STORAGE_RULES = {
+  getItem: { type: 'function' },
+  setItem: { type: 'function' },
+} as const satisfies OptionRules<PageStorage>
+
+export type ClientSettings = ReturnType<typeof clientSettings>
+
+/** Takes the result of `readOptions`. Throws `TypeError` or `RangeError` naming the option. */
+export function clientSettings(url: string, options: AcpHttpStreamOptions) {
+  const { fetch, credentials, state, onError } = options
+  const streamOptions = checkStreamOptions(options)
   const given = checkRequestHeaders(options)
-  const fetch = option(options, 'fetch', 'function')
-  const credentials = option(options, 'credentials', 'string')
+  if (state) checkOptions(state, STORAGE_RULES)
   const cookies = new CookieJar(url)
   return {
-    ...checked,
+    ...streamOptions,
     url,
     fetch,
     credentials,
-    onError: bindContext(option(options, 'onError', 'function')),
-    state: checkStorage(option(options, 'state', 'object')),
+    state,
+    onError: bindContext(onError),
     /** To be called with each response. */
-    keepCookies(response: Pick<Response, 'url' | 'headers'>): void {
+    storeCookies(response: Pick<Response, 'url' | 'headers'>): void {
       if (credentials !== 'omit') cookies.store(response)
     },
-    /** The headers of the next request: the caller's and the cookies, with `own` in place of those of the same name. */
+    /** The headers of the next request: the user's and the cookies. `own` replaces those of the same name. */
     async headersWith(own: Record<string, string>): Promise<Headers> {
       const headers = new Headers(typeof given === 'function' ? await given() : given)
       for (const [name, value] of Object.entries(own)) headers.set(name, value)
@@ -72,12 +91,4 @@ export function checkClientOptions(url: string, options: AcpHttpStreamOptions) {
       return headers
     },
   }
-}
-
-function checkStorage(state: PageStorage | undefined): PageStorage | undefined {
-  if (state) {
-    option(state, 'getItem', 'function')
-    option(state, 'setItem', 'function')
-  }
-  return state
 }

@@ -8,14 +8,14 @@ export interface PageStorage {
   setItem(key: string, value: string): unknown
 }
 
-/** A storage has little room, and nobody comes back to so many. The oldest go first. */
+/** Storage is small, and nobody returns to more sessions than this. The least recently used are dropped. */
 const MAX_SESSIONS = 100
 
 /**
- * The connection and the sessions of a client, kept for the next page. Without a storage, and where the browser refuses it, they are
- * kept for this page alone.
+ * The connection and session IDs of a client, saved for the next page. Without a storage, or if the browser denies access to it, they
+ * last as long as this page.
  */
-export class ClientState {
+export class SavedState {
   readonly #storage: PageStorage | undefined
   readonly #key: string
   #connection: string | undefined
@@ -28,7 +28,7 @@ export class ClientState {
     callSafely(() => this.#read(storage?.getItem(this.#key)))
   }
 
-  /** The id of the last connection. */
+  /** The ID of the last connection. */
   get connection(): string | undefined {
     return this.#connection
   }
@@ -42,7 +42,7 @@ export class ClientState {
     return this.#sessions
   }
 
-  /** Makes a session the last. */
+  /** Moves or adds a session to the end of the list. */
   use(session: string): void {
     if (this.#sessions.at(-1) === session) return
     this.#sessions = [...this.#sessions.filter((other) => other !== session), session].slice(-MAX_SESSIONS)
@@ -55,7 +55,7 @@ export class ClientState {
     this.#write()
   }
 
-  /** Anybody may have written it. */
+  /** Other code may have written the text, so nothing about it is assumed. */
   #read(text: string | null | undefined): void {
     const { connection, sessions } = (text ? JSON.parse(text) : {}) as {
       connection?: unknown

@@ -1,13 +1,13 @@
-/* ACP over WebSocket: the same client as over HTTP, on another wire. */
+/* The ACP client over WebSocket. */
 
 import type { SseOptions } from '../../client/internal.ts'
-import { check, option } from '../../util/check.ts'
+import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
-import { type AcpHttpStreamOptions, checkClientOptions } from './options.ts'
+import { type AcpHttpStreamOptions, clientSettings, SHARED_RULES } from './options.ts'
 import type { WebSocketConstructor } from './socket.ts'
-import { SocketWire } from './socket-connection.ts'
+import { SocketTransport } from './socket-transport.ts'
 
 /** The options of `createAcpWebSocketStream`. Those shared with `createAcpHttpStream` have the same meaning. */
 export interface AcpWebSocketStreamOptions
@@ -36,20 +36,10 @@ export interface AcpWebSocketStreamOptions
   headers?: SseOptions['headers']
 }
 
-const SOCKET_OPTIONS: OptionNames<AcpWebSocketStreamOptions> = {
-  headers: true,
-  signal: true,
-  state: true,
-  retryMs: true,
-  maxRetryMs: true,
-  maxRetries: true,
-  connectTimeoutMs: true,
-  idleTimeoutMs: true,
-  notFoundGraceMs: true,
-  onRetry: true,
-  onError: true,
-  WebSocket: true,
-}
+// Bundlers cannot drop an object with a spread.
+const SOCKET_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
+  WebSocket: { type: 'function' },
+} as const) satisfies OptionRules<AcpWebSocketStreamOptions>
 
 /**
  * ACP over WebSocket, as a replacement for {@link createAcpHttpStream} or the SDK's `createWebSocketStream`. One socket
@@ -61,6 +51,7 @@ const SOCKET_OPTIONS: OptionNames<AcpWebSocketStreamOptions> = {
  * - If the first socket cannot be opened, `initialize` fails without a retry, because browsers do not distinguish an
  *   unavailable server from a rejection.
  * - `write` waits for an open socket and resolves when it accepts the message.
+ * - Binary frames are ignored.
  *
  * Closing or aborting either side, or aborting `signal`, closes the connection.
  *
@@ -81,14 +72,14 @@ export function createAcpWebSocketStream(
   url: string | URL,
   options: AcpWebSocketStreamOptions = {},
 ): AcpClientStream {
-  warnOfMisspelledOptions(check('options', options, 'object'), SOCKET_OPTIONS)
-  const settings = checkClientOptions(socketUrl(url), options)
-  const WebSocket = option(options, 'WebSocket', 'function') ?? globalThis.WebSocket
+  const checked = readOptions(options, SOCKET_RULES)
+  const settings = clientSettings(socketUrl(url), checked)
+  const WebSocket = checked.WebSocket ?? globalThis.WebSocket
   if (!WebSocket)
     throw invalidArgument(
       'WebSocket: not available on this platform. Pass the WebSocket class from the ws package',
     )
-  return new AcpClient(settings, new SocketWire(settings, WebSocket as WebSocketConstructor)).stream
+  return new AcpClient(settings, new SocketTransport(settings, WebSocket as WebSocketConstructor)).stream
 }
 
 /** The address of the same endpoint for a WebSocket. The error does not show the URL, which may hold a password. */

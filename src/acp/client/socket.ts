@@ -1,15 +1,10 @@
-/*
- * One WebSocket of a client.
- *
- * - *Opening*, until `opened` resolves.
- * - *Open*: messages pass both ways, one in each text frame.
- * - *Over*: `ended` has resolved. Messages that still come are dropped.
- */
+/* One WebSocket of a client, with one JSON-RPC message in each text frame. */
 
 import { HeartbeatMonitor, OVERDUE_INTERVALS, retryAfterMsOf, SseHttpError } from '../../client/internal.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
+import { Watchdog } from '../../util/watchdog.ts'
 import { isMessage, isResponse, keyOf, type Message } from '../messages.ts'
 import type { BridgeFrame } from '../socket-wire.ts'
 
@@ -35,54 +30,55 @@ export interface SocketOptions {
   readonly WebSocket: WebSocketConstructor
   readonly url: string
   readonly headers: Record<string, string>
-  /** Called with the cookies that the server sets with a new socket, as headers. Only `ws` shows them. */
+  /** Called with the cookies that the server sets in the handshake, as headers. Only `ws` exposes them. */
   readonly onCookies: (headers: Headers) => void
-  /** Called for a frame that is no message. */
+  /** Called for a text frame that is not a JSON-RPC message. */
   readonly onUnreadable: (error: Error) => void
 }
 
 export interface SocketEnd {
-  /** The other end has closed the socket in order. */
+  /** The socket was closed normally. */
   readonly isClean: boolean
   readonly error: Error
 }
 
-/** The codes of an orderly end (RFC 6455, § 7.4.1): 1005 where the close frame had none. */
+/** The codes of a normal closure (RFC 6455, § 7.4.1): 1005 if the close frame had none. */
 const CLEAN_CODES = [1000, 1005]
 
 const NORMAL_CLOSURE = 1000
+const CLOSE_TIMEOUT_MS = 1000
 
-/** The status of a refused handshake matters more than a body that is slow or endless. */
-const REFUSAL_BODY_MS = 1000
-const MAX_REFUSAL_LENGTH = 65_536
+/** The status of a rejected handshake matters more than a body that is slow or endless. */
+const ERROR_BODY_TIMEOUT_MS = 1000
+const MAX_ERROR_BODY_LENGTH = 65_536
 
-/** Browsers keep the reason to themselves. */
-const REFUSED = 'the WebSocket failed to open: the server is unreachable or rejected the connection'
+/** Browsers do not expose the reason. */
+const OPEN_FAILED = 'the WebSocket failed to open: the server is unreachable or rejected the connection'
 
 export class ClientSocket {
   readonly opened: Promise<void>
-  /** Never rejects. The error is an `SseHttpError` where the status of a refusal is known, as with `ws`. */
+  /** Never rejects. The error is an `SseHttpError` if the status of a rejected handshake is known, as with `ws`. */
   readonly ended: Promise<SocketEnd>
-  /** It was given up because the heartbeats had stopped. */
+  /** The socket was terminated because the heartbeats had stopped. */
   wentSilent = false
-  /** The `Retry-After` of a refused handshake. */
+  /** The `Retry-After` of a rejected handshake. */
   retryAfterMs = 0
   readonly #socket: ClientWebSocket
-  #isOver = false
-  #finish!: (end: SocketEnd) => void
+  #hasEnded = false
+  #resolveEnded!: (end: SocketEnd) => void
   readonly #heartbeat = new HeartbeatMonitor(true)
   /** By the wall clock, since timers and other clocks may stand still while a machine sleeps. */
   #lastFrameAt = Date.now()
-  #stopTimer = () => {}
-  /** Messages for which nobody listens yet. */
-  readonly #waiting: BridgeFrame[] = []
-  #listener = (message: BridgeFrame): unknown => this.#waiting.push(message)
+  #watchdog: Watchdog | undefined
+  /** Messages that arrived before `listen`. */
+  readonly #buffered: BridgeFrame[] = []
+  #listener = (message: BridgeFrame): unknown => this.#buffered.push(message)
 
   constructor({ WebSocket, url, headers, onCookies, onUnreadable }: SocketOptions) {
     const socket = construct(WebSocket, url, headers)
     this.#socket = socket
     this.ended = new Promise((resolve) => {
-      this.#finish = resolve
+      this.#resolveEnded = resolve
     })
     let wasOpen = false
     this.opened = new Promise((resolve) => {
@@ -93,7 +89,10 @@ export class ClientSocket {
     })
     socket.addEventListener('message', ({ data }) => {
       this.#lastFrameAt = Date.now()
-      if (this.#isOver) return
+      if (this.#hasEnded) return
+      this.#watchdog?.expectProgress()
+      // The transport RFD says to ignore binary frames.
+      if (typeof data !== 'string') return
       const message = parseBridgeFrame(data)
       if (message instanceof Error) onUnreadable(message)
       else this.#listener(message)
@@ -103,49 +102,38 @@ export class ClientSocket {
       cause = error ?? message
     })
     socket.addEventListener('close', ({ code, reason }) => {
-      const message = wasOpen ? `the WebSocket was closed: ${code} ${reason}` : REFUSED
+      const message = wasOpen ? `the WebSocket was closed: ${code} ${reason}` : OPEN_FAILED
       const error = createError('connection_lost', message.trim(), { cause })
       this.#end({ isClean: CLEAN_CODES.includes(code), error })
     })
     onCookiesOf(socket, onCookies)
-    onRefusal(socket, ({ statusCode: status, headers }, body) => {
+    onRejectedHandshake(socket, ({ statusCode: status, headers }, body) => {
       this.retryAfterMs = retryAfterMsOf(new Headers({ 'retry-after': headers['retry-after'] ?? '' }))
       const error = new SseHttpError(`the server responded with ${status}`, status, url, body)
       this.#end({ isClean: false, error })
     })
   }
 
-  /** The next heartbeat should have come. */
+  /** The next heartbeat should have arrived. */
   get isOverdue(): boolean {
     return Date.now() - this.#lastFrameAt >= this.#heartbeat.intervalMs * OVERDUE_INTERVALS
   }
 
-  /**
-   * Resolves as `promise` does, unless the socket ends first. It is cut after `limitMs`, and when the signal aborts. Rejects with
-   * the reason of the end.
-   */
-  async untilSettled<T>(promise: Promise<T>, limitMs: number, signal: AbortSignal): Promise<T> {
-    const stopTimer = after(
-      limitMs,
-      () => this.cut('the server did not respond in time', 'connection_timeout'),
-      'awaited',
-    )
-    const forgetSignal = onAbort(signal, () => this.cut('the stream is closed'))
+  /** Resolves like `promise`, or rejects if the socket ends first. Terminates it after `timeoutMs`, or when the signal aborts. */
+  async waitFor<T>(promise: Promise<T>, timeoutMs: number, signal: AbortSignal): Promise<T> {
+    const removeAbortListener = onAbort(signal, () => this.terminate('the stream is closed'))
     const failed = this.ended.then(({ error }) => {
       throw error
     })
-    return Promise.race([promise, failed]).finally(() => {
-      stopTimer()
-      forgetSignal()
-    })
+    return this.#withTimeout(Promise.race([promise, failed]), timeoutMs).finally(removeAbortListener)
   }
 
-  /** Resolves with the answer to the first message. What else comes waits for `listen`. */
-  ask(request: Message): Promise<BridgeFrame> {
+  /** Sends the first request and resolves with its response. Other messages are buffered until `listen`. */
+  request(request: Message): Promise<BridgeFrame> {
     return new Promise((resolve) => {
       this.#listener = (message) => {
-        const isAnswer = isResponse(message) && keyOf(message.id) === keyOf(request.id)
-        return isAnswer ? resolve(message) : this.#waiting.push(message)
+        const isMatch = isResponse(message) && keyOf(message.id) === keyOf(request.id)
+        return isMatch ? resolve(message) : this.#buffered.push(message)
       }
       this.send(JSON.stringify(request))
     })
@@ -153,36 +141,35 @@ export class ClientSocket {
 
   listen(listener: (message: BridgeFrame) => void): void {
     this.#listener = listener
-    for (const message of this.#waiting.splice(0)) listener(message)
+    for (const message of this.#buffered.splice(0)) listener(message)
   }
 
   send(text: string): void {
-    if (!this.#isOver) this.#socket.send(text)
+    if (!this.#hasEnded) this.#socket.send(text)
   }
 
   /**
-   * The other end says something every `intervalMs` at least. After `limitMs` without anything, the socket is cut, or after `patience`
-   * times as long.
+   * Terminates the socket after a silence of `timeoutFactor` times `idleTimeoutMs`, whose default follows from the server's
+   * heartbeat interval.
    */
-  expectHeartbeats(intervalMs: number, limitMs: number | undefined, patience: number): void {
+  expectHeartbeats(intervalMs: number, idleTimeoutMs: number | undefined, timeoutFactor: number): void {
+    if (this.#hasEnded) return
     this.#heartbeat.intervalMs = intervalMs
-    this.#cutAfterSilenceOf(patience * (limitMs ?? this.#heartbeat.limitMs))
+    this.#watchdog = new Watchdog(timeoutFactor * (idleTimeoutMs ?? this.#heartbeat.limitMs), () => {
+      this.wentSilent = true
+      this.terminate('the server stopped sending heartbeats', 'connection_timeout')
+    })
+    this.#watchdog.expectProgress()
   }
 
-  /** Says goodbye after what was sent. Resolves when the other end has answered, or after `limitMs`. */
-  async close(limitMs: number): Promise<void> {
+  /** Closes the socket after the messages that were sent. Resolves when the closing handshake has finished or timed out. */
+  async close(): Promise<void> {
     this.#socket.close(NORMAL_CLOSURE)
-    const stopTimer = after(
-      limitMs,
-      () => this.cut('the server did not respond in time', 'connection_timeout'),
-      'awaited',
-    )
-    await this.ended
-    stopTimer()
+    await this.#withTimeout(this.ended, CLOSE_TIMEOUT_MS)
   }
 
-  /** Ends the socket at once, without an answer of the other end. */
-  cut(reason: string, code: 'connection_lost' | 'connection_timeout' = 'connection_lost'): void {
+  /** Ends the socket without waiting for the server. */
+  terminate(reason: string, code: 'connection_lost' | 'connection_timeout' = 'connection_lost'): void {
     this.#end({ isClean: false, error: createError(code, reason) })
     const { terminate } = this.#socket as { terminate?: () => void }
     // `close` of `ws` would wait half a minute for a server that is gone.
@@ -190,23 +177,20 @@ export class ClientSocket {
     else this.#socket.close()
   }
 
-  #end(end: SocketEnd): void {
-    this.#isOver = true
-    this.#stopTimer()
-    this.#finish(end)
+  /** `promise` must settle when the socket ends. */
+  #withTimeout<T>(promise: Promise<T>, timeoutMs: number): Promise<T> {
+    const timeOut = () => this.terminate('the server did not respond in time', 'connection_timeout')
+    return promise.finally(after(timeoutMs, timeOut, 'awaited'))
   }
 
-  #cutAfterSilenceOf(limitMs: number): void {
-    if (this.#isOver) return
-    this.#stopTimer = after(limitMs - (Date.now() - this.#lastFrameAt), () => {
-      this.wentSilent = Date.now() - this.#lastFrameAt >= limitMs
-      if (this.wentSilent) this.cut('the server stopped sending heartbeats', 'connection_timeout')
-      else this.#cutAfterSilenceOf(limitMs)
-    })
+  #end(end: SocketEnd): void {
+    this.#hasEnded = true
+    this.#watchdog?.stop()
+    this.#resolveEnded(end)
   }
 }
 
-/** A browser takes headers for the names of subprotocols, and refuses them. */
+/** Browsers read the second argument as subprotocols, and throw if it holds headers. */
 function construct(WebSocket: WebSocketConstructor, url: string, headers: Record<string, string>) {
   if (Object.keys(headers).length === 0) return new WebSocket(url)
   // React Native silently ignores options in the second argument.
@@ -224,9 +208,9 @@ function construct(WebSocket: WebSocketConstructor, url: string, headers: Record
 }
 
 /** The message in a frame, or why there is none. */
-function parseBridgeFrame(data: unknown): BridgeFrame | Error {
+function parseBridgeFrame(data: string): BridgeFrame | Error {
   try {
-    const message: unknown = JSON.parse(`${data}`)
+    const message: unknown = JSON.parse(data)
     return isMessage(message)
       ? message
       : createError('invalid_message', 'invalid JSON-RPC message', { type: TypeError })
@@ -235,35 +219,35 @@ function parseBridgeFrame(data: unknown): BridgeFrame | Error {
   }
 }
 
-/** The platforms keep to themselves what a server answers to the handshake. `ws` tells who asks. */
-interface TalkativeSocket {
+/** Only the sockets of `ws` expose the server's handshake response. */
+interface NodeWebSocket {
   on?(event: 'upgrade', listener: (response: HandshakeResponse) => void): void
   on?(event: 'unexpected-response', listener: (request: unknown, response: HandshakeResponse) => void): void
 }
 
 function onCookiesOf(socket: ClientWebSocket, callback: (headers: Headers) => void): void {
-  ;(socket as TalkativeSocket).on?.('upgrade', ({ headers }) => {
+  ;(socket as NodeWebSocket).on?.('upgrade', ({ headers }) => {
     const cookies = new Headers()
     for (const cookie of headers['set-cookie'] ?? []) cookies.append('set-cookie', cookie)
     callback(cookies)
   })
 }
 
-function onRefusal(
+function onRejectedHandshake(
   socket: ClientWebSocket,
   callback: (response: HandshakeResponse, body: string) => void,
 ): void {
-  ;(socket as TalkativeSocket).on?.('unexpected-response', (_, response) => {
+  ;(socket as NodeWebSocket).on?.('unexpected-response', (_, response) => {
     let body = ''
-    const stopTimer = after(REFUSAL_BODY_MS, () => response.destroy())
+    const stopTimer = after(ERROR_BODY_TIMEOUT_MS, () => response.destroy())
     response.setEncoding('utf8')
     response.on('data', (text) => {
       body += text
-      if (body.length >= MAX_REFUSAL_LENGTH) response.destroy()
+      if (body.length >= MAX_ERROR_BODY_LENGTH) response.destroy()
     })
     response.on('close', () => {
       stopTimer()
-      callback(response, body.slice(0, MAX_REFUSAL_LENGTH))
+      callback(response, body.slice(0, MAX_ERROR_BODY_LENGTH))
     })
   })
 }

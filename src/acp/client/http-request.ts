@@ -1,4 +1,4 @@
-/* The requests of a client that are no event streams. Each is repeated until the server has taken it, where that is safe. */
+/* A client's POST and DELETE requests. Each is retried until the server accepts it, if that is safe. */
 
 import {
   abortReason,
@@ -17,14 +17,14 @@ import type { ClientSettings } from './options.ts'
 
 export interface Accepted {
   readonly headers: Headers
-  /** The text of the answer, where it was asked for. */
+  /** The response body, if `wantsText` was set. */
   readonly text: string
 }
 
-export interface PostRules {
+export interface RequestRules {
   /** Whether a request that failed like this may be sent again. */
-  readonly mayRepeat: (error: unknown) => boolean
-  /** How long each attempt may take: to the head of the answer, or to its end where the text is wanted. */
+  readonly mayRetry: (error: unknown) => boolean
+  /** How long each attempt may take: until the response headers, or with `wantsText` until the end of the body. */
   readonly timeoutMs: number
   readonly signal: AbortSignal
   readonly wantsText?: boolean
@@ -32,15 +32,15 @@ export interface PostRules {
   readonly hasNotFoundGrace?: boolean
 }
 
-/** For what the server runs once, however often it arrives. */
-export const repeatAlways = () => true
+/** For requests that the server deduplicates. */
+export const retryAlways = () => true
 
-// The codes with which Node, Bun and the systems below them say that there never was a connection.
+// The codes with which Node, Bun and the operating system report that no connection was established.
 const NEVER_SENT =
   /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CONNECT_TIMEOUT|ConnectionRefused)$/
 
-/** For what must not arrive twice. A browser never says that a request was not sent, so there nothing is repeated. */
-export const repeatIfNeverSent = (error: unknown): boolean => {
+/** For requests that must not arrive twice. Browsers never report that a request was not sent, so they retry none. */
+export const wasNeverSent = (error: unknown): boolean => {
   const { code, cause } = (error ?? {}) as { code?: unknown; cause?: { code?: unknown } }
   return NEVER_SENT.test(`${cause?.code ?? code}`)
 }
@@ -57,15 +57,15 @@ export interface OutgoingRequest {
 }
 
 /**
- * Sends a request until the server accepts it. Rejects with `SseHttpError` for a final refusal and when the retries are spent,
- * with the error of `fetch` where the request may not be repeated, and with the reason of the signal.
+ * Sends a request until the server accepts it. Rejects with `SseHttpError` for a final status or when the retries run out,
+ * with the last error if the request may not be retried, and with the reason of the signal.
  */
 export async function sendUntilAccepted(
   message: OutgoingRequest,
   settings: ClientSettings,
-  rules: PostRules,
+  rules: RequestRules,
 ): Promise<Accepted> {
-  const { signal, mayRepeat, hasNotFoundGrace } = rules
+  const { signal, mayRetry, hasNotFoundGrace } = rules
   const policy = new RetryPolicy(settings)
   if (hasNotFoundGrace) policy.onConnected()
   throwIfAborted(signal)
@@ -74,42 +74,42 @@ export async function sendUntilAccepted(
     if ('text' in outcome) return outcome
     throwIfAborted(signal)
     const { error } = outcome
-    if ((isHttpError(error) && policy.isFinal(error.status)) || !mayRepeat(error)) throw error
+    if ((isHttpError(error) && policy.isFinal(error.status)) || !mayRetry(error)) throw error
     await waitToRetry(policy, outcome, settings.url, signal)
   }
 }
 
 async function sendOnce(
   { method, headers: own, body }: OutgoingRequest,
-  { url, fetch = globalThis.fetch, credentials, headersWith, keepCookies }: ClientSettings,
-  { timeoutMs, signal, wantsText }: PostRules,
+  { url, fetch = globalThis.fetch, credentials, headersWith, storeCookies }: ClientSettings,
+  { timeoutMs, signal, wantsText }: RequestRules,
 ): Promise<Accepted | FailedAttempt> {
   const exchange = new Exchange()
-  const forgetSignal = onAbort(signal, () => exchange.cut(abortReason(signal)))
+  const removeAbortListener = onAbort(signal, () => exchange.cut(abortReason(signal)))
   exchange.limitTo(timeoutMs, 'the request timed out')
   try {
-    const response = await exchange.open(async (cut) => {
+    const response = await exchange.open(async (attemptSignal) => {
       const headers = await headersWith({ ...own, ...(body !== undefined && { 'Content-Type': JSON_TYPE }) })
-      throwIfAborted(cut)
-      const init: RequestInit = { method, headers: plainHeaders(headers), signal: cut }
+      throwIfAborted(attemptSignal)
+      const init: RequestInit = { method, headers: plainHeaders(headers), signal: attemptSignal }
       if (body !== undefined) init.body = body
       if (credentials !== undefined) init.credentials = credentials
       return fetch(url, init)
     })
-    keepCookies(response)
+    storeCookies(response)
     const { ok, status, headers } = response
-    // The server answers 202 to a message. Any other success comes from something else, like the login page of a gateway.
+    // The server responds to a message with 202. Any other success comes from elsewhere, such as a gateway's login page.
     if (wantsText ? ok : status === 202) return { headers, text: wantsText ? await exchange.text() : '' }
     return await readRefusal(`the server responded with ${status}`, response, response.url || url, exchange)
   } catch (error) {
     return { error }
   } finally {
     exchange.finish()
-    forgetSignal()
+    removeAbortListener()
   }
 }
 
-/** Waits for the next attempt. Throws if the signal aborts, the status is final, or the retries are spent. */
+/** Waits for the next attempt. Throws if the signal aborts, the status is final, or the retries run out. */
 export async function waitToRetry(
   policy: RetryPolicy,
   failure: FailedAttempt,

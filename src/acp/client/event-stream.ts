@@ -1,4 +1,4 @@
-/* One event stream of ACP, a session's or the connection's own, as its JSON-RPC messages. */
+/* Reads the SSE stream of a session or of the connection as JSON-RPC messages. */
 
 import {
   type BlockReader,
@@ -10,6 +10,7 @@ import {
   isLastFrame,
   ResumingStream,
   type ResyncData,
+  type SseRetry,
   type SseStream,
   StreamRequests,
 } from '../../client/internal.ts'
@@ -19,26 +20,28 @@ import { BRIDGE_CLOSED, EVENT_STREAM } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
 
 /**
- * The cursor in front of all ids. The first request names it, so that a cut before the first message loses nothing either. It also
- * tells a bridge that this is no client that comes back: the stream begins here.
+ * The cursor before all IDs. The first request sends it, so that a disconnect before the first message loses nothing. It also tells
+ * a bridge that the client is starting the stream, not resuming it.
  */
 const START = '0'
 
-export interface EventsOptions {
+export interface EventStreamOptions {
   /** Undefined: the connection's own stream. */
   readonly session: string | undefined
   readonly headers: Record<string, string>
   readonly signal: AbortSignal
   /** How far the stream was read before. */
-  readonly cursor: string | undefined
-  /** Called each time that the server has begun to answer. */
+  readonly cursor?: string | undefined
+  /** Called with the response headers of each connection. */
   readonly onOpen?: () => void
+  /** Called for each failure that will be retried. */
+  readonly onRetry?: (error: unknown) => void
 }
 
 /** Reads the stream after the cursor, or from its first message on. */
-export function openEvents(
+export function openEventStream(
   settings: ClientSettings,
-  { session, headers: own, signal, cursor = START, onOpen }: EventsOptions,
+  { session, headers: own, signal, cursor = START, onOpen, onRetry }: EventStreamOptions,
 ): SseStream<Message> {
   let reader: MessageBlockReader | undefined
   const options = {
@@ -47,9 +50,13 @@ export function openEvents(
     lastEventId: cursor,
     signal,
     onOpen(response: { url: string; headers: Headers }) {
-      settings.keepCookies(response)
+      settings.storeCookies(response)
       reader?.connected()
       onOpen?.()
+    },
+    onRetry(retry: SseRetry) {
+      onRetry?.(retry.error)
+      return settings.onRetry?.(retry)
     },
   }
   return new ResumingStream<Message>(new StreamRequests(settings.url, options, true), options, {
@@ -61,35 +68,35 @@ export function openEvents(
   })
 }
 
-/** Parses the messages, and drops those that came before. */
+/** Parses the messages, and drops duplicates. */
 class MessageBlockReader implements BlockReader {
   readonly #session: string | undefined
   readonly #buffer: FrameBuffer<Message>
   readonly #reports: BlockReports
   readonly #tracker: CursorTracker
   #connections = 0
-  /** The stream was cut, and the server may have no ids to go on from. */
-  #isInDoubt = false
+  /** The stream has reconnected, and the server may have no IDs to resume from. */
+  #mayHaveGap = false
 
   constructor(session: string | undefined, buffer: FrameBuffer<Message>, reports: BlockReports) {
     this.#session = session
     this.#buffer = buffer
     this.#reports = reports
-    this.#tracker = new CursorTracker(buffer, (data) => this.#announceMissing(data))
+    this.#tracker = new CursorTracker(buffer, (data) => this.#reportGap(data))
   }
 
   /** The stream has a new connection. */
   connected(): void {
     this.#connections++
-    this.#isInDoubt = this.#connections > 1 && this.#buffer.cursor === START
+    this.#mayHaveGap = this.#connections > 1 && this.#buffer.cursor === START
   }
 
   read(id: string | undefined, event = 'message', data: string): void {
     if (id !== undefined && !this.#tracker.moveTo(id, data !== '')) return
-    if (this.#isInDoubt) {
-      // A bridge sends an id ahead of everything else. Other servers have none, and what they sent during the cut is gone.
-      if (id === undefined) this.#announceMissing({ reason: 'not_resumable' })
-      this.#isInDoubt = false
+    if (this.#mayHaveGap) {
+      // A bridge sends an ID first. Other servers have none, and what they sent during the disconnect is lost.
+      if (id === undefined) this.#reportGap({ reason: 'not_resumable' })
+      this.#mayHaveGap = false
     }
     if (!data) return
     let message: Message
@@ -105,26 +112,26 @@ class MessageBlockReader implements BlockReader {
     if (control && isLastFrame(control)) this.#reports.onLastFrame(control, endDetailsOf(message))
   }
 
-  /** An answer has no id, so no resync frame can name it. The request gets an error instead. */
+  /** A response has no event ID, so no resync frame can report it. Its request gets an error instead. */
   skip(id: string | undefined, event = 'message', data: string): void {
     if (id !== undefined) {
       this.#tracker.skip(id)
       return
     }
     const error = blockTooLarge()
-    const answered = ANSWERED_ID.exec(data)?.[1]
-    if (answered) this.#buffer.put(errorResponse(JSON.parse(answered), error.message, { code: 'too_large' }))
+    const rpcId = RESPONSE_ID.exec(data)?.[1]
+    if (rpcId) this.#buffer.put(errorResponse(JSON.parse(rpcId), error.message, { code: 'too_large' }))
     else this.#reports.onUnreadable(error, { event, data: '', cursor: this.#buffer.cursor })
   }
 
-  #announceMissing(data: object): void {
+  #reportGap(data: object): void {
     const about = this.#session === undefined ? {} : { sessionId: this.#session }
     this.#buffer.put(ownNotification('state_resync_required', { ...about, ...data }))
   }
 }
 
-/** The JSON-RPC id in the beginning of an answer, as bridges write it. */
-const ANSWERED_ID = /^\{"jsonrpc":"2\.0","id":("(?:[^"\\]|\\.)*"|-?\d+),"(?:result|error)":/
+/** The JSON-RPC ID at the start of a response, as bridges write it. */
+const RESPONSE_ID = /^\{"jsonrpc":"2\.0","id":("(?:[^"\\]|\\.)*"|-?\d+),"(?:result|error)":/
 
 function parseMessage(data: string): Message {
   const message: unknown = JSON.parse(data)

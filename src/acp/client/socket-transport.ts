@@ -1,13 +1,12 @@
 /*
- * A client's connection to a bridge over WebSocket. One socket after the other carries all sessions.
+ * ACP over WebSocket. One socket at a time carries all sessions.
  *
- * States:
+ * A connection is in one of three states:
  *
- * - *Open*: a socket takes messages. When it is cut, the connection is *resuming*: another socket is opened, and both ends send what the
- *   other one does not have (socket-wire.ts). Messages of the user wait meanwhile. A server that cannot resume ends the connection
- *   with its socket.
- * - *Lost*: the bridge has forgotten the connection, or was closed. The client may open another one, and come back to its sessions.
- * - *Over*: the agent is gone, no socket can be opened any more, or the client has closed the connection.
+ * - `open`: after a disconnect it opens another socket, and both ends resend what the other has not acknowledged. The user's
+ *   messages wait meanwhile. If the server cannot resume, the connection ends with its socket.
+ * - `lost`: the bridge has forgotten it, or was closed. The client may open another one and reopen its sessions.
+ * - `closed`: the agent is gone, the retries have run out, or the client has closed it.
  */
 
 import {
@@ -21,26 +20,28 @@ import {
 } from '../../client/internal.ts'
 import { createError } from '../../util/errors.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
-import { type Message, sessionOf } from '../messages.ts'
+import { fieldsOf, type Message, sessionOf } from '../messages.ts'
 import { type BridgeFrame, HEARTBEAT_METHOD, LAST_METHOD, RESUME_METHOD } from '../socket-wire.ts'
 import { NOT_INITIALIZED } from '../wire.ts'
-import type { BridgeConnection, Connected, ConnectionListener, Wire } from './connection.ts'
-import { INITIALIZE_MS } from './http-connection.ts'
+import { waitToRetry } from './http-request.ts'
 import type { ClientSettings } from './options.ts'
-import { waitToRetry } from './posts.ts'
 import { ClientSocket, type WebSocketConstructor } from './socket.ts'
-import { UnconfirmedFrames } from './unconfirmed-frames.ts'
+import {
+  type Connected,
+  type Connection,
+  type ConnectionListener,
+  INITIALIZE_TIMEOUT_MS,
+  type Transport,
+} from './transport.ts'
+import { UnacknowledgedFrames } from './unacknowledged-frames.ts'
 
-/** How long the end waits for the goodbye of the server. */
-const CLOSE_MS = 1000
-
-/** A socket whose first message was answered. */
+/** A socket whose first request has its response. */
 interface OpenedSocket {
   readonly socket: ClientSocket
-  readonly answer: BridgeFrame
+  readonly response: BridgeFrame
 }
 
-export class SocketWire implements Wire {
+export class SocketTransport implements Transport {
   readonly settings: ClientSettings
   readonly #WebSocket: WebSocketConstructor
   readonly #retries: RetryPolicy
@@ -52,56 +53,56 @@ export class SocketWire implements Wire {
   }
 
   async connect(initialize: Message, signal: AbortSignal): Promise<Connected> {
-    const outcome = await this.#attempt(offeringToResume(initialize), INITIALIZE_MS, signal)
+    const outcome = await this.#attempt(withResumeOffer(initialize), INITIALIZE_TIMEOUT_MS, signal)
     if ('error' in outcome) throw outcome.error
     return this.#connected(outcome, signal)
   }
 
   async reconnect(initialize: Message, signal: AbortSignal): Promise<Connected> {
     for (;;) {
-      const opened = await this.open(offeringToResume(initialize), INITIALIZE_MS, signal)
-      const { message } = (opened.answer.error ?? {}) as { message?: unknown }
+      const opened = await this.open(withResumeOffer(initialize), INITIALIZE_TIMEOUT_MS, signal)
+      const { message } = fieldsOf(opened.response.error)
       if (message !== NOT_INITIALIZED) return this.#connected(opened, signal)
-      void opened.socket.close(CLOSE_MS)
-      await this.#pauseAfter({ error: createError('not_initialized', NOT_INITIALIZED) }, signal)
+      void opened.socket.close()
+      await this.#waitToRetry({ error: createError('not_initialized', NOT_INITIALIZED) }, signal)
     }
   }
 
   #connected(opened: OpenedSocket, signal: AbortSignal): Connected {
-    const connection = new SocketBridgeConnection(this, opened, signal)
-    if (connection.id === undefined) return { connection, answer: opened.answer }
-    const { cursor: _, received: __, ...answer } = opened.answer
-    return { connection, answer }
+    const connection = new SocketConnection(this, opened, signal)
+    if (connection.id === undefined) return { connection, response: opened.response }
+    const { cursor: _, received: __, ...response } = opened.response
+    return { connection, response }
   }
 
   /**
-   * Opens a socket with this message as the first one on it, however many attempts that takes. `lost` is the socket that it replaces.
-   * Resolves with the answer, which may have to come within `limitMs`.
+   * Opens a socket and sends its first request, retrying as the options allow. Each attempt waits `timeoutMs` for the response.
+   * `lost` is the socket that the new one replaces.
    */
   async open(
     first: Message,
-    limitMs: number,
+    timeoutMs: number,
     signal: AbortSignal,
     lost?: ClientSocket,
   ): Promise<OpenedSocket> {
     if (lost) {
       const { error } = await lost.ended
       this.#retries.schedule.isPathInDoubt = lost.wentSilent
-      await this.#pauseAfter({ error, hasWorked: true }, signal)
+      await this.#waitToRetry({ error, hasWorked: true }, signal)
     }
     for (;;) {
-      const outcome = await this.#attempt(first, limitMs, signal)
+      const outcome = await this.#attempt(first, timeoutMs, signal)
       if (!('error' in outcome)) return outcome
-      await this.#pauseAfter(outcome, signal)
+      await this.#waitToRetry(outcome, signal)
     }
   }
 
   async #attempt(
     first: Message,
-    limitMs: number,
+    timeoutMs: number,
     signal: AbortSignal,
   ): Promise<OpenedSocket | FailedAttempt> {
-    const { url, headersWith, keepCookies, connectTimeoutMs, onError } = this.settings
+    const { url, headersWith, storeCookies, connectTimeoutMs, onError } = this.settings
     let socket: ClientSocket | undefined
     try {
       const headers = plainHeaders(await headersWith({}))
@@ -110,53 +111,53 @@ export class SocketWire implements Wire {
         WebSocket: this.#WebSocket,
         url,
         headers,
-        onCookies: (cookies) => keepCookies({ url: '', headers: cookies }),
+        onCookies: (cookies) => storeCookies({ url: '', headers: cookies }),
         onUnreadable: (error) => callSafely(() => onError?.(error)),
       })
-      await socket.untilSettled(socket.opened, connectTimeoutMs, signal)
+      await socket.waitFor(socket.opened, connectTimeoutMs, signal)
       this.#retries.onConnected()
-      return { socket, answer: await socket.untilSettled(socket.ask(first), limitMs, signal) }
+      return { socket, response: await socket.waitFor(socket.request(first), timeoutMs, signal) }
     } catch (error) {
       return { error, retryAfterMs: socket?.retryAfterMs ?? 0 }
     }
   }
 
-  #pauseAfter(failure: FailedAttempt, signal: AbortSignal): Promise<void> {
+  #waitToRetry(failure: FailedAttempt, signal: AbortSignal): Promise<void> {
     return waitToRetry(this.#retries, failure, this.settings.url, signal)
   }
 }
 
-function offeringToResume(initialize: Message): Message {
+function withResumeOffer(initialize: Message): Message {
   const { params } = initialize
   return { ...initialize, params: withTerms(params, { ...termsIn(params), resume: 1 }) }
 }
 
-class SocketBridgeConnection implements BridgeConnection {
+class SocketConnection implements Connection {
   readonly id: string | undefined
-  readonly #wire: SocketWire
+  readonly #transport: SocketTransport
   readonly #heartbeatMs: number
   /** Aborts when the client ends. */
   readonly #signal: AbortSignal
-  readonly #unconfirmed = new UnconfirmedFrames()
+  readonly #unacknowledged = new UnacknowledgedFrames()
   #listener!: ConnectionListener
   /** The socket that was opened last. */
   #socket: ClientSocket
-  /** The last one that the bridge sent. */
+  /** The last cursor that the bridge sent. */
   #cursor: unknown
-  #state: 'open' | 'lost' | 'over' = 'open'
+  #state: 'open' | 'lost' | 'closed' = 'open'
   /** Settles when there is a socket again, or never will be. Never rejects. */
   #resumption: Promise<void> | undefined
-  #forgetBrowser = () => {}
-  /** Sockets in a row that fell silent before they had brought a message. */
+  #removeWakeListener = () => {}
+  /** Consecutive sockets that went silent before they delivered a message. */
   #silentSockets = 0
 
-  constructor(wire: SocketWire, { socket, answer }: OpenedSocket, signal: AbortSignal) {
-    const { resume, heartbeatMs } = termsIn(answer.result) ?? {}
+  constructor(transport: SocketTransport, { socket, response }: OpenedSocket, signal: AbortSignal) {
+    const { resume, heartbeatMs } = termsIn(response.result) ?? {}
     this.id = typeof resume === 'string' ? resume : undefined
     this.#heartbeatMs = Number(heartbeatMs) || Infinity
-    this.#wire = wire
+    this.#transport = transport
     this.#socket = socket
-    this.#cursor = answer.cursor
+    this.#cursor = response.cursor
     this.#signal = signal
   }
 
@@ -166,7 +167,8 @@ class SocketBridgeConnection implements BridgeConnection {
 
   listen(listener: ConnectionListener): void {
     this.#listener = listener
-    if (this.id !== undefined) this.#forgetBrowser = onBrowserWake((reason) => this.#onBrowserWake(reason))
+    if (this.id !== undefined)
+      this.#removeWakeListener = onBrowserWake((reason) => this.#onBrowserWake(reason))
     this.#use(this.#socket)
   }
 
@@ -174,12 +176,12 @@ class SocketBridgeConnection implements BridgeConnection {
     return true
   }
 
-  /** Resolves when a socket has taken the message. The connection sends it again until the bridge has it. */
-  async post(message: Message): Promise<void> {
+  /** Resolves when a socket has accepted the message. It is resent until the bridge acknowledges it. */
+  async send(message: Message): Promise<void> {
     await this.#resumption
     if (this.#state !== 'open') throw createError('connection_lost', 'the connection was lost')
     const frame = JSON.stringify(message)
-    if (this.id !== undefined) this.#unconfirmed.add({ message, frame })
+    if (this.id !== undefined) this.#unacknowledged.add({ message, frame })
     this.#socket.send(frame)
   }
 
@@ -189,37 +191,37 @@ class SocketBridgeConnection implements BridgeConnection {
   closeSession(): void {}
 
   async close(): Promise<void> {
-    this.#leave('over')
-    await this.#socket.close(CLOSE_MS)
+    this.#leave('closed')
+    await this.#socket.close()
   }
 
-  #leave(state: 'lost' | 'over'): void {
+  #leave(state: 'lost' | 'closed'): void {
     this.#state = state
-    this.#forgetBrowser()
+    this.#removeWakeListener()
   }
 
   #lose(cause?: unknown): void {
     this.#leave('lost')
-    void this.#socket.close(CLOSE_MS)
-    const unconfirmed = this.#unconfirmed.all().map(({ message }) => message)
-    this.#listener.onLost(cause, unconfirmed)
+    void this.#socket.close()
+    const unacknowledged = this.#unacknowledged.all().map(({ message }) => message)
+    this.#listener.onLost(cause, unacknowledged)
   }
 
   #end(error?: unknown): void {
-    this.#leave('over')
+    this.#leave('closed')
     this.#listener.onEnd(error)
   }
 
   // From one socket to the next
 
-  /** The socket takes messages from now on, and first of all those that the bridge does not have. */
+  /** Switches to this socket, starting with the unacknowledged messages. */
   #use(socket: ClientSocket): void {
     this.#socket = socket
-    for (const { frame } of this.#unconfirmed.all()) socket.send(frame)
+    for (const { frame } of this.#unacknowledged.all()) socket.send(frame)
     if (this.id !== undefined) {
-      // It may be one large message that takes so long. No heartbeat passes it, so each try has twice the time.
-      const patience = 2 ** this.#silentSockets
-      socket.expectHeartbeats(this.#heartbeatMs, this.#wire.settings.idleTimeoutMs, patience)
+      // One large message may block the heartbeats behind it, so each attempt gets twice the time.
+      const timeoutFactor = 2 ** this.#silentSockets
+      socket.expectHeartbeats(this.#heartbeatMs, this.#transport.settings.idleTimeoutMs, timeoutFactor)
     }
     socket.listen((frame) => this.#receive(frame))
     void socket.ended.then(({ isClean, error }) => {
@@ -233,16 +235,16 @@ class SocketBridgeConnection implements BridgeConnection {
   async #resume(lost: ClientSocket): Promise<void> {
     const params = { resume: this.id, cursor: this.#cursor }
     const request = { jsonrpc: '2.0', id: RESUME_METHOD, method: RESUME_METHOD, params }
-    const { connectTimeoutMs } = this.#wire.settings
+    const { connectTimeoutMs } = this.#transport.settings
     try {
-      const { socket, answer } = await this.#wire.open(request, connectTimeoutMs, this.#signal, lost)
-      const { received } = (answer.result ?? {}) as { received?: unknown }
-      const isKnown = this.#unconfirmed.confirm(received)
+      const { socket, response } = await this.#transport.open(request, connectTimeoutMs, this.#signal, lost)
+      const { received } = fieldsOf(response.result)
+      const isKnown = this.#unacknowledged.acknowledge(received)
       if (isKnown && this.#state === 'open') {
         this.#use(socket)
         return
       }
-      void socket.close(CLOSE_MS)
+      void socket.close()
       if (this.#state === 'open')
         this.#lose(createError('connection_lost', 'the server no longer recognizes this connection'))
     } catch (error) {
@@ -252,7 +254,8 @@ class SocketBridgeConnection implements BridgeConnection {
 
   /** A socket may have died while the browser slept or had no network. The wait for the next one ends by itself. */
   #onBrowserWake(reason: WakeReason): void {
-    if (reason === 'online' || this.#socket.isOverdue) this.#socket.cut('the browser was asleep or offline')
+    if (reason === 'online' || this.#socket.isOverdue)
+      this.#socket.terminate('the browser was asleep or offline')
   }
 
   #receive(frame: BridgeFrame): void {
@@ -264,11 +267,11 @@ class SocketBridgeConnection implements BridgeConnection {
     this.#silentSockets = 0
     const { cursor, received, ...message } = frame
     this.#cursor = cursor
-    this.#unconfirmed.confirm(received)
+    this.#unacknowledged.acknowledge(received)
     if (message.method === HEARTBEAT_METHOD) return
     const isLast = message.method === LAST_METHOD
     // With any other code, the agent may still be there.
-    if (isLast && (message.params as { code?: unknown } | null)?.code !== 'gone') {
+    if (isLast && fieldsOf(message.params).code !== 'gone') {
       this.#lose()
       return
     }

@@ -5,22 +5,22 @@ interface SentMessage {
   readonly frame: string
 }
 
-/** The messages of a client that the bridge may not have, with their text. They are sent again on the next socket. */
-export class UnconfirmedFrames {
+/** The messages that the bridge may not have received, with their text. They are sent again on the next socket. */
+export class UnacknowledgedFrames {
   readonly #frames: SentMessage[] = []
-  #confirmedCount = 0
+  #acknowledgedCount = 0
 
   add(sent: SentMessage): void {
     this.#frames.push(sent)
   }
 
-  /** The bridge has received so many messages in all. False for a number that cannot be. */
-  confirm(received: unknown): boolean {
+  /** `received`: how many messages the bridge has received in total. Returns false for an impossible number. */
+  acknowledge(received: unknown): boolean {
     if (typeof received !== 'number') return false
-    const count = received - this.#confirmedCount
+    const count = received - this.#acknowledgedCount
     if (!(Number.isInteger(count) && count >= 0 && count <= this.#frames.length)) return false
     this.#frames.splice(0, count)
-    this.#confirmedCount += count
+    this.#acknowledgedCount += count
     return true
   }
 

@@ -1,0 +1,148 @@
+/* Delivers the agent's messages to the user, except duplicates and the history that reopening a session replays. */
+
+import {
+  fieldsOf,
+  isRequest,
+  isResponse,
+  keyOf,
+  type Message,
+  OWN_METHODS,
+  sessionInResult,
+  sessionOf,
+} from '../messages.ts'
+import { ruleOf, updateIn } from '../protocol.ts'
+import { Subagents } from '../subagents.ts'
+import { retentionOf } from '../updates.ts'
+import { HISTORY, LOGGED_OUT } from '../wire.ts'
+import type { AgentRequests } from './agent-requests.ts'
+import type { AgentSetup } from './agent-setup.ts'
+import type { Connector } from './connector.ts'
+import type { ClientContext } from './context.ts'
+import { isSessionGone } from './open-errors.ts'
+import type { PendingRequest, PendingRequests } from './pending-requests.ts'
+import type { Reopener } from './reopener.ts'
+import type { OpenSessions } from './sessions.ts'
+
+interface InboxParts {
+  readonly connector: Connector
+  readonly requests: PendingRequests
+  readonly agentRequests: AgentRequests
+  readonly sessions: OpenSessions
+  readonly setup: AgentSetup
+  readonly reopener: Reopener
+}
+
+export class Inbox {
+  readonly #context: ClientContext
+  readonly #parts: InboxParts
+  readonly #subagents = new Subagents()
+  /** Sessions for which the user was told that a message was too large. */
+  readonly #reportedTooLarge = new Set<string>()
+
+  constructor(context: ClientContext, parts: InboxParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** `carrier`: the session whose stream carried the message, or over WebSocket the one that it names. */
+  receive(message: Message, carrier: string | undefined): void {
+    const { sessions, agentRequests } = this.#parts
+    this.#subagents.observe(message)
+    const session = carrier === undefined || sessions.has(carrier) ? carrier : this.#subagents.rootOf(carrier)
+    if (isResponse(message) && keyOf(message.id) !== '' && message.id !== null) this.#receiveResponse(message)
+    else if (!isRequest(message)) this.#receiveNotification(message, session)
+    else if (agentRequests.receive(message, session)) this.#context.deliver(message)
+  }
+
+  #receiveResponse(response: Message): void {
+    const request = this.#parts.requests.take(response.id)
+    // The server repeats responses that the client has not acknowledged.
+    if (!request) return
+    if (request.onResponse) {
+      request.onResponse(response)
+      return
+    }
+    if ('result' in response) this.#succeeded(request, response)
+    else this.#failed(request, response)
+    this.#closeStreamAfterInspection(request)
+    this.#context.deliver(response)
+  }
+
+  #succeeded(request: PendingRequest, response: Message): void {
+    const { connector, sessions, setup } = this.#parts
+    const { params, session } = request
+    const { effect } = ruleOf(request)
+    setup.succeeded(request)
+    const created = sessionInResult(response)
+    if (created !== undefined && created !== session && connector.connection?.canCarry(created)) {
+      sessions.opened(created, params)
+      void connector.connection.openSession(created)
+    }
+    if (session === undefined || effect === 'create' || effect === 'inspect') return
+    if (effect === 'open') sessions.opened(session, params)
+    else if (effect === 'end') {
+      sessions.forget(session)
+      this.#reportedTooLarge.delete(session)
+      connector.connection?.closeSession(session)
+    }
+    sessions.configured(session, fieldsOf(response.result))
+  }
+
+  #failed(request: PendingRequest, { error }: Message): void {
+    const { connector, sessions } = this.#parts
+    const { session, method } = request
+    if (session === undefined || ruleOf(request).effect !== 'open') return
+    if (isSessionGone(error, method, connector.reopenMethod !== undefined)) sessions.forget(session)
+  }
+
+  /** Over HTTP/1.1, a list that checks the status of its sessions would use up the browser's six connections. */
+  #closeStreamAfterInspection(request: PendingRequest): void {
+    const { connector, sessions, requests } = this.#parts
+    const { session } = request
+    if (session === undefined || ruleOf(request).effect !== 'inspect') return
+    if (!sessions.has(session) && requests.of(session).length === 0)
+      connector.connection?.closeSession(session)
+  }
+
+  #receiveNotification(message: Message, session: string | undefined): void {
+    const { agentRequests, setup, reopener, requests, sessions } = this.#parts
+    const { method, params } = message
+    if (method === '$/cancel_request') agentRequests.cancelled(params)
+    else if (method === OWN_METHODS + LOGGED_OUT) setup.loggedOut()
+    else if (session !== undefined) {
+      // The user has this history, and is told to load it afterwards in case some is missing.
+      if (reopener.whenReopened(session) && isPartOfReplay(message)) return
+      if (method === `${OWN_METHODS}state_resync_required` && this.#isRepeatedGap(session, params)) return
+      if (method === `${OWN_METHODS}turn`) requests.reattach(fieldsOf(params).prompts)
+      const update = updateIn(message)
+      if (update) sessions.configured(sessionOf(message), update)
+    }
+    this.#context.deliver(message)
+  }
+
+  /**
+   * Users request the history when they hear of a gap, and a message that is too large comes again with it. Reporting that one
+   * each time would make them loop forever.
+   */
+  #isRepeatedGap(session: string, params: unknown): boolean {
+    if (fieldsOf(params).reason !== 'too_large') return false
+    const isRepeat = this.#reportedTooLarge.has(session) && this.#isLoadingHistory(session)
+    this.#reportedTooLarge.add(session)
+    return isRepeat
+  }
+
+  #isLoadingHistory(session: string): boolean {
+    const { requests, connector } = this.#parts
+    return requests
+      .of(session)
+      .filter((request) => !request.onResponse && ruleOf(request).effect === 'open')
+      .some((request) => connector.version.historyRequestedBy(request) !== 'none')
+  }
+}
+
+/** The history and its two markers. Current values are not: a turn may have ended while the client was offline. */
+function isPartOfReplay(notification: Message): boolean {
+  const update = updateIn(notification)
+  if (!update) return notification.method === OWN_METHODS + HISTORY
+  return retentionOf(update) === 'history' || update.sessionUpdate === 'replay_complete'
+}

@@ -1,0 +1,219 @@
+/*
+ * Sends messages to the agent. While a session is being reopened, the messages about it wait in order.
+ *
+ * If a message may or may not have arrived when its connection is lost:
+ *
+ * - A request is not sent again, since it must not run twice. See pending-requests.ts.
+ * - A response is sent again if the agent's request arrives again. See agent-requests.ts.
+ * - A notification is sent again, but `session/cancel` only if it cannot cancel newer work.
+ */
+
+import {
+  errorResponse,
+  isRequest,
+  isResponse,
+  type Message,
+  ownNotification,
+  sessionOf,
+} from '../messages.ts'
+import type { AgentRequests } from './agent-requests.ts'
+import type { Connector } from './connector.ts'
+import type { ClientContext } from './context.ts'
+import { explainHttpError } from './errors.ts'
+import { isHttpError } from './http-request.ts'
+import type { PendingRequest, PendingRequests } from './pending-requests.ts'
+import type { Reopener } from './reopener.ts'
+import type { OpenSessions } from './sessions.ts'
+import type { Delivery } from './transport.ts'
+
+interface OutboxParts {
+  readonly connector: Connector
+  readonly requests: PendingRequests
+  readonly agentRequests: AgentRequests
+  readonly sessions: OpenSessions
+  readonly reopener: Reopener
+}
+
+/**
+ * One attempt to send a message. `isLate`: it has waited for a new connection or a reopened session. Resolves with false if the
+ * connection was lost and the next one needs another attempt. Rejects if the client must end.
+ */
+type Attempt = (isLate: boolean) => Promise<boolean>
+
+export class Outbox {
+  readonly #context: ClientContext
+  readonly #parts: OutboxParts
+  /** The end of each session's queue. A cancellation must not overtake its prompt. */
+  readonly #queues = new Map<string | undefined, Promise<void>>()
+  /** How to resend each notification, for as long as a connection retains it. */
+  readonly #attempts = new WeakMap<Message, Attempt>()
+  #ownRequestCount = 0
+
+  constructor(context: ClientContext, parts: OutboxParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** Sends or queues a message of the user. Rejects if the client must end. */
+  async send(message: Message): Promise<void> {
+    if (isResponse(message)) return this.respond(message)
+    const { connector, reopener } = this.#parts
+    const session = sessionOf(message)
+    if (session !== undefined && !connector.connection?.canCarry(session)) {
+      if (isRequest(message)) {
+        this.#context.deliver(errorResponse(message.id, 'no stream is available to deliver the message'))
+      }
+      return
+    }
+    const attempt = isRequest(message) ? this.#prepareRequest(message) : this.#prepareNotification(message)
+    const queue = this.#queueOf(message)
+    const isLate = connector.connection?.isLost === true
+    // Only then is it known which sessions are being reopened.
+    await connector.whenConnected()
+    const mustWait = this.#queues.has(queue) || reopener.whenReopened(queue)
+    if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt)
+  }
+
+  /** Responds to an agent request. Never waits for a session, since the agent may need the response to open it. */
+  async respond(response: Message, session = this.#parts.agentRequests.sessionOf(response)): Promise<void> {
+    const { agentRequests } = this.#parts
+    if (!agentRequests.shouldSend(response)) return
+    try {
+      await this.#sendOneWay(response, session)
+    } finally {
+      agentRequests.sent(response)
+    }
+  }
+
+  /** Sends a request that the user does not see, ahead of the queues. Resolves with undefined if the connection is lost. */
+  request(method: string, params: object, maxHttpRetries?: number): Promise<Message | undefined> {
+    const { connector, requests } = this.#parts
+    const { connection } = connector
+    const message = { jsonrpc: '2.0', id: `resumable-bus ${++this.#ownRequestCount}`, method, params }
+    return new Promise((resolve) => {
+      const request = requests.add(message, (response) => resolve(connection?.isLost ? undefined : response))
+      this.#sendRequest(message, request, { maxHttpRetries }).then((isDone) => {
+        if (!isDone) requests.fail(request, 'connection_lost')
+      }, this.#context.end)
+    })
+  }
+
+  resendNotifications(unacknowledged: readonly Message[]): void {
+    for (const message of unacknowledged) {
+      const attempt = this.#attempts.get(message)
+      if (attempt) this.#enqueue(this.#queueOf(message), attempt)
+    }
+  }
+
+  #prepareRequest(message: Message): Attempt {
+    const { requests, sessions } = this.#parts
+    const request = requests.add(message)
+    if (request.session !== undefined) sessions.used(request.session)
+    const delivery: Delivery = {}
+    return async () => {
+      if (!delivery.mayHaveArrived) return this.#sendRequest(message, request, delivery)
+      // By now the bridge has listed the prompts that it has.
+      if (request.state !== 'accepted') requests.fail(request, 'connection_lost')
+      return true
+    }
+  }
+
+  #prepareNotification(message: Message): Attempt {
+    const session = sessionOf(message)
+    const attempt =
+      message.method === 'session/cancel' && session !== undefined
+        ? this.#prepareCancel(message, session)
+        : () => this.#sendOneWay(message, session)
+    this.#attempts.set(message, attempt)
+    return attempt
+  }
+
+  /**
+   * `session/cancel` stops whatever is running when it arrives. So a late one is sent only if that is still the work that the user
+   * meant: a prompt that was queued with it, or a turn of this client that the bridge reports as still running.
+   */
+  #prepareCancel(message: Message, sessionId: string): Attempt {
+    const { connector, requests } = this.#parts
+    const earlierPrompts = requests.promptsOf(sessionId)
+    let queuedPrompts = earlierPrompts.filter(({ state }) => state === 'sending')
+    const isSameTurn = () => {
+      // If the agent manages turns, a pending prompt has not started, and says nothing about the work that has.
+      if (connector.version.agentManagesTurns) return false
+      const running = requests.promptsOf(sessionId).filter(isAccepted)
+      return running.length > 0 && running.every((prompt) => earlierPrompts.includes(prompt))
+    }
+    return async (isLate) => {
+      const isSafe = !isLate || queuedPrompts.some(isAccepted) || isSameTurn()
+      queuedPrompts = []
+      if (isSafe) return this.#sendOneWay(message, sessionId)
+      this.#context.deliver(ownNotification('cancel_dropped', { sessionId }))
+      return true
+    }
+  }
+
+  /** Sends a notification or a response, as an `Attempt`. */
+  async #sendOneWay(message: Message, session: string | undefined): Promise<boolean> {
+    const connection = await this.#parts.connector.whenConnected()
+    try {
+      await connection.send(message, session)
+    } catch (error) {
+      if (connection.isLost) return false
+      const hasSessionEnded = isHttpError(error) && error.status === 409 && session !== undefined
+      if (!hasSessionEnded) throw explainHttpError(error)
+    }
+    return true
+  }
+
+  /** Sends a request, as an `Attempt`. If the server rejects it, the request gets an error response. */
+  async #sendRequest(message: Message, request: PendingRequest, delivery: Delivery): Promise<boolean> {
+    const { connector, requests } = this.#parts
+    const { session } = request
+    const connection = await connector.whenConnected()
+    try {
+      if (session !== undefined) await connection.openSession(session, delivery.maxHttpRetries)
+      await connection.send(message, session, delivery)
+      if (request.state === 'sending') request.state = 'accepted'
+    } catch (error) {
+      this.#context.throwIfEnded()
+      if (connection.isLost) return false
+      if (!isHttpError(error) || isFatalStatus(error.status)) throw explainHttpError(error)
+      const { status, body } = error
+      requests.settle(request, errorResponse(message.id, error.message, { status, body }))
+    }
+    return true
+  }
+
+  #queueOf(message: Message): string | undefined {
+    return sessionOf(message) ?? this.#parts.requests.cancelledBy(message)?.session
+  }
+
+  /** The user's `write` does not wait for this: to open the session, the agent may need a response that is written later. */
+  #enqueue(session: string | undefined, attempt: Attempt): void {
+    const sent = Promise.resolve(this.#queues.get(session))
+      .then(() => this.#sendOnceOpen(session, attempt))
+      .catch(this.#context.end)
+      .then(() => {
+        if (this.#queues.get(session) === sent) this.#queues.delete(session)
+      })
+    this.#queues.set(session, sent)
+  }
+
+  async #sendOnceOpen(session: string | undefined, attempt: Attempt): Promise<void> {
+    const { connector, reopener } = this.#parts
+    for (;;) {
+      await connector.whenConnected()
+      const reopened = reopener.whenReopened(session)
+      if (reopened) await reopened
+      else if (await attempt(true)) return
+    }
+  }
+}
+
+function isAccepted({ state }: PendingRequest): boolean {
+  return state === 'accepted'
+}
+
+/** Whether the status means more than the failure of one request. 0: the retries ran out without a response. */
+function isFatalStatus(status: number): boolean {
+  return status === 0 || status === 401 || status === 403
+}

@@ -1,0 +1,117 @@
+import { errorResponse, fieldsOf, keyOf, type Message, sessionOf } from '../messages.ts'
+
+/** A request of the client that has no response yet. */
+export interface PendingRequest {
+  readonly id: unknown
+  readonly method: unknown
+  readonly params: unknown
+  readonly session: string | undefined
+  /** Set for the client's own requests, whose responses the user does not see. */
+  readonly onResponse: ((response: Message) => void) | undefined
+  /**
+   * - `sending`: the bridge may not have it yet.
+   * - `accepted`: the response will arrive on the current connection.
+   * - `detached`: a prompt whose connection was lost. If the bridge still has it, it responds on the next connection.
+   */
+  state: 'sending' | 'accepted' | 'detached'
+}
+
+/** The `data.code` of an error response that the client creates because no other response will arrive. */
+export type FailureCode = 'gone' | 'session_expired' | 'connection_lost'
+
+const FAILURE_MESSAGES: Record<FailureCode, string> = {
+  gone: 'the session has ended',
+  session_expired: 'the session has expired',
+  connection_lost:
+    'the connection was lost before the response arrived. The agent may have processed the request',
+}
+
+export class PendingRequests {
+  readonly #requests = new Map<string, PendingRequest>()
+  readonly #deliver: (response: Message) => void
+
+  /** `deliver` gets the error responses that the client creates for the user. */
+  constructor(deliver: (response: Message) => void) {
+    this.#deliver = deliver
+  }
+
+  add(message: Message, onResponse?: (response: Message) => void): PendingRequest {
+    const { id, method } = message
+    // A prompt may be large, and is not needed again.
+    const params = isPrompt(message) ? undefined : message.params
+    const session = sessionOf(message)
+    const request: PendingRequest = { id, method, params, session, onResponse, state: 'sending' }
+    this.#requests.set(keyOf(id), request)
+    return request
+  }
+
+  of(session: string): PendingRequest[] {
+    return [...this.#requests.values()].filter((request) => request.session === session)
+  }
+
+  promptsOf(session: string): PendingRequest[] {
+    return this.of(session).filter(isPrompt)
+  }
+
+  /** The request that a `$/cancel_request` names. */
+  cancelledBy({ params }: Message): PendingRequest | undefined {
+    return this.#requests.get(keyOf(fieldsOf(params).requestId))
+  }
+
+  /** Removes and returns the request with this ID, if it is still pending. */
+  take(id: unknown): PendingRequest | undefined {
+    const key = keyOf(id)
+    const request = this.#requests.get(key)
+    this.#requests.delete(key)
+    return request
+  }
+
+  /** Responds to a request, if it is still pending. */
+  settle(request: PendingRequest, response: Message): void {
+    if (this.#requests.get(keyOf(request.id)) !== request) return
+    this.#requests.delete(keyOf(request.id))
+    if (request.onResponse) request.onResponse(response)
+    else this.#deliver(response)
+  }
+
+  fail(request: PendingRequest, code: FailureCode): void {
+    const { id, session } = request
+    const data = { code, ...(session !== undefined && { sessionId: session }) }
+    this.settle(request, errorResponse(id, FAILURE_MESSAGES[code], data))
+  }
+
+  /** Spares the requests that the bridge does not have yet: when one arrives, the bridge starts a new stream for the session. */
+  failSession(session: string, code: FailureCode): void {
+    for (const request of this.of(session)) if (request.state !== 'sending') this.fail(request, code)
+  }
+
+  /** Fails the accepted requests of one session, or of all. Prompts become detached instead. */
+  responsesLost(session?: string): void {
+    for (const request of session === undefined ? [...this.#requests.values()] : this.of(session)) {
+      if (request.state !== 'accepted') continue
+      if (isPrompt(request) && request.session !== undefined) request.state = 'detached'
+      else this.fail(request, 'connection_lost')
+    }
+  }
+
+  /** To be called with the `prompts` of each `_resumable_bus/turn`: the IDs of this client's prompts that the bridge still has. */
+  reattach(ids: unknown): void {
+    for (const id of Array.isArray(ids) ? ids : []) {
+      const request = this.#requests.get(keyOf(id))
+      if (request) request.state = 'accepted'
+    }
+  }
+
+  /** Fails the detached prompts of the matching sessions. */
+  failDetached(matches: (session: string) => boolean): void {
+    for (const request of [...this.#requests.values()]) {
+      if (request.state === 'detached' && matches(request.session as string)) {
+        this.fail(request, 'connection_lost')
+      }
+    }
+  }
+}
+
+function isPrompt({ method }: Pick<Message, 'method'>): boolean {
+  return method === 'session/prompt'
+}
