@@ -56,7 +56,7 @@ export class AgentSetup {
   async request(method: string, params: object, maxHttpRetries?: number): Promise<Message | undefined> {
     const response = await this.#send(method, params, maxHttpRetries)
     if (!this.#login || !requiresAuthentication(response?.error)) return response
-    this.#loggingIn ??= this.#send(...this.#login)
+    this.#loggingIn ??= this.#send(...this.#login, maxHttpRetries)
     return (await this.#loggingIn) && this.#send(method, params, maxHttpRetries)
   }
 

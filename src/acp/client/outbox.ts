@@ -172,6 +172,11 @@ export class Outbox {
     try {
       if (session !== undefined) await connection.openSession(session, delivery.maxHttpRetries)
       await connection.send(message, session, delivery)
+      if (connection.isLost) {
+        // The acknowledgment arrived after the loss, so the response will not follow.
+        delivery.mayHaveArrived = true
+        return false
+      }
       if (request.state === 'sending') request.state = 'accepted'
     } catch (error) {
       this.#context.throwIfEnded()
