@@ -1,4 +1,4 @@
-/** The client stream of this package on a bridge in the same process, with a network that the test rules over. */
+/** The client stream of this package on a bridge in the same process, with a network that the test controls. */
 
 import { onTestFinished } from 'vitest'
 import { type AcpClientStream, type AcpHttpStreamOptions, createAcpHttpStream } from '../../src/acp/index.ts'
@@ -8,7 +8,7 @@ import { until } from './until.ts'
 
 type Fetch = NonNullable<AcpHttpStreamOptions['fetch']>
 
-/** What becomes of a request: handled by the bridge where it says nothing else. */
+/** Decides what happens to a request. `handle` passes it to the bridge. */
 export type Fate = (
   call: { method: string; headers: Headers; body: Message },
   handle: () => Promise<Response>,
@@ -18,10 +18,10 @@ export type Fate = (
 export interface User {
   readonly stream: AcpClientStream
   readonly received: Message[]
-  /** What ended `readable`, `true` for an end in peace. */
+  /** What ended `readable`, or `true` if it closed normally. */
   readonly outcome: () => unknown
   send(message: Message): Promise<void>
-  /** The n-th message that fits. */
+  /** The n-th message that matches. */
   receives(condition: (message: Message) => boolean, times?: number): Promise<Message>
   close(): Promise<void>
   cancel(): Promise<void>
@@ -42,7 +42,7 @@ export function clientOf(server: Pick<Scene, 'bridge'>, options: AcpHttpStreamOp
     const { method = 'GET', body, signal } = init
     const headers = new Headers(init.headers)
     const message = body ? JSON.parse(body as string) : {}
-    const about = message.method ?? (message.id === undefined ? '' : `answer ${message.id}`)
+    const about = message.method ?? (message.id === undefined ? '' : `response ${message.id}`)
     const lastEventId = headers.get('last-event-id') ?? new URL(url).searchParams.get('lastEventId')
     const cursor = lastEventId?.replace(/.*:/, '')
     const session = headers.get('acp-session-id') ?? 'own'
@@ -121,28 +121,29 @@ export const isResponseTo = (to: unknown) => (message: Message) =>
   message.method === undefined && message.id === to
 export const texts = (messages: Message[]) =>
   messages.filter(isChunk).map(({ params }) => params.update.content.text)
-/** GETs that can be cut, and that can be down. */
+
+/** Lets the test disconnect the client's event streams, and fail new ones. */
 export function interruptible(client: Client) {
   const live = new Set<AbortController>()
-  const wires = {
+  const network = {
     down: (_session: string | null): boolean => false,
     disconnect() {
-      for (const one of live) one.abort(new Error('cut'))
+      for (const one of live) one.abort(new Error('disconnected'))
       live.clear()
     },
   }
   client.fate = async ({ method, headers }, handle) => {
     if (method !== 'GET') return handle()
-    if (wires.down(headers.get('acp-session-id'))) return reset()
+    if (network.down(headers.get('acp-session-id'))) return reset()
     const response = await handle()
     if (!response.ok || !response.body) return response
     const { readable, writable } = new TransformStream()
-    const wire = new AbortController()
-    live.add(wire)
-    response.body.pipeTo(writable, { signal: wire.signal }).catch(() => {})
+    const connection = new AbortController()
+    live.add(connection)
+    response.body.pipeTo(writable, { signal: connection.signal }).catch(() => {})
     return new Response(readable, response)
   }
-  return wires
+  return network
 }
 
 export const refused = () =>

@@ -1,4 +1,4 @@
-/** A turn of 500 chunks, with a permission in the middle and an answer at the end, through a network that cuts. */
+/** A turn of 500 chunks, with a permission request in the middle and a response at the end, through an unreliable network. */
 
 import { onTestFinished } from 'vitest'
 import {
@@ -21,28 +21,28 @@ export class TurnAgent {
   readonly stream: MessageStream
   /** The texts of the prompts that it has run. */
   readonly prompts: string[] = []
-  /** The answers to its questions. */
-  readonly answers: Message[] = []
-  #say: (message: Message) => Promise<void>
-  #answered = new Map<unknown, () => void>()
+  /** The responses to its requests. */
+  readonly responses: Message[] = []
+  #send: (message: Message) => Promise<void>
+  #onResponse = new Map<unknown, () => void>()
   #sessions = 0
 
   constructor() {
     const out = new TransformStream<Message, Message>()
     const writer = out.writable.getWriter()
-    this.#say = (message) => writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
+    this.#send = (message) => writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
     this.stream = {
       readable: out.readable,
-      writable: new WritableStream<Message>({ write: (message) => this.#hear(message) }),
+      writable: new WritableStream<Message>({ write: (message) => this.#receive(message) }),
     }
   }
 
-  #hear({ id, method, params, result }: Message): void {
+  #receive({ id, method, params, result }: Message): void {
     if (method === undefined) {
-      this.answers.push({ id, result })
-      this.#answered.get(id)?.()
-    } else if (method === 'initialize') void this.#say({ id, result: { protocolVersion: 1 } })
-    else if (method === 'session/new') void this.#say({ id, result: { sessionId: `s${++this.#sessions}` } })
+      this.responses.push({ id, result })
+      this.#onResponse.get(id)?.()
+    } else if (method === 'initialize') void this.#send({ id, result: { protocolVersion: 1 } })
+    else if (method === 'session/new') void this.#send({ id, result: { sessionId: `s${++this.#sessions}` } })
     else if (method === 'session/prompt') void this.#turn(id, params)
   }
 
@@ -50,24 +50,28 @@ export class TurnAgent {
     this.prompts.push(prompt[0].text)
     for (let n = 1; n <= CHUNKS; n++) {
       if (n === CHUNKS / 2) {
-        const question = `permission of ${sessionId}`
-        const answered = new Promise<void>((resolve) => this.#answered.set(question, resolve))
-        await this.#say({ id: question, method: 'session/request_permission', params: permission(sessionId) })
-        await answered
+        const requestId = `permission of ${sessionId}`
+        const responded = new Promise<void>((resolve) => this.#onResponse.set(requestId, resolve))
+        await this.#send({
+          id: requestId,
+          method: 'session/request_permission',
+          params: permission(sessionId),
+        })
+        await responded
       }
-      await this.#say({ method: 'session/update', params: update(sessionId, `${n}`) })
+      await this.#send({ method: 'session/update', params: update(sessionId, `${n}`) })
     }
-    await this.#say({ id, result: { stopReason: 'end_turn' } })
+    await this.#send({ id, result: { stopReason: 'end_turn' } })
   }
 }
 
 export interface Turn {
-  /** Everything that the client has read in its session, in order: the texts of chunks, `permission`, `answer`, and notifications. */
+  /** Everything that the client has read in its session, in order: the texts of chunks, `permission`, `response`, and notifications. */
   readonly read: string[]
   /** How often the agent ran the prompt. */
   readonly runs: number
-  /** How many answers the agent got to its question. */
-  readonly answers: number
+  /** How many responses the agent got to its request. */
+  readonly responses: number
 }
 
 /** The whole turn, as `Turn.read` has it. */
@@ -75,16 +79,16 @@ export const WHOLE: readonly string[] = [
   ...Array.from({ length: CHUNKS / 2 - 1 }, (_, n) => `${n + 1}`),
   'permission',
   ...Array.from({ length: CHUNKS / 2 + 1 }, (_, n) => `${n + CHUNKS / 2}`),
-  'answer',
+  'response',
 ]
 
 export interface Network {
   readonly agents: TurnAgent[]
-  /** Connections that were cut. */
-  readonly cuts: number
+  /** How many connections the proxy has dropped. */
+  readonly disconnects: number
   /**
-   * Runs one turn over a connection of its own. From the answer to `initialize` on, which clients must not send twice, a proxy
-   * cuts the requests as `nextFate` says.
+   * Runs one turn over a connection of its own. After `initialize`, which clients must not send twice, a proxy
+   * drops the requests as `nextFate` says.
    */
   turn(nextFate: () => Fate | undefined, client?: object): Promise<Turn>
 }
@@ -104,11 +108,11 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
   const server = await serve(toNodeHandler(bridge.handleRequest), { readsBody: true })
   // Each request has a connection, and a fate, of its own.
   ;(server.server as import('node:http').Server).maxRequestsPerSocket = 1
-  let cuts = 0
+  let disconnects = 0
   return {
     agents,
-    get cuts() {
-      return cuts
+    get disconnects() {
+      return disconnects
     },
     async turn(nextFate, client = {}) {
       let armed = false
@@ -123,7 +127,7 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
       const writer = stream.writable.getWriter()
       const reader = stream.readable.getReader()
       // A message that cannot be sent fails the stream, and so `until`.
-      const say = (message: Message) => void writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
+      const send = (message: Message) => void writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
       const until = async (condition: (message: Message) => boolean): Promise<Message> => {
         for (;;) {
           const { done, value } = await reader.read()
@@ -136,17 +140,17 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
         if (method === 'session/update') read.push(params.update.content.text)
         else if (method === 'session/request_permission') read.push('permission')
         else if (method !== undefined) read.push(`${method} ${params.reason ?? params.code}`)
-        else if (id === 2) read.push('answer')
+        else if (id === 2) read.push('response')
       }
       const all = async () => {
-        say({ id: 0, method: 'initialize', params: { protocolVersion: 1 } })
+        send({ id: 0, method: 'initialize', params: { protocolVersion: 1 } })
         await until(({ id }) => id === 0)
         const agent = agents.at(-1) as TurnAgent
         armed = true
-        say({ id: 1, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
+        send({ id: 1, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
         const { result } = await until(({ id }) => id === 1)
         const { sessionId } = result
-        say({
+        send({
           id: 2,
           method: 'session/prompt',
           params: { sessionId, prompt: [{ type: 'text', text: 'go' }] },
@@ -155,11 +159,11 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
           note(message)
           if (message.method === 'session/request_permission') {
             const outcome = { outcome: 'selected', optionId: 'yes' }
-            say({ id: message.id, result: { outcome } })
+            send({ id: message.id, result: { outcome } })
           }
           return message.id === 2
         })
-        // Whatever still comes after the answer is read, too.
+        // Whatever still comes after the response is read, too.
         const rest = until((message) => {
           note(message)
           return false
@@ -167,7 +171,7 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
         await settle(10)
         await writer.close()
         await rest
-        return { read, runs: agent.prompts.length, answers: agent.answers.length }
+        return { read, runs: agent.prompts.length, responses: agent.responses.length }
       }
       return within(all(), 'the turn to end', 15_000)
         .catch((error) => {
@@ -175,7 +179,7 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
           throw new Error(`${error.message}; read ${read.length}: …${read.slice(-3)}`)
         })
         .finally(() => {
-          cuts += proxy.cuts
+          disconnects += proxy.cuts
           return proxy.close()
         })
     },

@@ -1,4 +1,4 @@
-/** The client of this package on either wire, with a bridge in the same process and a network that can be cut. */
+/** The client of this package on either transport, with a bridge in the same process and a network that the test can disconnect. */
 
 import {
   type AcpHttpStreamOptions,
@@ -9,15 +9,17 @@ import type { Scene } from './acp-bridge.ts'
 import { clientOf, interruptible, type User, userOf } from './acp-client.ts'
 
 export interface Network {
-  /** True: nobody gets through. Over HTTP, each session has a stream of its own. */
+  /** Returns true to fail each attempt to connect. Over HTTP, each session has a stream of its own. */
   down: (session: string | null) => boolean
   disconnect(): void
 }
 
-type Connect = (
-  server: Pick<Scene, 'bridge'>,
-  options?: Pick<AcpHttpStreamOptions, 'state'>,
-) => { user: User; network: Network }
+export type ClientOptions = Pick<
+  AcpHttpStreamOptions,
+  'state' | 'retryMs' | 'maxRetryMs' | 'maxRetries' | 'maxBufferSize' | 'onRetry' | 'onError'
+>
+
+type Connect = (server: Pick<Scene, 'bridge'>, options?: ClientOptions) => { user: User; network: Network }
 
 const overHttp: Connect = (server, options) => {
   const user = clientOf(server, options)
@@ -50,13 +52,13 @@ export class SocketEnd extends EventTarget {
 }
 
 export interface SocketNetwork extends Network {
-  /** What the client sends from now on is lost, until the next cut. */
+  /** What the client sends from now on is lost, until the next disconnect. */
   swallow(): void
 }
 
 export function overWebSocket(
   server: Pick<Scene, 'bridge'>,
-  options: Pick<AcpHttpStreamOptions, 'state'> = {},
+  options: ClientOptions = {},
 ): { user: User; network: SocketNetwork } {
   let last: SocketEnd | undefined
   const network: SocketNetwork = {

@@ -14,8 +14,8 @@ async function cookiesAfter(setCookies: string[], options: AcpHttpStreamOptions 
     if (body.method !== 'initialize') return response
     const own = new Headers(response.headers)
     for (const cookie of setCookies) own.append('set-cookie', cookie)
-    const answer = new Response(response.body, { headers: own })
-    return url === undefined ? answer : Object.defineProperty(answer, 'url', { value: url })
+    const withCookies = new Response(response.body, { headers: own })
+    return url === undefined ? withCookies : Object.defineProperty(withCookies, 'url', { value: url })
   }
   await client.start()
   await client.close()
@@ -25,7 +25,7 @@ async function cookiesAfter(setCookies: string[], options: AcpHttpStreamOptions 
 }
 
 describe('cookies that the server sets', () => {
-  it('come back with every later request', async () => {
+  it('are sent with every later request', async () => {
     const sent = await cookiesAfter(['node=2; Path=/; HttpOnly', 'more="a=b"; Secure'])
     expect(sent).toEqual([null, ...Array(4).fill('node=2; more="a=b"')])
   })
@@ -34,16 +34,16 @@ describe('cookies that the server sets', () => {
     ['are deleted', ['node=2', 'node=; Max-Age=0']],
     ['have expired', ['node=2', 'node=2; Expires=Thu, 01 Jan 1970 00:00:00 GMT']],
     ['have no name', ['=2', 'node']],
-  ])('stay away once they %s', async (_, setCookies) => {
+  ])('are not sent if they %s', async (_, setCookies) => {
     expect(await cookiesAfter(setCookies)).toEqual(Array(5).fill(null))
   })
 
-  it("stand after the caller's own of the same name", async () => {
+  it('yield to a cookie of the same name in `headers`', async () => {
     const sent = await cookiesAfter(['node=2', 'user=eve'], { headers: { cookie: 'user=ada' } })
     expect(sent).toEqual(['user=ada', ...Array(4).fill('user=ada; node=2')])
   })
 
-  it('are not kept where the caller wants none, nor from another server that a redirect led to', async () => {
+  it('are not stored with `credentials: omit`, or after a redirect to another origin', async () => {
     expect(await cookiesAfter(['node=2'], { credentials: 'omit' })).toEqual(Array(5).fill(null))
     expect(await cookiesAfter(['node=2'], {}, 'http://other/acp')).toEqual(Array(5).fill(null))
   })

@@ -7,12 +7,12 @@ import { inBatches } from '../in-batches.ts'
 /** About the size of a whole turn in bytes. */
 const BODY = 90_000
 
-/** No more connections than this are cut in one turn. */
-const CUTS = 6
+/** The most connections that are dropped in one turn. */
+const MAX_DISCONNECTS = 6
 
-/** Cuts three of four connections, until `cuts` have been cut. */
-function cutting(draw: Draw, cuts = 1 + draw(CUTS)): () => Fate | undefined {
-  let left = cuts
+/** Drops three of four connections, until `count` have been dropped. */
+function dropping(draw: Draw, count = 1 + draw(MAX_DISCONNECTS)): () => Fate | undefined {
+  let left = count
   return () => {
     if (left === 0 || draw(4) === 0) return undefined
     left--
@@ -25,31 +25,31 @@ function cutting(draw: Draw, cuts = 1 + draw(CUTS)): () => Fate | undefined {
 const { numRuns } = runs(12)
 const seeds = Array.from({ length: numRuns }, (_, seed) => seed + 1)
 
-describe('a turn through a network that cuts', () => {
-  it('brings each chunk once and in order, the permission once, the answer once and last', {
+describe('a turn through an unreliable network', () => {
+  it('delivers each chunk once and in order, the permission once, the response once and last', {
     timeout: PROPERTY_TIMEOUT,
   }, async () => {
-    let cuts = 0
+    let disconnects = 0
     await inBatches(seeds, async (seed) => {
       const through = await network()
-      const { read, runs, answers } = await through.turn(cutting(drawFrom(seed)))
+      const { read, runs, responses } = await through.turn(dropping(drawFrom(seed)))
       expect(read, `seed ${seed}`).toEqual(WHOLE)
-      expect([runs, answers], `seed ${seed}`).toEqual([1, 1])
-      cuts += through.cuts
+      expect([runs, responses], `seed ${seed}`).toEqual([1, 1])
+      disconnects += through.disconnects
     })
-    expect(cuts).toBeGreaterThan(numRuns)
+    expect(disconnects).toBeGreaterThan(numRuns)
   })
 
-  it('brings one notification for each gap if the ring is too small, then the rest, the answer last', {
+  it('delivers one notification for each gap if the ring is too small, then the rest, the response last', {
     timeout: PROPERTY_TIMEOUT,
   }, async () => {
     let gaps = 0
     await inBatches(seeds, async (seed) => {
       const through = await network({ ringSize: 32 })
-      const { read, runs, answers } = await through.turn(cutting(drawFrom(seed)))
+      const { read, runs, responses } = await through.turn(dropping(drawFrom(seed)))
       const resyncs = read.filter((one) => one.startsWith('_resumable_bus/state_resync_required'))
-      expect([runs, answers], `seed ${seed}`).toEqual([1, 1])
-      expect(read.at(-1), `seed ${seed}`).toBe('answer')
+      expect([runs, responses], `seed ${seed}`).toEqual([1, 1])
+      expect(read.at(-1), `seed ${seed}`).toBe('response')
       // There is one notification in place of each gap, and no other.
       const expected = withGaps(read)
       expect(read, `seed ${seed}`).toEqual(expected)

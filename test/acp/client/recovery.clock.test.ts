@@ -11,8 +11,8 @@ import { settle, until } from '../../support/until.ts'
 const isOwn = (type: string) => (message: Message) => message.method === `_resumable_bus/${type}`
 const isPermission = ({ method }: Message) => method === 'session/request_permission'
 
-/** Agents that keep their sessions: `session/load` brings a history of two words. */
-function keeping(options: Partial<AcpBridgeOptions> = {}): Scene {
+/** Agents that store their sessions: `session/load` replays a history of two words. */
+function storing(options: Partial<AcpBridgeOptions> = {}): Scene {
   return scene(options, () => {
     const agent = new MockAgent({
       agentCapabilities: { loadSession: true },
@@ -27,7 +27,7 @@ function keeping(options: Partial<AcpBridgeOptions> = {}): Scene {
   })
 }
 
-/** A client whose bridge is closed, and then there again with new agents. */
+/** A client whose bridge is closed, and then restarted with new agents. */
 async function restarted<Client extends User>(
   before: Scene,
   after: Scene,
@@ -43,8 +43,8 @@ async function restarted<Client extends User>(
   return { client, session, restart }
 }
 
-/** Cuts the network, and lets the clients through again when the bridge has given them up, and `meanwhile` has happened. */
-async function leave(network: Network, clock = fakeClock(), meanwhile = async () => {}): Promise<void> {
+/** Takes the client offline until the bridge's grace period has ended and `meanwhile` has run. */
+async function goOffline(network: Network, clock = fakeClock(), meanwhile = async () => {}): Promise<void> {
   network.down = () => true
   network.disconnect()
   await settle()
@@ -55,18 +55,18 @@ async function leave(network: Network, clock = fakeClock(), meanwhile = async ()
 }
 
 describe.each(TRANSPORTS)('over %s', (_, connect) => {
-  describe('a client whose bridge was started anew', () => {
+  describe('a client whose bridge was restarted', () => {
     const restartedHere = (before: Scene, after: Scene) =>
       restarted(before, after, (server) => connect(server).user)
 
-    it('opens its session there, says that it is to be loaded, and goes on', async () => {
-      const after = keeping()
-      const { client, session, restart } = await restartedHere(keeping(), after)
+    it('reopens its session, asks the user to load it, and continues', async () => {
+      const after = storing()
+      const { client, session, restart } = await restartedHere(storing(), after)
       await client.send(prompt(session))
       await restart()
-      const told = await client.receives(isOwn('state_resync_required'))
-      expect(told.params).toEqual({ sessionId: session, reason: 'session_reopened' })
-      // The answer was with the bridge that is gone.
+      const notification = await client.receives(isOwn('state_resync_required'))
+      expect(notification.params).toEqual({ sessionId: session, reason: 'session_reopened' })
+      // The response was lost with the old bridge.
       expect((await client.receives(isResponseTo(1))).error.data).toEqual({
         code: 'connection_lost',
         sessionId: session,
@@ -82,8 +82,8 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect(texts(client.received)).toEqual(['new'])
     })
 
-    it('opens its session as it was created, also after an answer that repeats its id', async () => {
-      const [before, after] = [keeping(), keeping()]
+    it('reopens its session with the original parameters, even after a response that repeats its ID', async () => {
+      const [before, after] = [storing(), storing()]
       const { client, session: sessionId, restart } = await restartedHere(before, after)
       await client.send({ id: 1, method: '_status', params: { sessionId } })
       before.agents[0]?.respond(await before.agents[0].receives('_status'), { sessionId })
@@ -93,9 +93,9 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect(after.agents[0]?.of('session/load')[0].params).toEqual({ sessionId, cwd: '/', mcpServers: [] })
     })
 
-    it('withdraws the questions of the agent that is gone', async () => {
-      const before = keeping()
-      const { client, session, restart } = await restartedHere(before, keeping())
+    it('cancels the requests of the old agent', async () => {
+      const before = storing()
+      const { client, session, restart } = await restartedHere(before, storing())
       before.agents[0]?.requestPermission(session, 'p')
       await client.receives(isPermission)
       await restart()
@@ -103,8 +103,8 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect(params).toEqual({ requestId: 'p' })
     })
 
-    it('gives the new agent no answer that was meant for the old one, though their questions have the same id', async () => {
-      const [before, after] = [keeping(), keeping({ authorize: () => 'ada' })]
+    it('sends the new agent no response that was meant for the old one, even if their requests have the same ID', async () => {
+      const [before, after] = [storing(), storing({ authorize: () => 'ada' })]
       const server = { bridge: before.bridge }
       const { user, network } = connect(server)
       const sessionId = await user.start()
@@ -128,11 +128,11 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
     it('sends what the user writes meanwhile, in order, when the agent has opened the session', async () => {
       const agent = new MockAgent({ responds: false })
       const { client, session, restart } = await restartedHere(
-        keeping(),
+        storing(),
         scene({}, () => agent),
       )
       await restart()
-      const greeting = await agent.receives('initialize')
+      const initialize = await agent.receives('initialize')
       const sessionId = session
       const calls = [
         { id: 'mode', method: 'session/set_mode', params: { sessionId, modeId: 'plan' } },
@@ -142,16 +142,16 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
         { method: '$/cancel_request', params: { requestId: 2 } },
       ]
       for (const call of calls) void client.send(call)
-      agent.respond(greeting, { protocolVersion: 1, agentCapabilities: { loadSession: true } })
+      agent.respond(initialize, { protocolVersion: 1, agentCapabilities: { loadSession: true } })
       const load = await agent.receives('session/load')
       await settle()
-      expect(agent.received).toEqual([greeting, load])
+      expect(agent.received).toEqual([initialize, load])
       agent.respond(load)
       await agent.receives('$/cancel_request')
       expect(agent.received.slice(2).map(({ method }) => method)).toEqual(calls.map(({ method }) => method))
     })
 
-    it('tries again if no agent starts there, or the bridge is closed before one has answered', async () => {
+    it('retries if no agent starts, or the bridge closes before one has responded', async () => {
       const server = { bridge: scene().bridge }
       const restart = async (next: Scene) => {
         const { bridge } = server
@@ -164,24 +164,24 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       const silent = new MockAgent({ responds: false })
       await restart(scene({ connectAgent: connectAgent.mockReturnValue(silent.stream) }))
       await silent.receives('initialize')
-      await restart(keeping())
-      const told = await user.receives(isOwn('state_resync_required'))
-      expect(told.params).toMatchObject({ sessionId: session, reason: 'session_reopened' })
+      await restart(storing())
+      const notification = await user.receives(isOwn('state_resync_required'))
+      expect(notification.params).toMatchObject({ sessionId: session, reason: 'session_reopened' })
     })
 
-    it('names a session that the agent has not kept', async () => {
+    it('reports a session as expired if the agent stores none', async () => {
       const { client, session, restart } = await restartedHere(scene(), scene())
       await restart()
-      const told = await client.receives(isOwn('session_expired'))
-      expect(told.params).toEqual({ sessionId: session })
+      const notification = await client.receives(isOwn('session_expired'))
+      expect(notification.params).toEqual({ sessionId: session })
       expect(client.outcome()).toBeUndefined()
     })
   })
 
   describe('a session that was closed', () => {
-    it.each([0, 1100])('is loaded again after %i ms, and nothing from before comes twice', async (ms) => {
+    it.each([0, 1100])('is loaded again after %i ms, and no earlier message is repeated', async (ms) => {
       const clock = fakeClock()
-      const found = keeping({ sessionGraceMs: 1000 })
+      const found = storing({ sessionGraceMs: 1000 })
       const { user } = connect(found)
       const sessionId = await user.start()
       const agent = found.agents[0] as MockAgent
@@ -197,30 +197,30 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
     })
   })
 
-  describe('an agent that refuses `initialize`', () => {
-    it('has its error passed on, and nothing else', async () => {
+  describe('an agent that rejects `initialize`', () => {
+    it('has its error delivered, and nothing else', async () => {
       const agent = new MockAgent({ responds: false })
       const { user } = connect(scene({}, () => agent))
-      const said = user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
+      const written = user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
       const error = { code: -32000, message: 'no licence' }
       agent.send({ id: (await agent.receives('initialize')).id, error })
-      await said
+      await written
       expect(await user.receives(isResponseTo('i'))).toEqual({ jsonrpc: '2.0', id: 'i', error })
       await settle()
       expect(user.received).toHaveLength(1)
     })
   })
 
-  describe('a client that was away for so long that the bridge has given it up', () => {
-    it('comes back to the agent, its turn and its question, and gets the answer to its prompt', async () => {
-      const found = keeping({ authorize: () => 'ada', sessionGraceMs: 1000, connectionGraceMs: 1000 })
+  describe('a client that was offline for longer than the grace period', () => {
+    it('returns to the agent, its turn and its permission request, and gets the response to its prompt', async () => {
+      const found = storing({ authorize: () => 'ada', sessionGraceMs: 1000, connectionGraceMs: 1000 })
       const { user, network } = connect(found)
       const session = await user.start()
       const [agent] = found.agents
       await user.send(prompt(session))
       agent?.requestPermission(session, 'p')
       await user.receives(isPermission)
-      await leave(network)
+      await goOffline(network)
       await user.receives(isOwn('state_resync_required'))
       await user.send({ id: 'p', result: {} })
       await agent?.receives('p')
@@ -230,9 +230,9 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect(found.agents).toHaveLength(1)
     })
 
-    /** A client that is away, and another page of its user in the same session. */
+    /** A client that will go offline, and another page of its user in the same session. */
     async function twoPages() {
-      const found = keeping({ authorize: () => 'ada', sessionGraceMs: 1000, connectionGraceMs: 1000 })
+      const found = storing({ authorize: () => 'ada', sessionGraceMs: 1000, connectionGraceMs: 1000 })
       const [{ user, network }, { user: other }] = [connect(found), connect(found)]
       const session = await other.start()
       await user.send({ id: 'i', method: 'initialize', params: { protocolVersion: 1 } })
@@ -245,23 +245,23 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       return { user, network, other, session, agent, endTurn }
     }
 
-    it('gets the answer to a prompt that has waited for the turn of another page, and not the answer of that', async () => {
+    it("gets the response to its queued prompt, not that to another page's prompt", async () => {
       const { user, network, other, session, agent, endTurn } = await twoPages()
       await other.send(prompt(session, 'other'))
       await agent.receives('session/prompt')
       await user.send(prompt(session, 'waits'))
-      await leave(network)
+      await goOffline(network)
       await user.receives(isOwn('state_resync_required'))
       await endTurn(1, 'max_tokens')
       await endTurn(2, 'end_turn')
       expect((await user.receives(isResponseTo('waits'))).result).toEqual({ stopReason: 'end_turn' })
     })
 
-    it('gets an error for a prompt whose answer is lost, though the turn of another page runs', async () => {
+    it("gets an error for a prompt whose response was lost, even while another page's turn runs", async () => {
       const { user, network, other, session, agent, endTurn } = await twoPages()
       await user.send(prompt(session, 'first'))
       await agent.receives('session/prompt')
-      await leave(network, fakeClock(), async () => {
+      await goOffline(network, fakeClock(), async () => {
         await endTurn(1, 'end_turn')
         await other.send(prompt(session, 'other'))
         await agent.receives('session/prompt', 2)
@@ -269,26 +269,26 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect((await user.receives(isResponseTo('first'))).error.data.code).toBe('connection_lost')
     })
 
-    it('opens a session again that has expired', async () => {
-      const found = keeping({ sessionGraceMs: 1000 })
+    it('reopens a session that has expired', async () => {
+      const found = storing({ sessionGraceMs: 1000 })
       const { user, network } = connect(found)
       const session = await user.start()
-      await leave(network)
-      const told = await user.receives(isOwn('state_resync_required'))
-      expect(told.params).toEqual({ sessionId: session, reason: 'session_reopened' })
+      await goOffline(network)
+      const notification = await user.receives(isOwn('state_resync_required'))
+      expect(notification.params).toEqual({ sessionId: session, reason: 'session_reopened' })
       await user.send(prompt(session))
       await found.agents.at(-1)?.receives('session/prompt')
     })
   })
 
-  describe('a page that is loaded again', () => {
+  describe('a reloaded page', () => {
     const storage = (items = new Map<string, string>()) => ({
       getItem: (key: string) => items.get(key) ?? null,
       setItem: (key: string, value: string) => void items.set(key, value),
     })
 
-    it('finds its session, with the turn that runs and the question that is open', async () => {
-      const found = keeping()
+    it('finds its session, with the running turn and the pending permission request', async () => {
+      const found = storing()
       const state = storage()
       const { user: before } = connect(found, { state })
       const session = await before.start()
@@ -314,7 +314,7 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect(found.agents).toHaveLength(1)
     })
 
-    it('knows the sessions that were not closed, the one that was used last at the end', async () => {
+    it('lists the sessions that were not closed, most recently used last', async () => {
       const found = scene()
       const state = storage()
       const { user: client } = connect(found, { state })
@@ -329,7 +329,7 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       expect(connect(found, { state }).user.stream.sessions).toEqual([first])
     })
 
-    it('knows no session that has expired, also if the user still writes to it', async () => {
+    it('does not list an expired session, even if the user still writes to it', async () => {
       const server = { bridge: scene().bridge }
       const state = storage()
       const { user } = connect(server, { state })
@@ -347,8 +347,9 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
 
     it.each([
       ['no session that the agent cannot load', -32602, []],
+      ['no session of an agent that stores none', -32601, []],
       ['a session that the agent loads after a login', -32000, ['old']],
-    ])('knows %s', async (_, code, known) => {
+    ])('lists %s', async (_, code, known) => {
       let text = '{"sessions":["old"]}'
       const setItem = (_: string, value: string) => {
         text = value
@@ -378,7 +379,7 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
       ],
       ['has something else', { getItem: () => '{"sessions":7,"connection":[]}', setItem: () => {} }],
       ['has no JSON', { getItem: () => '<', setItem: () => {} }],
-    ])('begins anew where the storage %s', async (_, state) => {
+    ])('starts without sessions if the storage %s', async (_, state) => {
       const { user: client } = connect(scene(), { state })
       expect(client.stream.sessions).toEqual([])
       const session = await client.start()
@@ -395,12 +396,12 @@ describe('what a client cannot recover from', () => {
   ])('is one error that says what to do (%i)', async (status, code, advice) => {
     const client = clientOf(scene())
     client.fate = async () => new Response('see allowedOrigins', { status })
-    const said = client.send({ id: 0, method: 'initialize' })
-    await expect(said).rejects.toMatchObject({ code, status, message: expect.stringMatching(advice) })
+    const written = client.send({ id: 0, method: 'initialize' })
+    await expect(written).rejects.toMatchObject({ code, status, message: expect.stringMatching(advice) })
     expect(client.outcome()).toMatchObject({ code })
   })
 
-  it('is a server that forgets each connection, as a balancer makes it that sends clients anywhere', async () => {
+  it('is a server that forgets each connection, as behind a load balancer without sticky sessions', async () => {
     const found = scene()
     const client = clientOf(found)
     client.fate = async ({ body }, handle) =>
@@ -416,25 +417,25 @@ describe('what a client cannot recover from', () => {
 
   it.each([
     ['lets the page read nothing', async () => Promise.reject(new TypeError('Failed to fetch'))],
-    ['hides the id of the connection', async () => Response.json({ jsonrpc: '2.0', id: 0, result: {} })],
+    ['hides the connection ID', async () => Response.json({ jsonrpc: '2.0', id: 0, result: {} })],
   ])('is a server of another origin that %s', async (_, fate) => {
     fakeBrowser({ url: 'http://page/' })
     onTestFinished(() => void vi.unstubAllGlobals())
     const client = clientOf(scene())
     client.fate = fate
-    const said = client.send({ id: 0, method: 'initialize' })
-    await expect(said).rejects.toMatchObject({
+    const written = client.send({ id: 0, method: 'initialize' })
+    await expect(written).rejects.toMatchObject({
       code: 'cross_origin',
       message: expect.stringContaining('Acp-Connection-Id'),
     })
   })
 
-  it('does not run a request twice that may have reached the bridge that is gone', async () => {
-    const after = keeping()
-    const { client, session, restart } = await restarted(keeping(), after, clientOf)
-    let cuts = 1
+  it('is a request that may have reached the old bridge, which is not sent again', async () => {
+    const after = storing()
+    const { client, session, restart } = await restarted(storing(), after, clientOf)
+    let disconnects = 1
     client.fate = async ({ body }, handle) => {
-      if (body.method !== 'session/prompt' || cuts-- < 1) return handle()
+      if (body.method !== 'session/prompt' || disconnects-- < 1) return handle()
       await handle()
       await restart()
       return reset()
@@ -447,24 +448,25 @@ describe('what a client cannot recover from', () => {
 })
 
 describe('a WebSocket that is lost', () => {
-  it('takes no answer of the user with it, and no notification', async () => {
-    const found = keeping({ authorize: () => 'ada', sessionGraceMs: 1000 })
+  it('loses neither a response nor the cancellation of a running turn', async () => {
+    const found = storing({ authorize: () => 'ada', sessionGraceMs: 1000 })
     const { user, network } = overWebSocket(found)
     const session = await user.start()
     const [agent] = found.agents
+    await user.send(prompt(session))
     agent?.requestPermission(session, 'p')
     await user.receives(isPermission)
     network.swallow()
     await user.send({ id: 'p', result: {} })
     await user.send({ method: 'session/cancel', params: { sessionId: session } })
-    await leave(network)
+    await goOffline(network)
     await agent?.receives('p')
     await agent?.receives('session/cancel')
     expect(user.received.filter(isPermission)).toHaveLength(1)
   })
 })
 
-describe('a client whose bridge was started anew and whose agent has a login', () => {
+describe('a client whose bridge was restarted and whose agent has a login', () => {
   it('authenticates again if the agent wants it, once for all sessions', async () => {
     const agentWithLogin = () => {
       let isKnown = false
@@ -501,8 +503,8 @@ describe('a client whose bridge was started anew and whose agent has a login', (
 describe('a page that loads its session whenever something is missing', () => {
   it.each([
     ['a message is too large for it', 'too_large', { maxBufferSize: 2000 }, {}],
-    ['the bridge has not kept everything', 'transcript_truncated', {}, { maxTranscriptBytes: 4000 }],
-  ])('comes to an end though %s', async (_, reason, options, limits) => {
+    ['the bridge has not retained everything', 'transcript_truncated', {}, { maxTranscriptBytes: 4000 }],
+  ])('does not loop if %s', async (_, reason, options, limits) => {
     const found = scene({ limits })
     const client = clientOf(found, options)
     const session = await client.start()

@@ -62,7 +62,8 @@ describe.each(TRANSPORTS)('over %s, after a restart', (_, connect) => {
         if (who === 'another page') await page(logout, {})
         await user.request('session/new')
         await restart()
-        await user.receives(who === 'nobody' ? isReopened : isCall('_resumable_bus/session_expired'))
+        const { params } = await user.receives(isCall('_resumable_bus/state_resync_required'))
+        expect(params.reason).toBe(who === 'nobody' ? 'session_reopened' : 'reopen_failed')
         expect(agent().of(login)).toHaveLength(who === 'nobody' ? 1 : 0)
       },
     )
@@ -84,14 +85,14 @@ describe.each(TRANSPORTS)('over %s, after a restart', (_, connect) => {
   })
 
   it('the stream fails rather than use another provider', async () => {
-    let refuses = false
+    let rejects = false
     const { page, agent, restart } = deploy(connect, {}, ({ id }, agent) => {
-      if (refuses) agent.send({ id, error: { code: -32602 } })
-      return refuses
+      if (rejects) agent.send({ id, error: { code: -32602 } })
+      return rejects
     })
     const user = await page('session/new')
     await user.request('providers/set', { providerId: 'a' })
-    refuses = true
+    rejects = true
     await restart()
     await until(() => user.outcome() !== undefined)
     expect(user.outcome()).toMatchObject({ code: 'connection_lost', cause: { code: -32602 } })

@@ -25,10 +25,10 @@ async function outage(open: Open, head: string, options: AcpHttpStreamOptions = 
     new WebSocketServer({ noServer: true }),
   )
   let isDown = false
-  const refusal = `HTTP/1.1 ${head}\r\nConnection: close\r\n\r\n`
-  const gateway = createServer((req, res) => (isDown ? req.socket.write(refusal) : onRequest(req, res)))
+  const rejection = `HTTP/1.1 ${head}\r\nConnection: close\r\n\r\n`
+  const gateway = createServer((req, res) => (isDown ? req.socket.write(rejection) : onRequest(req, res)))
   gateway.on('upgrade', (req, socket, rest) =>
-    isDown ? socket.write(refusal) : onUpgrade(req, socket, rest),
+    isDown ? socket.write(rejection) : onUpgrade(req, socket, rest),
   )
   const sockets: Socket[] = []
   gateway.on('connection', (socket) => sockets.push(socket.on('error', () => {})))
@@ -67,7 +67,7 @@ describe.each<[string, Open]>([
     expect((await user.receives(isReopened)).params.sessionId).toBe('s')
   })
 
-  it('honours Retry-After', async () => {
+  it('honors Retry-After', async () => {
     const { delays } = await outage(open, `503 No\r\nRetry-After: 77${EMPTY}`)
     await until(() => delays.includes(77_000))
   })

@@ -8,7 +8,7 @@ import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import { type AcpWebSocketStreamOptions, createAcpWebSocketStream } from '../../../src/acp/index.ts'
-import { type Message, scriptedAgent } from '../../support/acp-agent.ts'
+import { type Message, scriptedAgent, update } from '../../support/acp-agent.ts'
 import { freePort } from '../../support/free-port.ts'
 import { until } from '../../support/until.ts'
 
@@ -59,18 +59,18 @@ async function connected(
 describe('a WebSocket to the server of the official SDK', () => {
   it('carries a whole turn with its permission', async () => {
     const { url } = await sdkServer()
-    const answers: Message[] = []
+    const responses: Message[] = []
     const texts = await connected(url, async (agent) => {
       const { sessionId } = await agent.request('session/new', { cwd: '/', mcpServers: [] })
-      answers.push(
+      responses.push(
         await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text: '3' }] }),
       )
     })
     expect(texts).toEqual(['chunk 1', 'permission selected', 'chunk 2', 'chunk 3'])
-    expect(answers).toEqual([{ stopReason: 'end_turn' }])
+    expect(responses).toEqual([{ stopReason: 'end_turn' }])
   })
 
-  it('brings the history of `session/load` before its answer', async () => {
+  it('delivers the history of `session/load` before its response', async () => {
     const { url } = await sdkServer()
     const before: Message[] = []
     await connected(url, async (agent, texts) => {
@@ -80,13 +80,30 @@ describe('a WebSocket to the server of the official SDK', () => {
     expect(before).toEqual(['old 1', 'old 2'])
   })
 
-  it('sends the headers, which it asks for before the handshake', async () => {
+  it('calls `headers` before the handshake, and sends the result', async () => {
     const { url, headers } = await sdkServer()
     await connected(url, async () => {}, { headers: async () => ({ authorization: 'Bearer 1' }) })
     expect(headers).toEqual(['Bearer 1'])
   })
 
-  it('is over with its socket', async () => {
+  it('ignores binary frames, and reports an unreadable text frame', async () => {
+    const { url, sockets } = await sdkServer()
+    const errors: Error[] = []
+    const onError = (error: Error) => errors.push(error)
+    const sendFrames = async (_: unknown, received: string[]) => {
+      const frame = (text: string) =>
+        JSON.stringify({ jsonrpc: '2.0', method: 'session/update', params: update('s', text) })
+      for (const socket of sockets.clients) {
+        for (const data of [Buffer.from(frame('binary')), Buffer.from([0xff]), '7', frame('text')])
+          socket.send(data)
+      }
+      await until(() => received.includes('text'))
+    }
+    expect(await connected(url, sendFrames, { onError })).toEqual(['text'])
+    expect(errors).toMatchObject([{ code: 'invalid_message' }])
+  })
+
+  it('ends with its socket', async () => {
     const { url, sockets } = await sdkServer()
     const stream = createAcpWebSocketStream(url, { WebSocket })
     const writer = stream.writable.getWriter()
@@ -112,7 +129,7 @@ describe('a WebSocket that cannot be opened', () => {
     return Promise.allSettled([written, stream.readable.getReader().read()])
   }
 
-  it('fails both ends with what the server answered', async () => {
+  it("fails both sides with the server's response", async () => {
     const server = createServer().on('upgrade', (_, socket) =>
       socket.end('HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\nallowedOrigins has no http://x'),
     )
@@ -124,12 +141,12 @@ describe('a WebSocket that cannot be opened', () => {
     expect(await initialize(url)).toMatchObject([{ reason }, { reason }])
   })
 
-  it('fails both ends where nobody listens', async () => {
+  it('fails both sides if nothing is listening', async () => {
     const reason = { code: 'connection_lost', cause: { code: 'ECONNREFUSED' } }
     expect(await initialize(`ws://127.0.0.1:${await freePort()}/`)).toMatchObject([{ reason }, { reason }])
   })
 
-  it('fails both ends where the server does not answer within `connectTimeoutMs`', async () => {
+  it('fails both sides if the server does not respond within `connectTimeoutMs`', async () => {
     const server = createServer().on('upgrade', () => {})
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
     onTestFinished(() => void server.close())

@@ -18,8 +18,8 @@ import { fakeBrowser } from '../../support/fake-browser.ts'
 import { fakeClock } from '../../support/http-surfaces.ts'
 import { settle, until, within } from '../../support/until.ts'
 
-/** A session whose agent has asked the question `p`, which the client has read. */
-async function asked() {
+/** A session whose agent has sent the permission request `p`, which the client has read. */
+async function withPermissionRequest() {
   const found = scene()
   const client = clientOf(found)
   const session = await client.start()
@@ -29,12 +29,12 @@ async function asked() {
   return { agent, client, session }
 }
 
-/** The bridge gets each POST, and the client loses the answers of the first so many. */
-function answersCut(times: number): Fate {
-  let cuts = times
+/** The bridge gets each POST, and the client loses the first `times` responses. */
+function losingResponses(times: number): Fate {
+  let remaining = times
   return async ({ method }, handle) => {
     const response = await handle()
-    return method === 'POST' && cuts-- > 0 ? reset() : response
+    return method === 'POST' && remaining-- > 0 ? reset() : response
   }
 }
 
@@ -50,14 +50,14 @@ function writeSessionStreams(client: Client): ReadableStreamDefaultController<Ui
 }
 
 describe('the client stream', () => {
-  it('asks for each of its streams from its first message on', async () => {
+  it('requests each of its streams from the first message', async () => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
     expect(client.sent).toEqual(['POST initialize', 'GET own 0', 'POST session/new', `GET ${session} 0`])
   })
 
-  it('reads what was said before its GET came', async () => {
+  it('reads what was sent before its GET arrived', async () => {
     const found = scene()
     const client = clientOf(found)
     await client.send({ id: 'i', method: 'initialize', params: {} })
@@ -72,19 +72,19 @@ describe('the client stream', () => {
   it('resumes either stream after what it has read', async () => {
     const found = scene()
     const client = clientOf(found)
-    const wires = interruptible(client)
+    const network = interruptible(client)
     const session = await client.start()
     const [agent] = found.agents
     agent?.chunk(session, 'one')
     agent?.send({ method: '_own', params: { n: 1 } })
     await client.receives(isChunk)
     await client.receives(({ method }) => method === '_own')
-    wires.disconnect()
+    network.disconnect()
     agent?.chunk(session, 'two')
     agent?.send({ method: '_own', params: { n: 2 } })
     await client.receives(isChunk, 2)
     await client.receives(({ method }) => method === '_own', 2)
-    // The connection's cursor is after the answer to `session/new`, too, which was 1 there.
+    // The connection's cursor is after the response to `session/new`, too, which was 1 there.
     const again = client.sent.filter((one) => one.startsWith('GET')).slice(2)
     expect(again.sort()).toEqual(['GET own 2', `GET ${session} 1`])
     expect(texts(client.received)).toEqual(['one', 'two'])
@@ -95,7 +95,7 @@ describe('the client stream', () => {
     onTestFinished(() => void vi.unstubAllGlobals())
     const found = scene()
     const client = clientOf(found)
-    const wires = interruptible(client)
+    const network = interruptible(client)
     const { fate } = client
     const names = new Set<string>()
     client.fate = (call, handle) => {
@@ -105,14 +105,14 @@ describe('the client stream', () => {
     const session = await client.start()
     found.agents[0]?.chunk(session, 'one')
     await client.receives(isChunk)
-    wires.disconnect()
+    network.disconnect()
     found.agents[0]?.chunk(session, 'two')
     await client.receives(isChunk, 2)
     expect(client.sent).toContain(`GET ${session} 1`)
     expect(names).not.toContain('last-event-id')
   })
 
-  it('finds a bridge that reads the cursor from the query, where the header is missing', async () => {
+  it('can rely on the bridge to read the cursor from the query if the header is missing', async () => {
     const found = scene()
     const { id, agent, newSession } = await found.initialize()
     const { session, stream } = await newSession()
@@ -126,7 +126,7 @@ describe('the client stream', () => {
     expect(again.chunks).toEqual(['two', 'three'])
   })
 
-  it('skips a message that is larger than maxBufferSize, says so, and goes on', async () => {
+  it('skips a message that is larger than maxBufferSize, reports it, and continues', async () => {
     const found = scene()
     const client = clientOf(found, { maxBufferSize: 1000 })
     const session = await client.start()
@@ -135,9 +135,9 @@ describe('the client stream', () => {
     for (const text of ['one', 'x'.repeat(5000), 'three']) agent?.chunk(session, text)
     await client.receives(isChunk, 2)
     expect(texts(client.received)).toEqual(['one', 'three'])
-    const told = client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))
-    expect(told).toMatchObject([{ params: { reason: 'too_large', earliestAvailableId: 3 } }])
-    // An answer has no id on the wire, and its request must not wait for ever.
+    const notified = client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))
+    expect(notified).toMatchObject([{ params: { reason: 'too_large', earliestAvailableId: 3 } }])
+    // A response has no event ID, and its request must not wait forever.
     agent?.respond({ id: 1 }, { text: 'x'.repeat(5000) })
     expect((await client.receives(isResponseTo(1))).error).toMatchObject({ data: { code: 'too_large' } })
   })
@@ -145,23 +145,23 @@ describe('the client stream', () => {
   it.each([
     ['has no ids', undefined, 1],
     ['has ids', 'epoch:0', 0],
-  ])('announces a gap behind a cut where the server %s', async (_, id, gaps) => {
+  ])('reports a gap after a disconnect only without event IDs (the server %s)', async (_, id, gaps) => {
     const client = clientOf(scene())
     const bodies = writeSessionStreams(client)
-    const say = (text: string) => bodies.at(-1)?.enqueue(new TextEncoder().encode(`${text}\n\n`))
+    const write = (text: string) => bodies.at(-1)?.enqueue(new TextEncoder().encode(`${text}\n\n`))
     const session = await client.start()
     await client.send(prompt(session))
     bodies[0]?.close()
     await until(() => bodies.length === 2)
-    if (id) say(`id: ${id}\nevent: cursor\ndata:`)
-    say('data: {"jsonrpc":"2.0","id":1,"result":{}}')
+    if (id) write(`id: ${id}\nevent: cursor\ndata:`)
+    write('data: {"jsonrpc":"2.0","id":1,"result":{}}')
     await client.receives(isResponseTo(1))
-    const told = client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))
+    const notified = client.received.filter(({ method }) => `${method}`.startsWith('_resumable'))
     const gap = { params: { sessionId: session, reason: 'not_resumable' } }
-    expect(told).toMatchObject(Array(gaps).fill(gap))
+    expect(notified).toMatchObject(Array(gaps).fill(gap))
   })
 
-  it('sends a POST at once that waits for its next try when the network is back', async () => {
+  it('retries a failed POST immediately when the browser is online again', async () => {
     const browser = fakeBrowser({ url: 'http://host/' })
     onTestFinished(() => void vi.unstubAllGlobals())
     const found = scene()
@@ -169,22 +169,22 @@ describe('the client stream', () => {
     const session = await client.start()
     let failures = 1
     client.fate = ({ method }, handle) => (method === 'POST' && failures-- > 0 ? reset() : handle())
-    const said = client.send(prompt(session))
+    const written = client.send(prompt(session))
     await settle()
     browser.goOnline()
-    await within(said, 'the second POST')
+    await within(written, 'the second POST')
     expect(found.agents[0]?.of('session/prompt')).toHaveLength(1)
   })
 
   it('gets the response to a request while a request of the agent is pending', async () => {
-    const { agent, client, session } = await asked()
-    // Inside the handler of the permission, before it is answered:
+    const { agent, client, session } = await withPermissionRequest()
+    // Inside the handler of the permission, before its response:
     await client.send({ id: 9, method: 'session/set_mode', params: { sessionId: session, modeId: 'x' } })
     agent?.respond(await agent.receives('session/set_mode'))
     await client.receives(isResponseTo(9))
   })
 
-  it('reads on though nobody takes what it has read', async () => {
+  it('keeps receiving while the user does not read', async () => {
     const found = scene()
     const stream = createAcpHttpStream('http://host/', {
       fetch: (url, init) => found.bridge.handleRequest(new Request(url, init)),
@@ -202,7 +202,7 @@ describe('the client stream', () => {
     expect(read.slice(1).map(({ params }) => params.n)).toEqual(Array.from({ length: 1000 }, (_, n) => n))
   })
 
-  it('drops an answer that comes twice, and a question that it has not answered yet', async () => {
+  it('drops duplicates of a response and of a pending agent request', async () => {
     const client = clientOf(scene())
     // The bridge would drop an agent's duplicates itself.
     const bodies = writeSessionStreams(client)
@@ -220,10 +220,10 @@ describe('the client stream', () => {
 
   it.each([
     ['was refused', refused],
-    ['was cut', reset],
-    ['was answered 502', async () => new Response('bad gateway', { status: 502 })],
-    ['was answered 429', async () => new Response('slow down', { status: 429 })],
-  ])('sends a POST again that %s', async (_, fail) => {
+    ['was reset', reset],
+    ['got 502', async () => new Response('bad gateway', { status: 502 })],
+    ['got 429', async () => new Response('slow down', { status: 429 })],
+  ])('retries a POST that %s', async (_, fail) => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
@@ -234,26 +234,26 @@ describe('the client stream', () => {
     expect(client.sent.filter((one) => one === 'POST session/prompt')).toHaveLength(3)
   })
 
-  it('runs a prompt once whose POST was cut in front of its 202', async () => {
+  it('delivers a prompt once if its 202 is lost', async () => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
-    client.fate = answersCut(3)
+    client.fate = losingResponses(3)
     await client.send(prompt(session))
     await settle()
     expect(client.sent.filter((one) => one === 'POST session/prompt')).toHaveLength(4)
     expect(found.agents[0]?.of('session/prompt')).toHaveLength(1)
   })
 
-  it('answers a question once whose POST was cut in front of its 202', async () => {
-    const { agent, client } = await asked()
-    client.fate = answersCut(2)
+  it('delivers a response once if its 202 is lost', async () => {
+    const { agent, client } = await withPermissionRequest()
+    client.fate = losingResponses(2)
     await client.send({ id: 'p', result: {} })
-    expect(client.sent.filter((one) => one === 'POST answer p')).toHaveLength(3)
+    expect(client.sent.filter((one) => one === 'POST response p')).toHaveLength(3)
     expect(agent?.of('p')).toHaveLength(1)
   })
 
-  it('gives a POST up that is never answered, and sends it again', async () => {
+  it('retries a POST that times out', async () => {
     const found = scene()
     const client = clientOf(found, { connectTimeoutMs: 5 })
     const session = await client.start()
@@ -264,7 +264,7 @@ describe('the client stream', () => {
     expect(found.agents[0]?.of('session/prompt')).toHaveLength(1)
   })
 
-  it('sends initialize again only where it surely reached nobody', async () => {
+  it('retries initialize only if it was never sent', async () => {
     const found = scene()
     const client = clientOf(found)
     let failures = 2
@@ -279,20 +279,20 @@ describe('the client stream', () => {
     await until(() => unlucky.outcome() instanceof TypeError)
   })
 
-  it.each([503, 500, 404])('fails where initialize is answered %i', async (status) => {
+  it.each([503, 500, 404])('fails if initialize gets %i', async (status) => {
     const client = clientOf(scene())
     client.fate = async () => new Response('no', { status })
     await expect(client.send({ id: 0, method: 'initialize' })).rejects.toMatchObject({ status })
     expect(client.sent).toEqual(['POST initialize'])
   })
 
-  it('fails where the first message is another one', async () => {
+  it('fails if the first message is not initialize', async () => {
     const client = clientOf(scene())
     await expect(client.send({ id: 0, method: 'session/new' })).rejects.toThrow('initialize')
     expect(client.sent).toEqual([])
   })
 
-  it('answers a request that the server refuses with an error, and goes on', async () => {
+  it('fails a request that the server rejects, and continues', async () => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
@@ -309,18 +309,18 @@ describe('the client stream', () => {
       () => new Response('<html>', { headers: { 'content-type': 'text/html' } }),
     ],
     ['an event stream', () => new Response('', { headers: { 'content-type': 'text/event-stream' } })],
-  ])('takes %s for a refusal: nobody has taken the message in', async (_, answer) => {
+  ])('treats %s as a rejection, since the message was not accepted', async (_, respond) => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
-    client.fate = async ({ method }, handle) => (method === 'POST' ? answer() : handle())
+    client.fate = async ({ method }, handle) => (method === 'POST' ? respond() : handle())
     await client.send(prompt(session))
     const { error } = await client.receives(isResponseTo(1))
     expect(error).toMatchObject({ message: 'the server responded with 200', data: { status: 200 } })
     await expect(client.send({ method: '_x' })).rejects.toMatchObject({ status: 200 })
   })
 
-  it('is not held up by a session for which there is no room, so that it can make some', async () => {
+  it('can still close a session after exceeding maxSessions', async () => {
     const found = scene({ limits: { maxSessions: 1 } })
     const client = clientOf(found)
     const session = await client.start()
@@ -333,26 +333,29 @@ describe('the client stream', () => {
     expect(client.outcome()).toBeUndefined()
   })
 
-  it.each(['', ' s', 'a\nb', '日本'])('asks for no session %j, which no header can carry', async (odd) => {
-    const found = scene()
-    const client = clientOf(found)
-    const session = await client.start()
-    const sent = client.sent.length
-    await client.send({ id: 1, method: 'session/load', params: { sessionId: odd } })
-    await client.send({ method: 'session/cancel', params: { sessionId: odd } })
-    expect((await client.receives(isResponseTo(1))).error.message).toBe(
-      'no stream is available to deliver the message',
-    )
-    await client.send({ method: '_x' })
-    found.agents[0]?.chunk(session, 'unharmed')
-    await client.receives(isChunk)
-    expect(client.sent.slice(sent)).toEqual(['POST _x'])
-  })
+  it.each(['', ' s', 'a\nb', '日本'])(
+    'sends nothing for the session %j, which no header can carry',
+    async (odd) => {
+      const found = scene()
+      const client = clientOf(found)
+      const session = await client.start()
+      const sent = client.sent.length
+      await client.send({ id: 1, method: 'session/load', params: { sessionId: odd } })
+      await client.send({ method: 'session/cancel', params: { sessionId: odd } })
+      expect((await client.receives(isResponseTo(1))).error.message).toBe(
+        'no stream is available to deliver the message',
+      )
+      await client.send({ method: '_x' })
+      found.agents[0]?.chunk(session, 'unharmed')
+      await client.receives(isChunk)
+      expect(client.sent.slice(sent)).toEqual(['POST _x'])
+    },
+  )
 
-  it('tells of a session that has expired, answers its requests, and leaves the others alone', async () => {
+  it('reports an expired session, fails its requests, and leaves the others alone', async () => {
     const found = scene({ sessionGraceMs: 1000 })
     const client = clientOf(found)
-    const wires = interruptible(client)
+    const network = interruptible(client)
     const session = await client.start()
     const [agent] = found.agents
     await client.send(prompt(session))
@@ -360,14 +363,14 @@ describe('the client stream', () => {
     await client.send({ id: 7, method: '_x', params: {} })
     await until(() => found.bridge.stats().streams === 3)
     const clock = fakeClock()
-    wires.down = (id) => id === session
-    wires.disconnect()
+    network.down = (id) => id === session
+    network.disconnect()
     await settle()
     await clock.pass(1100)
-    wires.down = () => false
+    network.down = () => false
     await clock.pass(100)
-    const told = await client.receives(({ method }) => method === '_resumable_bus/session_expired')
-    expect(told.params).toEqual({ sessionId: session })
+    const notified = await client.receives(({ method }) => method === '_resumable_bus/session_expired')
+    expect(notified.params).toEqual({ sessionId: session })
     const failed = await client.receives(isResponseTo(1))
     expect(failed.error).toMatchObject({ data: { code: 'session_expired', sessionId: session } })
     agent?.respond({ id: 7 }, {})
@@ -375,29 +378,29 @@ describe('the client stream', () => {
     agent?.respond({ id: 2 }, {})
     await client.receives(isResponseTo(2))
     expect(agent?.of('session/cancel')).toHaveLength(1)
-    // It begins anew with the next request.
+    // The next request starts a new stream.
     await client.send({ id: 3, method: 'session/load', params: { sessionId: session } })
     agent?.chunk(session, 'loaded')
     await client.receives(isChunk)
   })
 
-  it('goes on with a session whose request reached the bridge before its stream did', async () => {
+  it('continues a session whose request reached the bridge before its stream did', async () => {
     const found = scene({ sessionGraceMs: 1000 })
     const client = clientOf(found)
-    const wires = interruptible(client)
+    const network = interruptible(client)
     const session = await client.start()
     const [agent] = found.agents
     agent?.chunk(session, 'before')
     await client.receives(isChunk)
     const clock = fakeClock()
-    wires.down = () => true
-    wires.disconnect()
+    network.down = () => true
+    network.disconnect()
     await settle()
     await clock.pass(1100)
     await client.send(prompt(session))
     agent?.chunk(session, 'after')
     agent?.respond({ id: 1 }, {})
-    wires.down = () => false
+    network.down = () => false
     await clock.pass(100)
     await client.receives(isResponseTo(1))
     expect(texts(client.received)).toEqual(['before', 'after'])
@@ -406,7 +409,7 @@ describe('the client stream', () => {
     ])
   })
 
-  it('ends in peace after what the agent said last', async () => {
+  it("ends normally after the agent's last messages", async () => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
@@ -424,25 +427,25 @@ describe('the client stream', () => {
 
   it.each([
     ['a notification', { method: 'session/cancel', params: { sessionId: 's1' } }],
-    ['an answer', { id: 'p', result: {} }],
-    ['a request of the session', { id: 2, method: 'session/set_mode', params: { sessionId: 's1' } }],
-    ['a request of none', { id: 2, method: '_x' }],
-  ])('reads what the agent said last although %s came too late for it', async (_, message: Message) => {
+    ['a response', { id: 'p', result: {} }],
+    ['a request about the session', { id: 2, method: 'session/set_mode', params: { sessionId: 's1' } }],
+    ['a request about no session', { id: 2, method: '_x' }],
+  ])("reads the agent's last messages even if %s arrives after its exit", async (_, message: Message) => {
     const found = scene()
     const client = clientOf(found)
-    const wires = interruptible(client)
+    const network = interruptible(client)
     const session = await client.start()
     const [agent] = found.agents
     await client.send(prompt(session))
     agent?.requestPermission(session, 'p')
     await client.receives(({ id }) => id === 'p')
-    wires.down = () => true
-    wires.disconnect()
+    network.down = () => true
+    network.disconnect()
     agent?.chunk(session, 'last words')
     agent?.exit()
     await until(() => found.bridge.stats().pending < 2, 'the agent to be gone')
     await client.send(message)
-    wires.down = () => false
+    network.down = () => false
     await until(() => client.outcome() !== undefined)
     expect(client.outcome()).toBe(true)
     expect(texts(client.received)).toEqual(['last words'])
@@ -455,7 +458,7 @@ describe('the client stream', () => {
     }
   })
 
-  it('closes the stream of a session that was closed, and asks for it no more', async () => {
+  it('closes the stream of a session that was closed, and does not request it again', async () => {
     const found = scene()
     const client = clientOf(found)
     const session = await client.start()
@@ -470,7 +473,7 @@ describe('the client stream', () => {
   })
 
   it.each(['close', 'cancel'] as const)(
-    'tells the server as it is over (%s), and leaves nothing',
+    'closes its connection on the server when it ends (%s)',
     async (how) => {
       const found = scene()
       const client = clientOf(found)
@@ -483,8 +486,8 @@ describe('the client stream', () => {
   )
 
   it.each([
-    ['a POST that is tried again', 'POST _x', refused],
-    ['a POST that nobody answers', 'POST _x', () => new Promise<never>(() => {})],
+    ['a POST that is being retried', 'POST _x', refused],
+    ['a POST that gets no response', 'POST _x', () => new Promise<never>(() => {})],
     ['`initialize`', 'POST initialize', () => new Promise<never>(() => {})],
   ])('is aborted in the middle of %s, and tells the server', async (_, what, fate) => {
     const found = scene()
@@ -522,7 +525,7 @@ describe('the client stream', () => {
 
   it.each([
     ['its headers', { authorization: 'Bearer x' }],
-    ['what a function gives for headers', async () => ({ authorization: 'Bearer x' })],
+    ['the result of a headers function', async () => ({ authorization: 'Bearer x' })],
   ])('sends %s with every request', async (_, headers) => {
     const seen = new Set<string | null>()
     const found = scene({
@@ -547,7 +550,7 @@ describe('the client stream', () => {
     ['onRetry', 'http://host/', { onRetry: 1 }],
     ['signal', 'http://host/', { signal: {} }],
     ['options', 'http://host/', 7],
-  ])('refuses a %s of a wrong type', (name, url, options) => {
+  ])('rejects a %s of the wrong type', (name, url, options) => {
     const make = () => createAcpHttpStream(url as never, options as never)
     expect(make).toThrow(TypeError)
     expect(make).toThrow(new RegExp(`^${name} `))
@@ -557,14 +560,14 @@ describe('the client stream', () => {
     ['url', '/secret', {}],
     ['url', 'http://user:secret@host/', {}],
     ['headers', 'http://host/', { headers: { authorization: 'Bearer secret\n' + 'x' } }],
-  ])('refuses at the door a %s that the platform cannot send, without quoting it', (name, url, options) => {
+  ])('immediately rejects a %s that the platform cannot send, without quoting it', (name, url, options) => {
     const make = () => createAcpHttpStream(url, options)
     expect(make).toThrow(TypeError)
     expect(make).toThrow(name)
     expect(make).not.toThrow(/secret/)
   })
 
-  it("leaves it to a fetch of the program's own what a URL may be", async () => {
+  it('accepts any URL if there is a custom fetch', async () => {
     const urls: string[] = []
     const fetch = async (url: string) => {
       urls.push(url)
