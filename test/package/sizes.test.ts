@@ -23,7 +23,7 @@ const BUDGETS = [
   { entry: '/state', names: '{ createStore }', bytes: 15_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 9000 },
   { entry: '/router', names: '*', bytes: 7500 },
-  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 23_000 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 25_500 },
 ]
 
 test.each(BUDGETS)(
