@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import * as acp from '../../src/acp/index.ts'
 import * as client from '../../src/client/index.ts'
 import * as runs from '../../src/fetch/index.ts'
 import * as core from '../../src/index.ts'
@@ -17,7 +18,7 @@ import { command, keyed, MARK } from '../support/fetch-requests.ts'
 import { Follower, last, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
-const current = { core, client, fetch: runs, node, postgres, redis, state }
+const current = { acp, core, client, fetch: runs, node, postgres, redis, state }
 type Package = typeof current
 type Open = (version: Package, key: string) => Promise<LogBus>
 
