@@ -36,7 +36,6 @@ export class Page {
   readonly pendingRequests: Message[] = []
   /** Failures to open the session, and whatever ended the stream. */
   readonly errors: unknown[] = []
-  reopensOnResync = true
   readonly #life = new AbortController()
   readonly #writer: WritableStreamDefaultWriter<Message>
   readonly #onResponse = new Map<string, (response: Message) => void>()
@@ -106,12 +105,7 @@ export class Page {
 
   /** Opens the session with its history. The protocol allows one such request at a time. */
   open(sessionId = SESSION): Promise<Message> {
-    const params = { sessionId, cwd: '/', mcpServers: [] }
-    const response = this.#opening.then(() =>
-      this.options.version === 2
-        ? this.request('session/resume', { ...params, replayFrom: { type: 'start' } })
-        : this.request('session/load', params),
-    )
+    const response = this.#opening.then(() => this.#requestHistory(sessionId))
     this.#opening = response.then(({ error }) => error && this.errors.push(error))
     return response
   }
@@ -144,6 +138,15 @@ export class Page {
     this.#life.abort()
   }
 
+  async #requestHistory(sessionId: string): Promise<Message> {
+    const params = { sessionId, cwd: '/', mcpServers: [] }
+    const response = await (this.options.version === 2
+      ? this.request('session/resume', { ...params, replayFrom: { type: 'start' } })
+      : this.request('session/load', params))
+    const isLost = ['connection_lost', 'session_expired'].includes(response.error?.data?.code)
+    return isLost ? this.#requestHistory(sessionId) : response
+  }
+
   async #read(): Promise<void> {
     for await (const message of this.stream.readable as AsyncIterable<Message>) {
       this.received.push(message)
@@ -164,7 +167,7 @@ export class Page {
     if (method === 'session/update') this.view.apply(params.sessionId, params.update)
     else if (method === '_resumable_bus/history') this.view.clear()
     else if (method === '_resumable_bus/turn') this.#isTurnRunning = params.state === 'running'
-    else if (method === '_resumable_bus/state_resync_required' && this.reopensOnResync) void this.open()
+    else if (method === '_resumable_bus/state_resync_required') void this.open()
     else if (method === '$/cancel_request') {
       const index = this.pendingRequests.findIndex(({ id }) => id === params.requestId)
       if (index >= 0) this.pendingRequests.splice(index, 1)
