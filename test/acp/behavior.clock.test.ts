@@ -326,6 +326,23 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       }
     })
 
+    test('current values and requests that cross the request for the history reach every page', async () => {
+      const { site, agent, page } = await overflow()
+      agent.finish()
+      await flush()
+      agent.intercept = (message) => {
+        if (!isOpen(message)) return false
+        agent.update({ sessionUpdate: 'usage_update', used: 1, size: 10 })
+        agent.requestPermission()
+        return false
+      }
+      const tab = await site.join()
+      for (const { view, pendingRequests } of [page, tab]) {
+        expect(view.session(SESSION).values).toEqual(agent.view.session(SESSION).values)
+        expect(pendingRequests).toHaveLength(1)
+      }
+    })
+
     test('an incomplete history is reported mid-turn, and completed when the work ends', async () => {
       const { site, agent, page } = await overflow()
       const tab = await site.join()

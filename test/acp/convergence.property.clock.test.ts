@@ -48,17 +48,19 @@ function steps(version: Version): fc.Arbitrary<Step[]> {
 class Run {
   readonly #site: Deployment
   readonly #version: Version
+  readonly #isTranscriptComplete: boolean
   /** The pages that steps disturb. */
   readonly #pages: Page[] = []
   #announced = 0
   #outputs = 0
 
-  constructor(site: Deployment, version: Version) {
+  constructor(site: Deployment, version: Version, isTranscriptComplete: boolean) {
+    this.#isTranscriptComplete = isTranscriptComplete
     this.#site = site
     this.#version = version
   }
 
-  async check(plan: Step[], isTranscriptComplete: boolean): Promise<void> {
+  async check(plan: Step[]): Promise<void> {
     const site = this.#site
     const witness = await site.create()
     this.#pages.push(await site.join())
@@ -69,7 +71,7 @@ class Run {
     }
     await this.#recover()
     // Only an idle agent can supply the history.
-    if (!isTranscriptComplete) this.#finishAll()
+    if (!this.#isTranscriptComplete) await this.#finishAll()
     this.#pages.push(await site.join())
     await pass(1000)
 
@@ -88,13 +90,13 @@ class Run {
     const page = this.#pages[index] as Page
     switch (step.do) {
       case 'update':
-        for (const update of step.updates) this.#update(update, step.depth)
+        for (const update of step.updates) await this.#update(update, step.depth)
         break
       case 'write a lot':
         // More than either transport buffers, so that a throttled page is still reading when later updates arrive.
         for (let n = 0; n < 12; n++) {
           const content = [{ type: 'content', content: textBlock('x'.repeat(10_000)) }]
-          this.#update(
+          await this.#update(
             { sessionUpdate: 'tool_call_update', toolCallId: `output ${this.#outputs++}`, content },
             0,
           )
@@ -134,7 +136,15 @@ class Run {
     return page
   }
 
-  #update(update: Message, depth: number): void {
+  async #update(update: Message, depth: number): Promise<void> {
+    // A live update that crosses the bridge's request for the history cannot be told from the replay.
+    const couldCross = !this.#isTranscriptComplete && !this.#site.agent.isWorking
+    if (couldCross) await flush()
+    this.#send(update, depth)
+    if (couldCross) await flush()
+  }
+
+  #send(update: Message, depth: number): void {
     const { agent } = this.#site
     const isSubagent = update.sessionUpdate === 'subagent_update'
     for (; this.#announced < depth + Number(isSubagent); this.#announced++) {
@@ -156,11 +166,11 @@ class Run {
     await flush()
   }
 
-  #finishAll(): void {
+  async #finishAll(): Promise<void> {
     const idle = { state: 'idle', ...(this.#version === 2 && { background: [] }) }
     for (let depth = this.#announced; depth > 0; depth--) {
-      if (this.#version === 2) this.#update({ sessionUpdate: 'state_update', ...idle }, depth)
-      this.#update({ sessionUpdate: 'subagent_update', state: idle }, depth - 1)
+      if (this.#version === 2) await this.#update({ sessionUpdate: 'state_update', ...idle }, depth)
+      await this.#update({ sessionUpdate: 'subagent_update', state: idle }, depth - 1)
     }
     this.#site.agent.finish('end_turn', idle)
   }
@@ -197,7 +207,7 @@ describe.each([1, 2] as const)('version %i', (version) => {
           const grace = { sessionGraceMs: SESSION_GRACE_MS, connectionGraceMs: SESSION_GRACE_MS }
           const site = new Deployment({ version, transport }, { echo, ...grace, ...options })
           try {
-            await new Run(site, version).check(plan, !options.limits)
+            await new Run(site, version, !options.limits).check(plan)
           } finally {
             await site.close()
           }
