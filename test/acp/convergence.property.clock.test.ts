@@ -16,11 +16,11 @@ const FAMILY = [SESSION, 'child', 'grandchild', 'great-grandchild']
 
 type Step = { isAwaited: boolean } & (
   | { do: 'update'; depth: number; updates: Message[] }
-  | { do: 'write a lot' | 'finish' }
+  | { do: 'write a lot' | 'finish' | 'request permission' }
   | { do: 'wait'; ms: number }
   | { do: 'join'; transport: Transport; credit: number }
   | { do: 'reload' | 'throttle'; page: number; credit: number }
-  | { do: 'prompt' | 'disconnect' | 'reconnect' | 'reopen'; page: number }
+  | { do: 'prompt' | 'disconnect' | 'reconnect' | 'reopen' | 'respond'; page: number }
 )
 
 function steps(version: Version): fc.Arbitrary<Step[]> {
@@ -36,11 +36,11 @@ function steps(version: Version): fc.Arbitrary<Step[]> {
   })
   const any = fc.oneof(
     step(12, ['update'], { depth: fc.constantFrom(0, 0, 0, 0, 1, 2), updates: updateRuns(version) }),
-    step(2, ['write a lot', 'finish']),
+    step(3, ['write a lot', 'finish', 'request permission']),
     step(2, ['wait'], { ms: fc.constantFrom(300, 1500, 2 * SESSION_GRACE_MS) }),
     step(2, ['join'], { transport: fc.constantFrom(...TRANSPORTS), credit }),
     step(3, ['reload', 'throttle'], { page, credit }),
-    step(6, ['prompt', 'disconnect', 'reconnect', 'reopen'], { page }),
+    step(7, ['prompt', 'disconnect', 'reconnect', 'reopen', 'respond'], { page }),
   )
   return fc.array(any, { maxLength: 30, size: 'max' })
 }
@@ -79,6 +79,7 @@ class Run {
     for (const [index, page] of this.#pages.entries()) {
       expect(page.errors, `page ${index}`).toEqual([])
       expect(page.view.snapshot(), `page ${index}`).toEqual(witness.view.snapshot())
+      expect(page.pendingRequests, `page ${index}`).toHaveLength(witness.pendingRequests.length)
       expect(page.isWorking, `page ${index}`).toBe(witness.isWorking)
     }
     expect(site.pages.flatMap(invalidMessages)).toEqual([])
@@ -104,6 +105,12 @@ class Run {
         break
       case 'finish':
         this.#site.agent.finish()
+        break
+      case 'request permission':
+        this.#site.agent.requestPermission()
+        return flush()
+      case 'respond':
+        if (page.pendingRequests.length > 0) page.select('yes')
         break
       case 'wait':
         return pass(step.ms)
@@ -188,6 +195,7 @@ const CONDITIONS: [name: string, options: DeploymentOptions][] = [
   ['default limits', {}],
   ['a small ring', { ringSize: 4 }],
   ['a small transcript', { limits: { maxTranscriptBytes: 600 } }],
+  ['a small ring and a small transcript', { ringSize: 4, limits: { maxTranscriptBytes: 600 } }],
 ]
 
 describe.each([1, 2] as const)('version %i', (version) => {
