@@ -147,6 +147,7 @@ class Run {
     // A live update that crosses the bridge's request for the history cannot be told from the replay.
     const couldCross = !this.#isTranscriptComplete && !this.#site.agent.isWorking
     if (couldCross) await flush()
+    if (couldCross && this.#site.agent.hasUnreadOutput) await this.#recover()
     this.#send(update, depth)
     if (couldCross) await flush()
   }

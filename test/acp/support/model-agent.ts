@@ -47,6 +47,10 @@ export class ModelAgent {
     return this.signals.some(({ aborted }) => !aborted)
   }
 
+  get hasUnreadOutput(): boolean {
+    return (this.#output?.desiredSize ?? 1) < 1
+  }
+
   /** The agent's own messages go to the newest process. */
   readonly connect = ({ signal }: AgentContext): MessageStream => {
     this.signals.push(signal)
