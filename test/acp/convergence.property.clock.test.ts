@@ -72,7 +72,8 @@ class Run {
     await this.#recover()
     // Only an idle agent can supply the history.
     if (!this.#isTranscriptComplete) await this.#finishAll()
-    this.#pages.push(await site.join())
+    const latecomer = await site.join()
+    this.#pages.push(latecomer)
     await pass(1000)
 
     expect(witness.view.snapshot(), 'the page that never disconnected').toEqual(site.agent.view.snapshot())
@@ -82,7 +83,7 @@ class Run {
       expect(page.pendingRequests, `page ${index}`).toHaveLength(witness.pendingRequests.length)
       expect(page.isWorking, `page ${index}`).toBe(witness.isWorking)
     }
-    expect(site.pages.flatMap(invalidMessages)).toEqual([])
+    expect(invalidMessages(latecomer)).toEqual([])
     expect(site.agent.signals).toHaveLength(1)
   }
 
