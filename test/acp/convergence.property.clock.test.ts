@@ -146,9 +146,11 @@ class Run {
 
   async #update(update: Message, depth: number): Promise<void> {
     // A live update that crosses the bridge's request for the history cannot be told from the replay.
-    const couldCross = !this.#isTranscriptComplete && !this.#site.agent.isWorking
+    const { agent } = this.#site
+    const isBusy = agent.isWorking || agent.view.session(SESSION).values.state?.background?.length > 0
+    const couldCross = !this.#isTranscriptComplete && !isBusy
     if (couldCross) await flush()
-    if (couldCross && this.#site.agent.hasUnreadOutput) await this.#recover()
+    if (couldCross && agent.hasUnreadOutput) await this.#recover()
     this.#send(update, depth)
     if (couldCross) await flush()
   }
