@@ -21,6 +21,8 @@ export interface MethodRule {
    * MCP server, or the connected one that last opened or prompted the session.
    */
   readonly recipient?: 'mcp-host' | 'active-client'
+  /** A notification about no session that holds until the next one, so clients that connect later get the last one too. */
+  readonly isCurrentValue?: true
   /** The update that tells the session's other clients what the request changed. */
   readonly announce?: (params: Fields, result: Fields) => Fields | undefined
   /** For a change that has no update kind: the fields to replace in the result that later clients get for opening the session. */
@@ -79,7 +81,9 @@ export const METHODS: Readonly<Record<string, MethodRule>> = {
   'session/request_permission': {},
   'elicitation/create': {},
   'elicitation/complete': {},
-  'auth/status_update': {},
+  'auth/status_update': { isCurrentValue: true },
+  // The Claude and Codex agents send the same as an extension.
+  '_auth/status_update': { isCurrentValue: true },
   'fs/read_text_file': { recipient: 'active-client' },
   'fs/write_text_file': { recipient: 'active-client' },
   'terminal/create': { recipient: 'active-client' },
@@ -120,6 +124,10 @@ const EMPTY_RULE: MethodRule = {}
 
 export function ruleOf({ method }: Pick<Message, 'method'>): MethodRule {
   return (typeof method === 'string' && Object.hasOwn(METHODS, method) && METHODS[method]) || EMPTY_RULE
+}
+
+export function isExtension(message: Pick<Message, 'method'>): boolean {
+  return ruleOf(message) === EMPTY_RULE
 }
 
 /** The payload of a `session/update`; undefined for any other message. */

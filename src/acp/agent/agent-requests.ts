@@ -10,7 +10,7 @@
 
 import { after } from '../../util/timer.ts'
 import { cancelledResponse, keyOf, type Message, notification } from '../messages.ts'
-import { ruleOf } from '../protocol.ts'
+import { isExtension, ruleOf } from '../protocol.ts'
 import type { ClientConnection } from './client-connection.ts'
 
 export interface AgentRequestsHost {
@@ -60,6 +60,11 @@ export class AgentRequests {
   /** Whether a request about the session, or about none, is pending. */
   hasAnyAbout(sessionId: string | undefined): boolean {
     return this.#about(sessionId).length > 0
+  }
+
+  /** Whether the session's work waits for a client. Extensions do not count: agents give up on those without canceling them. */
+  blocks(sessionId: string): boolean {
+    return this.#about(sessionId).some(({ message }) => !isExtension(message))
   }
 
   /** Replaces a pending request with the same ID. No client receives it before `deliver`. */

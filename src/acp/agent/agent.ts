@@ -114,6 +114,7 @@ export class Agent {
     const { id, params } = message
     client.clientName = termsIn(params)?.client
     this.#clients.add(client)
+    this.#router.sendCurrentValues(client)
     this.#started ??= this.#start({ ...message, params: withTerms(params, undefined) })
     const { agent, response } = await this.#started
     if (agent !== this && this.#clients.has(client)) {

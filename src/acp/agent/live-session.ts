@@ -65,9 +65,7 @@ export class LiveSession implements OpenedSession {
   /** It has work that continues without a user. */
   get isWorking(): boolean {
     const { isRunning, requiresAction, hasBackgroundWork } = this.turns
-    return (
-      hasBackgroundWork || (isRunning && !requiresAction && !this.#host.agentRequests.hasAnyAbout(this.id))
-    )
+    return hasBackgroundWork || (isRunning && !requiresAction && !this.#host.agentRequests.blocks(this.id))
   }
 
   // Opening

@@ -70,6 +70,8 @@ export class Router {
   readonly #subagents = new Subagents()
   readonly #mcpHosts: McpHosts
   readonly #freezeWatch: FreezeWatch
+  /** The last notification of each method that is a current value. */
+  readonly #currentValues = new Map<unknown, Message>()
   #ownRequestCount = 0
 
   constructor(host: RouterHost) {
@@ -128,6 +130,11 @@ export class Router {
   }
 
   // From clients
+
+  /** To be called with each new client. */
+  sendCurrentValues(client: ClientConnection): void {
+    for (const message of this.#currentValues.values()) client.send(message, undefined)
+  }
 
   /**
    * Takes any message but `initialize`. The response to a request is sent on the stream of `streamId`. Resolves with false if the
@@ -299,6 +306,7 @@ export class Router {
       return undefined
     }
     if (!isRequest(call)) {
+      if (ruleOf(call).isCurrentValue) this.#currentValues.set(call.method, call)
       for (const client of clients) client.send(call, undefined)
       return this.#backpressure.waitFor(clients, undefined, clients)
     }

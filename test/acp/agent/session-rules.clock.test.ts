@@ -1,0 +1,257 @@
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
+import type { AcpDiagnostic } from '../../../src/acp/index.ts'
+import type { Message } from '../../support/acp-agent.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import {
+  Deployment,
+  type DeploymentOptions,
+  flush,
+  pass,
+  SETUPS,
+  type Setup,
+  setupsOf,
+} from '../support/deployment.ts'
+import { SESSION, textBlock } from '../support/model-agent.ts'
+import type { Page } from '../support/page.ts'
+
+beforeEach(() => void fakeClock())
+
+const isOpen = ({ method }: Message) => method === 'session/load' || method === 'session/resume'
+const callsOf = (page: Page, name: string) => page.received.filter(({ method }) => method === name)
+
+function deploy(setup: Setup, options: DeploymentOptions = {}) {
+  const diagnostics: AcpDiagnostic[] = []
+  const site = new Deployment(setup, { ...options, onDiagnostic: (one) => diagnostics.push(one) })
+  onTestFinished(() => site.close())
+  return { site, agent: site.agent, diagnostics }
+}
+
+/** A page that shows `[go]reply`, after its turn. */
+async function afterTurn(setup: Setup, options?: DeploymentOptions, reply = 'reply') {
+  const deployed = deploy(setup, options)
+  const page = await deployed.site.create()
+  void page.prompt('go')
+  await flush()
+  deployed.agent.say(reply)
+  deployed.agent.finish()
+  await flush()
+  return { ...deployed, page }
+}
+
+describe.each(SETUPS)('version $version over $transport', (setup) => {
+  const openWith = (page: Page, settings: object) =>
+    page.request(setup.version === 1 ? 'session/load' : 'session/resume', {
+      sessionId: SESSION,
+      cwd: '/',
+      ...settings,
+    })
+
+  test('a page that connects later receives the current authentication status, once', async () => {
+    const { site, agent } = deploy(setup)
+    const first = await site.connect()
+    for (const state of ['unauthenticated', 'authenticated'])
+      agent.send({ method: 'auth/status_update', params: { state } })
+    agent.send({ method: '_event' })
+    await flush()
+    const second = await site.connect()
+    await flush()
+    expect(callsOf(first, 'auth/status_update')).toHaveLength(2)
+    expect(second.received.slice(1)).toMatchObject([{ params: { state: 'authenticated' } }])
+  })
+
+  test('an extension request that the agent gives up on does not make it idle', async () => {
+    const { site, agent } = deploy(setup, { agentGraceMs: 1000 })
+    const page = await site.create()
+    void page.prompt('go')
+    await flush()
+    page.unload()
+    agent.request('craft/drainMidTurnQueue', {})
+    await pass(100_000)
+    expect(agent.isRunning).toBe(true)
+  })
+
+  test('updates outside a turn extend the grace period, up to maxUnattendedMs', async () => {
+    const { agent, page, diagnostics } = await afterTurn(setup, { agentGraceMs: 1000, maxUnattendedMs: 5000 })
+    page.unload()
+    const running: boolean[] = []
+    for (let times = 0; times < 6; times++) {
+      await pass(900)
+      agent.say('more')
+      await flush()
+      running.push(agent.isRunning)
+    }
+    expect(running).toEqual([true, true, true, true, true, false])
+    expect(diagnostics).toContainEqual(
+      expect.objectContaining({ type: 'agent_closed', reason: 'unattended' }),
+    )
+  })
+
+  test('other settings reach the agent, unless another page is connected', async () => {
+    const { site, agent, page } = await afterTurn(setup)
+    const mcpServers = [{ name: 'tools', command: '/bin/tools', args: [], env: [] }]
+    const next = await site.connect()
+    await openWith(next, { mcpServers })
+    expect(agent.received.filter(isOpen)).toEqual([])
+    page.unload()
+    await flush()
+    for (let times = 0; times < 2; times++) await openWith(next, { mcpServers })
+    expect(agent.received.filter(isOpen)).toMatchObject([{ params: { mcpServers } }])
+    expect((await site.join()).text).toBe('[go]reply')
+  })
+
+  test('settings that the agent rejects leave the session as it was', async () => {
+    const { site, agent, page } = await afterTurn(setup)
+    agent.intercept = (message) => {
+      if (isOpen(message)) agent.send({ id: message.id, error: { code: -32602, message: 'Invalid params' } })
+      return isOpen(message)
+    }
+    expect((await openWith(page, { cwd: '/other' })).error.code).toBe(-32602)
+    agent.say(' more')
+    await flush()
+    expect([page.text, (await site.join()).text]).toEqual(['[go]reply more', '[go]reply more'])
+  })
+
+  test('a truncated transcript is served if the agent fails to supply the history', async () => {
+    const { site, agent } = await afterTurn(setup, { limits: { maxTranscriptBytes: 500 } }, 'x'.repeat(600))
+    agent.update({ sessionUpdate: '_last' })
+    agent.intercept = (message) => {
+      if (isOpen(message)) agent.send({ id: message.id, error: { code: -32603, message: 'Internal error' } })
+      return isOpen(message)
+    }
+    const joined = await site.join()
+    await flush()
+    expect([joined.errors, joined.resyncReasons]).toEqual([[], ['transcript_truncated']])
+    expect(callsOf(joined, 'session/update').map(({ params }) => params.update.sessionUpdate)).toContain(
+      '_last',
+    )
+    expect(agent.received.filter(isOpen)).toHaveLength(2)
+  })
+
+  test('a replay that arrives after openTimeoutMs is not left in any view', async () => {
+    const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 0 })
+    agent.intercept = isOpen
+    const response = page.request(setup.version === 1 ? 'session/load' : 'session/resume', {
+      sessionId: SESSION,
+      cwd: '/other',
+      replayFrom: { type: 'start' },
+    })
+    await pass(1000)
+    expect(await response).toHaveProperty('result')
+    agent.intercept = () => false
+    agent.handle(agent.received.find(isOpen))
+    await flush()
+    expect(page.resyncReasons).toEqual(['history_available'])
+    expect([page.text, (await site.join()).text]).toEqual(['[go]reply', '[go]reply'])
+  })
+
+  test('a request to open a session waits for two timeouts at most', async () => {
+    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
+    agent.intercept = isOpen
+    const pages = [await site.connect(), await site.connect(), await site.connect(), await site.connect()]
+    for (const page of pages) void page.open()
+    await pass(2000)
+    expect(pages.map(({ errors }) => errors)).toMatchObject(
+      pages.map(() => [{ data: { code: 'open_timeout' } }]),
+    )
+    expect([agent.calls('$/cancel_request').length, agent.isRunning]).toEqual([2, true])
+  })
+
+  test('an agent that is silent after openTimeoutMs is replaced', async () => {
+    const { site, agent } = deploy(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 500 })
+    const page = await site.connect()
+    agent.intercept = () => true
+    void page.open()
+    await pass(1500)
+    expect(agent.isRunning).toBe(false)
+    agent.intercept = () => false
+    expect((await site.join()).errors).toEqual([])
+  })
+
+  test('opening a session does not time out while the agent waits for the user', async () => {
+    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
+    agent.intercept = isOpen
+    const page = await site.connect()
+    const response = page.open()
+    await flush()
+    agent.request('elicitation/create', {})
+    await pass(9999)
+    page.respond({ action: 'accept' })
+    await pass(999)
+    agent.handle(agent.received.find(isOpen))
+    expect(await response).toHaveProperty('result')
+  })
+
+  test('a new session has a complete history even if its ID failed to open before', async () => {
+    const { site, agent } = deploy(setup)
+    agent.intercept = (message) => {
+      if (isOpen(message))
+        agent.send({ id: message.id, error: { code: -32002, message: 'Resource not found' } })
+      return isOpen(message)
+    }
+    await (await site.connect()).open()
+    const pages = [await site.create(), await site.join()]
+    expect(pages.flatMap(({ resyncReasons }) => resyncReasons)).toEqual([])
+    expect(agent.received.filter(isOpen)).toHaveLength(1)
+  })
+
+  test('a failure of the agent is reported with its error', async () => {
+    const error = new Error('no such command')
+    const readable = new ReadableStream({ start: (controller) => controller.error(error) })
+    const { site, diagnostics } = deploy(setup, {
+      connectAgent: () => ({ readable, writable: new WritableStream() }),
+    })
+    void site.connect().catch(() => {})
+    await flush()
+    expect(diagnostics).toContainEqual(expect.objectContaining({ type: 'agent_error', error }))
+  })
+})
+
+describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
+  test('pages share the running agent whichever higher version they offer', async () => {
+    const { site, agent } = await afterTurn(setup)
+    const pages = [await site.join({ offers: 2 }), await site.join({ offers: 2 }), await site.join()]
+    expect(pages.map(({ text }) => text)).toEqual(['[go]reply', '[go]reply', '[go]reply'])
+    // Only the first higher offer needs a process to negotiate with.
+    expect(agent.signals.map(({ aborted }) => aborted)).toEqual([false, true])
+  })
+
+  test('a page with fs takes an idle session over from a disconnected one, which is told when it returns', async () => {
+    const { site, agent, page } = await afterTurn(setup)
+    page.network.goOffline()
+    await flush()
+    const editor = await site.join({ clientCapabilities: { fs: { readTextFile: true } } })
+    expect([editor.text, agent.signals.length]).toEqual(['[go]reply', 2])
+    page.network.goOnline()
+    await pass(500)
+    expect(page.resyncReasons).toEqual(['session_moved'])
+    expect((await page.prompt('again')).error.data.code).toBe('session_in_use')
+    expect(agent.calls('session/prompt')).toHaveLength(1)
+  })
+
+  test('a user message that is not an echo reaches every page', async () => {
+    const { site, agent } = deploy(setup, { echo: 'whole' })
+    const [first, second] = [await site.create(), await site.join()]
+    void first.prompt('go')
+    await flush()
+    agent.update({ sessionUpdate: 'user_message_chunk', content: textBlock('go') })
+    await flush()
+    expect([first.text, second.text, (await site.join()).text]).toEqual([first.text, first.text, first.text])
+    expect(first.text.match(/go/g)).toHaveLength(2)
+  })
+})
+
+describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
+  test('updates after the agent ends its replay reach the other pages before its response', async () => {
+    const { site, agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    agent.intercept = isOpen
+    void (await site.connect()).open()
+    await flush()
+    agent.send({
+      method: 'session/update',
+      params: { sessionId: SESSION, update: { sessionUpdate: 'replay_complete' } },
+    })
+    agent.say(' live')
+    await flush()
+    expect(page.text).toBe('[go]reply live')
+  })
+})
