@@ -116,6 +116,8 @@ export type ErrorCode =
   | 'bridge_closed'
   | 'expired'
   | 'agent_gone'
+  | 'spawn_failed'
+  | 'agent_exited'
   | 'event_rejected'
   | 'replay_gap'
   // Testing
