@@ -57,7 +57,7 @@ function quote(name: string, word: string): string {
     throw invalidArgument(`${name} must not contain "%" or a line break if the command is a batch file`)
   }
   // The program's own parser treats backslashes as escapes only before a quote.
-  const escaped = word.replace(/(\\+)("|$)?/g, (all, run, end) => (end === undefined ? all : run + all))
+  const escaped = word.replace(/\\+(?="|$)/g, '$&$&')
   return `"${escaped.replaceAll('"', '""')}"`
 }
 
