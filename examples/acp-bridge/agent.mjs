@@ -1,143 +1,148 @@
-/**
- * An ACP agent over standard input and output, written with the official SDK. It has no model. In each turn it thinks aloud, asks
- * whether it may count the lines in its folder, counts them, and answers word by word. That takes about ten seconds;
- * `AGENT_PACE_MS` sets the pause between two words.
- */
-import { readdir, readFile } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+/** An ACP agent over stdio, written with the official SDK. It speaks protocol versions 1 and 2, or only version 1 with `--v1`. */
 import { Readable, Writable } from 'node:stream'
-import { setTimeout as delay } from 'node:timers/promises'
-import { agent, ndJsonStream } from '@agentclientprotocol/sdk'
+import * as v1 from '@agentclientprotocol/sdk'
+import * as v2 from '@agentclientprotocol/sdk/experimental/v2'
+import { runTurn } from './turn.mjs'
 
-const PACE_MS = Number(process.env.AGENT_PACE_MS || 100)
-/** Counts no more files than this, since a home directory is large. */
-const MAX_FILES = 2000
-const TEXT_FILE = /\.(ts|js|mjs|cjs|css|html|md|json)$/
-const OPTIONS = [
-  { optionId: 'allow', name: 'Allow once', kind: 'allow_once' },
-  { optionId: 'reject', name: 'Reject', kind: 'reject_once' },
-]
+const INFO = { name: 'acp-bridge-example', title: 'the example agent', version: '1.0.0' }
 
-/** For each session id: its folder, and the `AbortController` of its turn. */
+/** Sessions are held in memory, so they end with this process. */
 const sessions = new Map()
 
-/** Counts the lines of each kind of file, without hidden files and `node_modules`. */
-async function countLines(folder) {
-  const lines = new Map()
-  let files = 0
-  const visit = async (path) => {
-    for (const entry of await readdir(path, { withFileTypes: true })) {
-      if (entry.name.startsWith('.') || entry.name === 'node_modules' || files >= MAX_FILES) continue
-      const inside = join(path, entry.name)
-      if (entry.isDirectory()) await visit(inside)
-      const kind = entry.isFile() ? TEXT_FILE.exec(entry.name)?.[1] : undefined
-      if (kind === undefined) continue
-      files += 1
-      lines.set(kind, (lines.get(kind) ?? 0) + (await readFile(inside, 'utf8')).split('\n').length)
-    }
-  }
-  await visit(folder)
-  return { files, lines: [...lines].toSorted(([, one], [, other]) => other - one) }
+function createSession({ params: { cwd } }) {
+  const sessionId = crypto.randomUUID()
+  sessions.set(sessionId, { cwd, turn: undefined, queue: Promise.resolve(), history: [], state: 'idle' })
+  return { sessionId }
 }
 
-const number = (value) => value.toLocaleString('en')
-
-/** The sentences are numbered, so that one sees at a glance that none is missing. */
-function answerTo(question, folder, counted) {
-  const found = counted
-    ? `I counted ${counted.files} files in ${folder}, most of their lines in .${counted.lines[0]?.[0] ?? 'nothing'}.`
-    : `I was not allowed to read ${folder}, so I have no line counts.`
-  return [
-    `You asked: “${question}”`,
-    found,
-    'I run as a separate process, and I write to my standard output.',
-    'I do not know that you read me over HTTP, or that you were disconnected.',
-    'The bridge sends each of these words as a notification with an ID.',
-    'While you are offline I keep writing, and the bridge retains my output.',
-    'When you reconnect, your page sends the last event ID that it received.',
-    'First it gets the words that it missed, each once and in order.',
-    'New words wait until then.',
-    'If I had asked you for permission, the request is sent again.',
-    'If you had already responded, it is not.',
-    'My response to your prompt comes last, after all words.',
-  ]
-    .map((sentence, index) => `${index + 1}. ${sentence}`)
-    .join('\n')
+function sessionOf({ sessionId }) {
+  const session = sessions.get(sessionId)
+  if (session === undefined) throw v1.RequestError.resourceNotFound(sessionId)
+  return session
 }
 
-/** Each word with the blanks after it, so that all together are the text. */
-const wordsOf = (text) => text.match(/\S+\s*/g) ?? []
+/** Runs `work` after the session's earlier turns, with a signal that `cancel` aborts. */
+function enqueue(session, work) {
+  const result = session.queue.then(() => {
+    session.turn = new AbortController()
+    return work(session.turn.signal)
+  })
+  session.queue = result.catch(() => {})
+  return result
+}
 
-async function takeTurn({ sessionId, prompt }, client, { cwd, signal }) {
-  const question = prompt.map((block) => (block.type === 'text' ? block.text : `[${block.type}]`)).join(' ')
-  const update = (what) => client.notify('session/update', { sessionId, update: what })
-  const say = async (sessionUpdate, text) => {
-    for (const word of wordsOf(text)) {
-      await update({ sessionUpdate, content: { type: 'text', text: word } })
-      await delay(PACE_MS, undefined, { signal })
-    }
+function cancel({ params }) {
+  sessions.get(params.sessionId)?.turn?.abort()
+}
+
+/** Version 1: the response to the prompt ends the turn. */
+async function promptV1({ params, client }) {
+  const { sessionId, prompt } = params
+  const session = sessionOf(params)
+  const update = (update) => client.notify('session/update', { sessionId, update })
+  const proposeToolCall = async (toolCall, options) => {
+    await update({ sessionUpdate: 'tool_call', ...toolCall })
+    return client.request('session/request_permission', { sessionId, toolCall, options })
+  }
+  const { cwd } = session
+  return {
+    stopReason: await enqueue(session, (signal) => runTurn(prompt, { cwd, update, proposeToolCall }, signal)),
+  }
+}
+
+/** Version 2: the agent echoes the prompt and responds as the turn starts. The state `idle` ends the turn. */
+function promptV2({ params, client }) {
+  const { sessionId, prompt } = params
+  const session = sessionOf(params)
+  const notify = (update) => client.notify('session/update', { sessionId, update })
+  const update = (update) => {
+    session.history.push(update)
+    return notify(update)
+  }
+  const setState = (state, details) => {
+    session.state = state
+    return notify({ sessionUpdate: 'state_update', state, ...details })
   }
 
-  await say(
-    'agent_thought_chunk',
-    'Line counts for this folder would improve my response, so I will ask for permission.',
+  return new Promise((respond) => {
+    enqueue(session, async (signal) => {
+      const proposeToolCall = async (toolCall, options) => {
+        await update({ sessionUpdate: 'tool_call_update', ...toolCall })
+        await setState('requires_action')
+        const request = {
+          sessionId,
+          title: toolCall.title,
+          subject: { type: 'tool_call', toolCall },
+          options,
+        }
+        const response = await client.request('session/request_permission', request, {
+          cancellationSignal: signal,
+        })
+        await setState('running')
+        return response
+      }
+      const messageId = crypto.randomUUID()
+      await update({ sessionUpdate: 'user_message', messageId, content: prompt })
+      respond({ messageId })
+      await setState('running')
+      const end = await runTurn(prompt, { cwd: session.cwd, update, proposeToolCall }, signal).then(
+        (stopReason) => ({ stopReason }),
+        ({ message }) => ({ stopReason: 'error', error: { code: -32603, message } }),
+      )
+      await setState('idle', end)
+    })
+  })
+}
+
+async function resumeV2({ params, client }) {
+  const { history, state } = sessionOf(params)
+  const replay = params.replayFrom
+    ? [...history.flatMap(resetBeforeChunks()), { sessionUpdate: 'replay_complete' }]
+    : []
+  const updates = [...replay, { sessionUpdate: 'state_update', state }]
+  // All are sent at once, so that no live update comes between them.
+  await Promise.all(
+    updates.map((update) => client.notify('session/update', { sessionId: params.sessionId, update })),
   )
-
-  const toolCall = {
-    toolCallId: crypto.randomUUID(),
-    title: `Count the lines in ${basename(cwd)}`,
-    kind: 'read',
-  }
-  await update({ ...toolCall, sessionUpdate: 'tool_call', status: 'pending' })
-  const { outcome } = await client.request('session/request_permission', {
-    sessionId,
-    toolCall,
-    options: OPTIONS,
-  })
-  signal.throwIfAborted()
-
-  const change = (rest) =>
-    update({ sessionUpdate: 'tool_call_update', toolCallId: toolCall.toolCallId, ...rest })
-  let counted
-  if (outcome.outcome === 'selected' && outcome.optionId === 'allow') {
-    await change({ status: 'in_progress' })
-    counted = await countLines(cwd)
-    const text = counted.lines.map(([kind, lines]) => `${number(lines)} lines of .${kind}`).join('\n')
-    await delay(5 * PACE_MS, undefined, { signal })
-    await change({ status: 'completed', content: [{ type: 'content', content: { type: 'text', text } }] })
-  } else {
-    await change({ status: 'failed' })
-  }
-  await say('agent_message_chunk', answerTo(question, basename(cwd), counted))
+  return {}
 }
 
-const connection = agent()
-  .onRequest('initialize', () => ({
-    protocolVersion: 1,
-    agentInfo: { name: 'acp-bridge-example', title: 'the example agent', version: '1.0.0' },
-  }))
-  .onRequest('session/new', ({ params }) => {
-    const sessionId = crypto.randomUUID()
-    sessions.set(sessionId, { cwd: params.cwd, turn: undefined })
-    return { sessionId }
-  })
-  .onNotification('session/cancel', ({ params }) => sessions.get(params.sessionId)?.turn?.abort())
-  .onRequest('session/prompt', async ({ params, client }) => {
-    const session = sessions.get(params.sessionId)
-    if (session === undefined) throw new Error('no such session')
-    session.turn?.abort()
-    const turn = new AbortController()
-    session.turn = turn
-    try {
-      await takeTurn(params, client, { cwd: session.cwd, signal: turn.signal })
-      return { stopReason: 'end_turn' }
-    } catch (error) {
-      if (turn.signal.aborted) return { stopReason: 'cancelled' }
-      throw error
-    }
-  })
-  .connect(ndJsonStream(Writable.toWeb(process.stdout), Readable.toWeb(process.stdin)))
+/** A replay empties each message before its first chunk, since the client may already have a part of it. */
+function resetBeforeChunks() {
+  const seen = new Set()
+  return (update) => {
+    const { sessionUpdate, messageId } = update
+    if (!sessionUpdate.endsWith('_chunk') || seen.has(messageId)) return [update]
+    seen.add(messageId)
+    return [{ sessionUpdate: sessionUpdate.replace('_chunk', ''), messageId, content: [] }, update]
+  }
+}
 
+const agentV1 = v1
+  .agent()
+  .onRequest('initialize', () => ({ protocolVersion: 1, agentInfo: INFO }))
+  .onRequest('session/new', createSession)
+  .onRequest('session/prompt', promptV1)
+  .onNotification('session/cancel', cancel)
+
+const agentV2 = v2
+  .agent()
+  .onRequest('initialize', () => ({ protocolVersion: 2, info: INFO, capabilities: { session: {} } }))
+  .onRequest('session/new', createSession)
+  .onRequest('session/resume', resumeV2)
+  .onRequest('session/list', () => ({
+    sessions: [...sessions].map(([sessionId, { cwd }]) => ({ sessionId, cwd })),
+  }))
+  .onRequest('session/close', (context) => {
+    cancel(context)
+    return {}
+  })
+  .onRequest('session/prompt', promptV2)
+  .onNotification('session/cancel', cancel)
+
+const agent = process.argv.includes('--v1')
+  ? agentV1
+  : v2.agentProtocolRouter().withV1(agentV1).withV2(agentV2)
+await agent.connect(v1.ndJsonStream(Writable.toWeb(process.stdout), Readable.toWeb(process.stdin))).closed
 // The client has closed the connection. A turn may still be running.
-await connection.closed
 process.exit()

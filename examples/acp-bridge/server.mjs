@@ -1,23 +1,18 @@
 /**
- * The server of the example, on the loopback interface: the bridge, the files of the page, and what the page needs to show a
- * cut.
+ * The server of the example, on the loopback interface.
  *
- * | path | |
+ * | Path | Purpose |
  * |---|---|
- * | `/acp` | the bridge |
- * | `POST /cut` | cuts the page off |
- * | `/record` | what the page's agent has said so far |
- * | `/fault` | why the agent has ended |
- * | `/shared` | WebSockets to an agent that all pages share |
- *
- * A page names itself in the header `Demo-Page`.
+ * | `/acp` | The bridge, over HTTP and WebSocket |
+ * | `GET /agent` | The agent's name, its folder, and why it last failed |
+ * | `GET /record?session=` | The text that the agent has sent in a session |
+ * | `POST /disconnect` | Disconnects the page that the header `Demo-Page` names |
  */
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { createSecureServer } from 'node:http2'
-import { setTimeout as delay } from 'node:timers/promises'
 import { createAcpBridge } from 'resumable-bus/acp'
-import { toNodeHandler, toNodeUpgradeHandler } from 'resumable-bus/node'
+import { spawnAgent, toNodeHandler, toNodeUpgradeHandler } from 'resumable-bus/node'
 import { WebSocketServer } from 'ws'
 import { pageFiles } from '../shared/files.mjs'
 import {
@@ -31,15 +26,11 @@ import {
   plain,
   serveFile,
 } from '../shared/serving.mjs'
-import { createAgents } from './agents.mjs'
-import { connectionOf, Pages, reset } from './pages.mjs'
+import { Outages } from './outages.mjs'
+import { Recorder } from './recorder.mjs'
 
 const DEFAULT_PORT = 4200
-/** How long an agent waits for a page that has vanished. */
-const GRACE_MS = 30_000
-/** A page may ask why its agent has ended before the server knows. */
-const FAULT_WITHIN_MS = 1000
-/** Longer than the agents may take. */
+/** Longer than the five seconds that `spawnAgent` gives an agent to exit. */
 const END_WITHIN_MS = 10_000
 
 const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'acp')
@@ -49,70 +40,57 @@ const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'acp')
  * @param {readonly string[]} options.commandLine Starts an agent.
  * @param {string} options.agentName For the page.
  * @param {number | undefined} options.port
- * @param {number | undefined} options.cutMs
+ * @param {number | undefined} options.outageMs
  * @returns {Promise<{ url: string, close(): Promise<void> }>}
  */
-async function startServer({ commandLine, agentName, port, cutMs }) {
-  const agents = createAgents(commandLine)
-  const pages = new Pages(cutMs)
+async function startServer({ commandLine: [command, ...args], agentName, port, outageMs }) {
+  const outages = new Outages(outageMs)
+  const recorder = new Recorder()
+  let failure
 
   const bridge = createAcpBridge({
-    sessionGraceMs: GRACE_MS,
-    connectionGraceMs: GRACE_MS,
-    async connectAgent({ request, signal }) {
-      const page = pages.get(request.headers.get('demo-page'))
-      pages.startRecord(page)
-      const { resolveEnded } = page
-      const streams = await agents.start(signal, (fault) => {
-        if (fault !== undefined) process.stderr.write(`  ${fault}\n`)
-        resolveEnded(fault)
-      })
-      return pages.record(page, streams)
+    // Every local page belongs to the same user, so all of them share one agent. `isLocal` rejects other requests.
+    authorize: () => 'you',
+    connectAgent({ signal }) {
+      failure = undefined
+      return recorder.record(spawnAgent(command, args, { signal }))
+    },
+    onDiagnostic({ error }) {
+      if (!error) return
+      failure = error.message
+      process.stderr.write(`  ${failure}\n`)
     },
   })
-  const answerAcp = toNodeHandler(bridge.handleRequest)
+  const handleAcp = toNodeHandler(bridge.handleRequest)
+  const handleUpgrade = toNodeUpgradeHandler(bridge.handleUpgrade, new WebSocketServer({ noServer: true }))
 
-  /** Whoever reaches this server is its one user, whose pages share one agent. */
-  const sharedBridge = createAcpBridge({
-    authorize: () => 'you',
-    connectAgent: ({ signal }) =>
-      agents.start(signal, (fault) => fault !== undefined && process.stderr.write(`  ${fault}\n`)),
-  })
-  const openSocket = toNodeUpgradeHandler(sharedBridge.handleUpgrade, new WebSocketServer({ noServer: true }))
-
-  async function answer(req, res) {
+  async function handle(req, res) {
     if (!isLocal(req)) return plain(res, 403, 'This example only accepts requests to its own address.')
-    const [path] = req.url.split('?', 1)
-    if (!['/acp', '/cut', '/record', '/fault'].includes(path)) return serveFile(req, res, path, readPageFile)
-
-    const name = req.headers['demo-page'] ?? ''
-    if (!/^[a-z0-9]{1,32}$/.test(name))
-      return plain(res, 400, 'Demo-Page must be 1 to 32 characters from a-z and 0-9')
-    const page = pages.get(name)
-    if (path === '/acp') {
-      if (pages.admit(page, connectionOf(req))) return answerAcp(req, res)
-      reset(connectionOf(req))
-    } else if (path === '/cut') {
-      if (req.method !== 'POST') return plain(res, 405, 'POST', { Allow: 'POST' })
-      json(res, JSON.stringify({ awayMs: pages.cut(page, connectionOf(req)) }))
-    } else if (path === '/record') {
-      const { updates, text } = page
-      json(res, JSON.stringify({ agent: agentName, cwd: process.cwd(), updates, text }))
-    } else {
-      const fault = await Promise.race([page.ended, delay(FAULT_WITHIN_MS, undefined, { ref: false })])
-      json(res, JSON.stringify({ fault }))
+    const [path, query] = req.url.split('?', 2)
+    switch (path) {
+      case '/acp':
+        return outages.admit(req, res) && handleAcp(req, res)
+      case '/agent':
+        return json(res, JSON.stringify({ name: agentName, cwd: process.cwd(), failure }))
+      case '/record':
+        return json(res, JSON.stringify({ text: recorder.textOf(new URLSearchParams(query).get('session')) }))
+      case '/disconnect':
+        if (req.method !== 'POST') return plain(res, 405, 'POST', { Allow: 'POST' })
+        return json(res, JSON.stringify({ outageMs: outages.start(req) }))
+      default:
+        return serveFile(req, res, path, readPageFile)
     }
   }
 
   const { server, closeSessions } = createDemoServer((req, res) => {
-    answer(req, res).catch((error) => {
+    handle(req, res).catch((error) => {
       if (res.headersSent) res.destroy()
       else plain(res, 500, String(error))
     })
   })
 
   server.on('upgrade', (req, socket, head) => {
-    if (req.url === '/shared' && isLocal(req)) openSocket(req, socket, head)
+    if (req.url === '/acp' && isLocal(req)) handleUpgrade(req, socket, head)
     else socket.destroy()
   })
 
@@ -120,7 +98,7 @@ async function startServer({ commandLine, agentName, port, cutMs }) {
     url: await listen(server, port, DEFAULT_PORT),
     async close() {
       closeSessions()
-      await Promise.all([bridge.close(), sharedBridge.close(), closeServer(server), agents.allEnded()])
+      await Promise.all([bridge.close(), closeServer(server)])
     },
   }
 }
@@ -152,7 +130,7 @@ export async function main(commandLine, agentName) {
       commandLine,
       agentName,
       port: fromEnvironment('PORT', 0, 65_535),
-      cutMs: fromEnvironment('CUT_MS', 0, 60_000),
+      outageMs: fromEnvironment('CUT_MS', 0, 60_000),
     }))().catch(giveUp)
   process.stdout.write(`  ${server.url}\n  agent: ${agentName}. Press Ctrl+C to stop.\n\n`)
   endAtSignals(server.close, END_WITHIN_MS)

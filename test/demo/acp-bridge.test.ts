@@ -17,13 +17,13 @@ afterEach(async () => {
 })
 
 describe('the agent of the example', () => {
-  it('has its turn come whole across a cut, the permission once and the reply last', async () => {
+  it('completes a turn across a disconnect, with one permission request', async () => {
     served = await startAcp()
     const speaker = await speakTo(served.url)
     const turn = speaker.prompt('Is it whole?')
     await speaker.reads(40)
     const before = speaker.text.length
-    await speaker.cut()
+    await speaker.disconnect()
     expect(await turn).toBe('end_turn')
     const { text } = await speaker.record()
     expect(speaker.text).toBe(text)
@@ -31,14 +31,6 @@ describe('the agent of the example', () => {
     expect(text.length).toBeGreaterThan(before)
     expect(speaker.permissions).toBe(1)
     expect(speaker.retries).toBeGreaterThan(0)
-  })
-
-  it('gives each page an agent of its own', async () => {
-    served = await startAcp(...tether.agent())
-    await speakTo(served.url, 'one')
-    await speakTo(served.url, 'other')
-    await tether.next()
-    await tether.next()
   })
 })
 
@@ -56,23 +48,24 @@ describe('any other agent', () => {
     await agent.gone
   })
 
-  it('that cannot be started is told in the page and on the terminal', async () => {
+  it('that cannot be started is reported to the page and on the terminal', async () => {
     served = await startAcp('no-such-agent', '--flag')
     await expect(speakTo(served.url)).rejects.toThrow()
-    const fault = await (await fetch(`${served.url}/fault`, { headers: { 'Demo-Page': 'test' } })).json()
-    expect(fault).toEqual({ fault: 'The agent could not be started: command not found: "no-such-agent"' })
-    expect(served.output()).toContain('command not found: "no-such-agent"\n')
+    const { failure } = await (await fetch(`${served.url}/agent`)).json()
+    expect(failure).toBe('the agent "no-such-agent" could not be started: command not found (ENOENT)')
+    await expect.poll(served.output).toContain(`${failure}\n`)
   })
 
-  it('that ends in the middle of a turn is told with its last words, and leaves nothing behind', async () => {
+  it('that exits mid-turn is reported with its exit code and stderr, and leaves nothing behind', async () => {
     served = await startAcp(...tether.agent('--mortal', '--family'))
     const speaker = await speakTo(served.url)
     const [agent, child] = [await tether.next(), await tether.next()]
     await expect(speaker.prompt('go')).rejects.toThrow('the agent is no longer running')
     await speaker.over
     await Promise.all([agent.gone, child.gone])
-    expect(await speaker.fault()).toBe('The agent exited with code 7: out of words')
-    expect(served.output()).toContain('The agent exited with code 7: out of words\n')
+    expect(speaker.text).toBe('a word')
+    expect(await speaker.failure()).toContain('exited with code 7')
+    expect(served.output()).toMatch(/out of words\n.*exited with code 7\n/)
   })
 })
 
@@ -120,15 +113,13 @@ describe('the end', () => {
 })
 
 describe('the server', () => {
-  it('answers to its own address and to pages that name themselves, and to nobody else', async () => {
+  it('serves only its own origin and the files of the page', async () => {
     served = await startAcp(...tether.agent())
     const statusOf = async (path: string, init: RequestInit = {}) =>
       (await fetch(`${served?.url}/${path}`, init)).status
     expect(await statusOf('')).toBe(200)
     expect(await statusOf('acp', { headers: { Origin: 'http://other.example' } })).toBe(403)
-    expect(await statusOf('acp')).toBe(400)
-    expect(await statusOf('record', { headers: { 'Demo-Page': '../x' } })).toBe(400)
-    expect(await statusOf('cut', { headers: { 'Demo-Page': 'a' } })).toBe(405)
+    expect(await statusOf('disconnect')).toBe(405)
     expect(await statusOf('dist/acp.js')).toBe(200)
     expect(await statusOf('dist/node.js')).toBe(404)
     expect(await statusOf('agent.mjs')).toBe(404)

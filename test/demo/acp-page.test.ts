@@ -5,6 +5,10 @@ import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf }
 import { endAll, type Served } from './demo.ts'
 
 const PATIENCE = { timeout: 60_000 }
+const VERSIONS = [
+  { version: 2, flags: [] },
+  { version: 1, flags: ['--v1'] },
+]
 
 describeInBrowser('the page of the ACP example', () => {
   let browser: Browser
@@ -29,13 +33,13 @@ describeInBrowser('the page of the ACP example', () => {
 
   const open = async (agent: string[] = [], width = 1280) => {
     served = await startAcp(...agent)
-    page = await browser.newPage({ viewport: { width, height: 844 } })
-    // Cutting connections is what these tests do, and an agent that does not start is a 500.
+    page = await (await browser.newContext({ viewport: { width, height: 844 } })).newPage()
+    // Resetting connections is what these tests do, and an agent that does not start is a 500.
     faults = faultsOf(page, (text, url) => /net::ERR_|\b500\b/.test(text) && url.endsWith('/acp'))
     await page.goto(served.url)
   }
   const waitFor = (selector: string) => page.locator(selector).first().waitFor(PATIENCE)
-  const waitForWords = (text: string) => page.locator('.answer', { hasText: text }).waitFor(PATIENCE)
+  const waitForWords = (text: string) => page.locator('.response', { hasText: text }).waitFor(PATIENCE)
   const ready = () => waitFor('#send:enabled')
   const ask = async (text: string) => {
     await ready()
@@ -43,94 +47,151 @@ describeInBrowser('the page of the ACP example', () => {
     await page.click('#send')
   }
   const allow = () => page.locator('.choices button').first().click(PATIENCE)
-  /** Words and marks of the answer in their order, each run of one kind once. */
+  /** Words and marks of the response in their order, each run of one kind once. */
   const runs = () =>
     page
-      .locator('.answer > span')
+      .locator('.response > span')
       .evaluateAll((spans) => spans.map(({ dataset, className }) => dataset.mark ?? className))
+  const messagesOf = (tab: Page) => tab.locator('.user, .thought, .response').allTextContents()
   const number = async (id: string) => Number(await page.textContent(`#${id}`))
 
-  it('shows the text whole that was cut in the middle, and what of it was replayed', async () => {
+  it('completes a response across a disconnect, and highlights what was replayed', async () => {
     await open()
     await ask('Is it whole?')
     await allow()
     await waitForWords('3. I run')
-    await page.click('#cut')
+    await page.click('#disconnect')
     await waitFor('[data-complete]')
 
     expect(await page.getAttribute('.result', 'data-complete')).toBe('true')
-    const answer = (await page.locator('.answer .words').allTextContents()).join('')
-    expect(answer.match(/^\d+\./gm)).toEqual(Array.from({ length: 12 }, (_, index) => `${index + 1}.`))
-    expect((await runs()).slice(0, 5)).toEqual(['words live', 'cut', 'replay', 'words replayed', 'live'])
+    const response = (await page.locator('.response .words').allTextContents()).join('')
+    expect(response.match(/^\d+\./gm)).toEqual(Array.from({ length: 12 }, (_, index) => `${index + 1}.`))
+    expect((await runs()).slice(0, 5)).toEqual([
+      'words live',
+      'disconnect',
+      'replay',
+      'words replayed',
+      'live',
+    ])
     expect(await number('replayed')).toBeGreaterThan(0)
     expect(await number('missing')).toBe(0)
     expect(await page.locator('.permission').count()).toBe(1)
     expect(await page.getAttribute('.tool', 'data-status')).toBe('completed')
   })
 
-  it('asks again for a permission that was asked while it was away, and only for that', async () => {
+  it('shows a permission request that was sent during a disconnect once', async () => {
     await open()
     await ask('May you?')
     await waitFor('.thought')
-    await page.click('#cut')
+    await page.click('#disconnect')
     await allow()
     await waitFor('[data-complete="true"]')
     expect(await page.locator('.permission').count()).toBe(1)
   })
 
-  it('sends the answer to a permission again that was given while it was away', async () => {
+  it('retries a permission response that was given during a disconnect', async () => {
     await open()
     await ask('May you?')
     await waitFor('.choices')
-    await page.click('#cut')
+    await page.click('#disconnect')
     await waitFor('[data-state="lost"]')
     await allow()
     await waitFor('[data-complete="true"]')
     expect(await page.textContent('.permission .card-head span')).toBe('you chose: Allow once')
   })
 
-  it('stops a turn, also one that waits for a permission, and takes the next', async () => {
-    await open()
-    await ask('First')
-    await waitFor('.choices')
-    await page.click('#stop')
-    await page.locator('.result', { hasText: 'cancelled' }).waitFor(PATIENCE)
-    await ask('Second')
-    await allow()
-    await waitForWords('“Second”')
-    expect(await page.textContent('.permission .card-head span')).toBe('withdrawn')
-  })
+  it.each(VERSIONS)(
+    'stops a turn that waits for a permission, and takes the next (version $version)',
+    async ({ flags }) => {
+      await open(flags)
+      await ask('First')
+      await waitFor('.choices')
+      await page.click('#stop')
+      await page.locator('.result', { hasText: 'cancelled' }).waitFor(PATIENCE)
+      await ask('Second')
+      await allow()
+      await waitForWords('“Second”')
+      expect(await page.textContent('.permission .card-head span')).toBe('no longer needed')
+    },
+  )
+
+  it.each(VERSIONS)(
+    'keeps its conversation across reloads and in a second tab (version $version)',
+    async ({ version, flags }) => {
+      const prompt = '<b>Is it</b> &amp; text?'
+      await open(flags)
+      await ask(prompt)
+      expect(await page.textContent('#source')).toContain(`ACP version ${version}.`)
+      await waitFor('.choices')
+      await page.reload()
+      await waitFor('.choices')
+      await waitFor('#stop:enabled')
+
+      const second = await page.context().newPage()
+      const secondFaults = faultsOf(second, () => false)
+      await second.goto(page.url())
+      await second.locator('.choices button').first().click(PATIENCE)
+      await page.locator('.permission', { hasText: 'no longer needed' }).waitFor(PATIENCE)
+      await waitForWords('2. I')
+      await page.reload()
+      await second.locator('[data-complete="true"]').waitFor(PATIENCE)
+      await ready()
+
+      const messages = await messagesOf(second)
+      expect(messages).toEqual([
+        prompt,
+        expect.stringMatching(/^Line counts/),
+        expect.stringMatching(/all words.$/),
+      ])
+      expect(await messagesOf(page)).toEqual(messages)
+      expect(await page.getAttribute('.tool', 'data-status')).toBe('completed')
+      expect(await page.locator('.choices').count()).toBe(0)
+
+      await ask('Next')
+      await second.locator('.choices').waitFor(PATIENCE)
+      expect(await second.locator('.user').allTextContents()).toEqual([prompt, 'Next'])
+      await second.click('#stop')
+      await page.locator('.result', { hasText: 'cancelled' }).waitFor(PATIENCE)
+      await Promise.all([page.waitForEvent('load'), page.click('#new')])
+      await ready()
+      expect([await messagesOf(page), secondFaults]).toEqual([[], []])
+    },
+  )
 
   it('says in one line that there is no such agent, and starts again when asked', async () => {
     await open(['no-such-agent'])
     await page
-      .locator('[data-mark="fault"]', { hasText: 'command not found: "no-such-agent"' })
+      .locator('[data-mark="error"]', { hasText: '"no-such-agent" could not be started' })
       .waitFor(PATIENCE)
-    await page.click('[data-mark="fault"] button')
-    await page.locator('[data-mark="fault"]').nth(1).waitFor(PATIENCE)
+    await page.click('[data-mark="error"] button')
+    await expect.poll(() => served?.output().match(/command not found/g), PATIENCE).toHaveLength(2)
   })
 
-  describeInBrowser('with an agent that ends', () => {
+  describeInBrowser('with a version 1 agent that echoes prompts', () => {
     let tether: Tether
     beforeEach(async () => {
       tether = await Tether.open()
     })
     afterEach(() => tether.close())
 
-    it('says so with its last words, and begins anew with another', async () => {
+    it('reports its exit, and starts again with a new conversation', async () => {
       await open(tether.agent('--mortal'))
       await ask('go')
-      await page.locator('#state-text', { hasText: 'exited with code 7: out of words' }).waitFor(PATIENCE)
-      await page.click('[data-mark="fault"] button')
+      await page.locator('#state-text', { hasText: 'exited with code 7' }).waitFor(PATIENCE)
+      await page.click('[data-mark="error"] button')
+      await page.locator('[data-mark="error"]', { hasText: 'This is a new conversation' }).waitFor(PATIENCE)
       await ready()
     })
 
-    it('takes its agent along as it is closed', async () => {
+    it('shows a prompt once, also after the page was left', async () => {
       await open(tether.agent())
-      await ready()
-      const agent = await tether.next()
+      await ask('go')
+      await waitFor('[data-complete="true"]')
+      expect(await messagesOf(page)).toEqual(['go', 'a word'])
       await page.goto('about:blank')
-      await agent.gone
+      await page.goto(`${served?.url}`)
+      await ready()
+      expect(await messagesOf(page)).toEqual(['go', 'a word'])
     })
   })
 
@@ -139,7 +200,7 @@ describeInBrowser('the page of the ACP example', () => {
     await ask(`${'x'.repeat(300)} and ${'word '.repeat(50)}`)
     await allow()
     await waitForWords('3. I')
-    await page.click('#cut')
+    await page.click('#disconnect')
     await waitFor('[data-state="lost"]')
     expect(await overflowOf(page)).toBe(0)
     await waitFor('[data-complete]')
@@ -156,7 +217,7 @@ describeInBrowser('the page of the ACP example', () => {
       expect(await lowContrastOf(page)).toEqual([])
       await allow()
       await waitForWords('3. I')
-      await page.click('#cut')
+      await page.click('#disconnect')
       await waitFor('[data-complete]')
       expect(await lowContrastOf(page)).toEqual([])
     },

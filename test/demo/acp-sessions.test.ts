@@ -42,19 +42,15 @@ describeInBrowser('the page with ten sessions', () => {
   }
   /** What each session shows of the agent's sentences: their numbers. */
   const sentences = async (page: Page) => {
-    const texts = await page
-      .locator('.text')
-      .evaluateAll((all) =>
-        all.map((text) => [...text.querySelectorAll('.agent')].map((word) => word.textContent).join('')),
-      )
+    const texts = await page.locator('.response').allTextContents()
     return texts.map((text) => text.match(/^\d+(?=\.)/gm)?.map(Number))
   }
   const allow = (page: Page, session: number) =>
     page.locator('article').nth(session).locator('button').first().click(PATIENCE)
   const waitForWords = (page: Page, words: string, count: number) =>
-    expect.poll(() => page.locator('.agent', { hasText: words }).count(), PATIENCE).toBe(count)
+    expect.poll(() => page.locator('.response', { hasText: words }).count(), PATIENCE).toBe(count)
 
-  it('goes on with all turns after a reload, and in a second tab, which may answer', async () => {
+  it('resumes all turns after a reload, and in a second tab, which can grant permissions', async () => {
     const page = await open()
     await page.click('#send')
     for (let session = 0; session < 9; session++) await allow(page, session)
@@ -64,7 +60,7 @@ describeInBrowser('the page with ten sessions', () => {
 
     const second = await open(page.url())
     await allow(second, 9)
-    await page.locator('.question:visible').waitFor({ state: 'detached', ...PATIENCE })
+    await page.locator('.choices').waitFor({ state: 'detached', ...PATIENCE })
     await waitForWords(page, '12.', 10)
     await waitForWords(second, '12.', 10)
     const whole = Array.from({ length: 12 }, (_, index) => index + 1)
@@ -78,7 +74,7 @@ describeInBrowser('the page with ten sessions', () => {
     const page = await open()
     await page.setViewportSize({ width, height: 800 })
     await page.click('#send')
-    await page.locator('.question button').first().waitFor(PATIENCE)
+    await page.locator('.choices button').first().waitFor(PATIENCE)
     expect([await overflowOf(page), await lowContrastOf(page)]).toEqual([0, []])
   })
 })

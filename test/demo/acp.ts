@@ -1,4 +1,4 @@
-/** Starts the ACP example as a person would, and speaks to its agent as a page does. */
+/** Starts the ACP example as a person would, and talks to its agent as a page does. */
 import { createServer, type Server } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { client } from '@agentclientprotocol/sdk'
@@ -9,7 +9,7 @@ import { type Served, startServing } from './demo.ts'
 const START = fileURLToPath(new URL('../../examples/acp-bridge/start.mjs', import.meta.url))
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const TETHERED = fileURLToPath(new URL('tethered-agent.mjs', import.meta.url))
-/** Fast, so that a turn takes three seconds or so; the cut is long enough to miss some of it. */
+/** Fast, so that a turn takes three seconds or so; the outage is long enough to miss some of it. */
 const PACE = { AGENT_PACE_MS: '20', CUT_MS: '250', PORT: '0' }
 
 /** `npm run acp`, or `npm run acp -- <agent>`, without npm. */
@@ -69,31 +69,25 @@ export interface Tethered {
   readonly gone: Promise<void>
 }
 
-/** What the server has recorded of an agent. */
-interface AgentRecord {
-  readonly text: string
-  readonly fault?: string
-}
-
 export interface Speaker {
-  /** What the agent has answered so far. */
+  /** What the agent has written so far. */
   readonly text: string
   readonly permissions: number
   readonly retries: number
   /** Resolves once the text is so long. */
   reads(length: number): Promise<void>
   prompt(text: string): Promise<string>
-  cut(): Promise<Response>
+  disconnect(): Promise<Response>
   /** What the agent has said, as the server recorded it. */
-  record(): Promise<AgentRecord>
-  fault(): Promise<string | undefined>
+  record(): Promise<{ readonly text: string }>
+  failure(): Promise<string | undefined>
   /** Its connection is over. */
   readonly over: Promise<void>
   /** Takes its session's stream over; the rest of it rejects where it breaks off. */
   takeOver(): Promise<{ readonly rest: Promise<string> }>
 }
 
-/** A client with a session. Rejects where the agent does not answer. */
+/** A version 1 client with a session. Rejects where the agent does not respond. */
 export async function speakTo(url: string, page = 'test'): Promise<Speaker> {
   const headers = { 'Demo-Page': page }
   const life = new AbortController()
@@ -129,8 +123,7 @@ export async function speakTo(url: string, page = 'test'): Promise<Speaker> {
   )
   await agent.request('initialize', { protocolVersion: 1, clientCapabilities: {} })
   const { sessionId } = await agent.request('session/new', { cwd: ROOT, mcpServers: [] })
-  const ask = async (path: string): Promise<AgentRecord> =>
-    (await fetch(`${url}/${path}`, { headers })).json() as Promise<AgentRecord>
+  const get = async (path: string) => (await fetch(`${url}/${path}`)).json()
   return {
     get text() {
       return text
@@ -156,9 +149,9 @@ export async function speakTo(url: string, page = 'test'): Promise<Speaker> {
       })
       return stopReason
     },
-    cut: () => fetch(`${url}/cut`, { method: 'POST', headers }),
-    record: () => ask('record'),
-    fault: async () => (await ask('fault')).fault,
+    disconnect: () => fetch(`${url}/disconnect`, { method: 'POST', headers }),
+    record: () => get(`record?session=${sessionId}`),
+    failure: async () => (await get('agent')).failure,
     over: closed,
     async takeOver() {
       const names = { 'acp-connection-id': connectionId ?? '', 'acp-session-id': sessionId }

@@ -1,7 +1,7 @@
 /**
  * An agent that holds on to the port given as its first argument: as long as its socket is open, it is alive. It says who it
  * is there, its arguments included. `--deaf`: ignores SIGTERM and the end of its input. `--family`: starts a process of its
- * own, tethered and deaf. `--mortal`: ends in the middle of its first turn.
+ * own, tethered and deaf. `--mortal`: ends in the middle of its first turn. It speaks version 1, and echoes each prompt.
  */
 import { spawn } from 'node:child_process'
 import { connect } from 'node:net'
@@ -24,6 +24,8 @@ lines.on('line', (line) => {
   if (method === 'initialize') say({ id, result: { protocolVersion: 1 } })
   if (method === 'session/new') say({ id, result: { sessionId: 'one' } })
   if (method !== 'session/prompt') return
+  const echo = { sessionUpdate: 'user_message_chunk', content: params.prompt[0] }
+  say({ method: 'session/update', params: { sessionId: params.sessionId, update: echo } })
   const content = { type: 'text', text: 'a word' }
   const update = { sessionUpdate: 'agent_message_chunk', content }
   say({ method: 'session/update', params: { sessionId: params.sessionId, update } })

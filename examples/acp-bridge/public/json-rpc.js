@@ -1,4 +1,4 @@
-/** JSON-RPC requests, answers and notifications over two streams of messages. */
+/** JSON-RPC requests, responses and notifications over two streams of messages. */
 
 const METHOD_NOT_FOUND = { code: -32601, message: 'Method not found' }
 
@@ -7,23 +7,24 @@ const METHOD_NOT_FOUND = { code: -32601, message: 'Method not found' }
  * @param {object} handlers
  * @param {(method: string, params: object) => void} handlers.onNotification
  * @param {(method: string, params: object, signal: AbortSignal) => unknown} handlers.onRequest Returns the result or a promise
- * of it, or undefined for an unknown method. The signal aborts when the agent withdraws its request.
+ * of it, or undefined for an unknown method. The signal aborts when the agent cancels its request.
+ * @param {(message: object) => void} [handlers.onHandled] Called after either of them.
  */
-export function createPeer({ readable, writable }, { onNotification, onRequest }) {
+export function createPeer({ readable, writable }, { onNotification, onRequest, onHandled }) {
   const writer = writable.getWriter()
-  /** Requests of the page that the agent has not answered, by id. */
+  /** Requests of the page that await a response, by ID. */
   const pending = new Map()
-  /** The `AbortController` of each request of the agent that the page has not answered, by id. */
-  const questions = new Map()
+  /** The `AbortController` of each request of the agent that awaits a response, by ID. */
+  const incoming = new Map()
   let lastId = 0
 
   const send = (message) => writer.write({ jsonrpc: '2.0', ...message })
 
-  async function answer({ id, method, params }) {
+  async function respond({ id, method, params }) {
     const controller = new AbortController()
-    questions.set(id, controller)
+    incoming.set(id, controller)
     const result = await onRequest(method, params, controller.signal)
-    questions.delete(id)
+    incoming.delete(id)
     await send(result === undefined ? { id, error: METHOD_NOT_FOUND } : { id, result })
   }
 
@@ -33,9 +34,12 @@ export function createPeer({ readable, writable }, { onNotification, onRequest }
       pending.delete(message.id)
       if (message.error) reject?.(Object.assign(new Error(message.error.message), message.error))
       else resolve?.(message.result)
-    } else if ('id' in message) answer(message).catch(() => {})
-    else if (message.method === '$/cancel_request') questions.get(message.params?.requestId)?.abort()
+      return
+    }
+    if ('id' in message) respond(message).catch(() => {})
+    else if (message.method === '$/cancel_request') incoming.get(message.params?.requestId)?.abort()
     else onNotification(message.method, message.params)
+    onHandled?.(message)
   }
 
   async function listen() {
@@ -57,9 +61,9 @@ export function createPeer({ readable, writable }, { onNotification, onRequest }
     ended,
     request(method, params) {
       lastId += 1
-      const answered = new Promise((resolve, reject) => pending.set(lastId, { resolve, reject }))
+      const response = new Promise((resolve, reject) => pending.set(lastId, { resolve, reject }))
       send({ id: lastId, method, params }).catch(() => {})
-      return answered
+      return response
     },
     notify: (method, params) => send({ method, params }).catch(() => {}),
   }

@@ -1,166 +1,191 @@
-/** Shows the turns of a session: what the agent says, does and asks, and where the connection was cut. */
+/**
+ * Shows a session. Updates are folded by ID: a chunk appends to its message or tool call, and any other update patches it. A
+ * field that is omitted stays as it is, and `null` clears it. All text is inserted as text, never as HTML.
+ */
 import { element, printable } from './text.js'
 
 /** The transcript scrolls along while its end is at most this many pixels away. */
 const NEAR_END = 60
+/** The class of each kind of message. */
+const MESSAGES = new Map([
+  ['user_message', 'user'],
+  ['agent_thought', 'thought'],
+  ['agent_message', 'response'],
+])
 
-export function createTranscript(root) {
-  /** The paragraph that the next words continue, if they are of the same kind: `{ kind, block, words, isReplayed }`. */
-  let paragraph
-  const tools = new Map()
-  /** Withdraw the questions that the user has not answered. */
-  const openQuestions = new Set()
+/** @param {() => boolean} [isReplayed] Whether to highlight what arrives now. */
+export function createTranscript(root, isReplayed = () => false) {
+  /** Messages, tool calls and plans, by kind and ID. */
+  const items = new Map()
+  /** The last item, if it is a message. A version 1 chunk without an ID continues it. */
+  let lastMessage
+  /** For each pending permission request: its card, and the function that cancels it. */
+  const permissions = new Map()
   let isFollowing = true
 
   root.addEventListener('scroll', () => {
     isFollowing = root.scrollHeight - root.scrollTop - root.clientHeight < NEAR_END
   })
 
+  /** Once per frame, since a history has many updates and each scroll forces a layout. */
+  let frame
   const follow = () => {
-    if (isFollowing) root.scrollTop = root.scrollHeight
+    cancelAnimationFrame(frame)
+    frame = requestAnimationFrame(() => {
+      if (isFollowing) root.scrollTop = root.scrollHeight
+    })
+  }
+
+  /** Pending permission requests stay at the end. */
+  const insert = (node) => {
+    root.insertBefore(node, permissions.keys().next().value ?? null)
+    follow()
   }
 
   const add = (item) => {
-    root.append(item)
-    follow()
+    lastMessage = undefined
+    insert(item.root)
     return item
   }
 
-  const addCard = (kind, isReplayed) => {
-    paragraph = undefined
-    const card = createCard(kind)
-    if (isReplayed) card.root.classList.add('replayed')
-    add(card.root)
-    return card
+  const itemOf = (key, create) => {
+    if (!items.has(key)) items.set(key, create())
+    return items.get(key)
   }
 
-  const addWords = (kind, text, isReplayed) => {
-    if (paragraph?.kind !== kind) paragraph = { kind, block: add(element('p', kind)) }
-    if (paragraph.words === undefined || paragraph.isReplayed !== isReplayed) {
-      paragraph.isReplayed = isReplayed
-      paragraph.words = element('span', `words ${isReplayed ? 'replayed' : 'live'}`)
-      paragraph.block.append(paragraph.words)
+  const messageOf = (kind, id) => {
+    const create = () => {
+      lastMessage = add({ kind, root: element('p', kind), text: '' })
+      if (kind === 'user') isFollowing = true
+      return lastMessage
     }
-    paragraph.words.append(printable(text))
-    follow()
+    if (id) return itemOf(`${kind} ${id}`, create)
+    return lastMessage?.kind === kind ? lastMessage : itemOf(Symbol(), create)
   }
 
-  /** A mark within the paragraph, or between two items if there is none. */
-  const addMark = (name, tone, text) => {
-    const mark = element('span', `here ${tone}`, text)
-    mark.dataset.mark = name
-    if (paragraph === undefined) add(mark)
-    else {
-      paragraph.block.append(mark)
-      paragraph.words = undefined
-      follow()
+  const appendBlock = (message, block) => {
+    const className = `words ${isReplayed() ? 'replayed' : 'live'}`
+    if (message.root.lastChild?.className !== className) message.root.append(element('span', className))
+    message.root.lastChild.append(printable(textOf(block)))
+    if (block?.type === 'text') message.text += block.text
+  }
+
+  const updateMessage = (kind, isChunk, { messageId, content }) => {
+    const message = messageOf(kind, messageId)
+    if (isChunk) appendBlock(message, content)
+    else if (content !== undefined) {
+      message.root.replaceChildren()
+      message.text = ''
+      for (const block of content ?? []) appendBlock(message, block)
     }
   }
 
-  const showTool = ({ toolCallId, title, status, content }, isReplayed) => {
-    let card = tools.get(toolCallId)
-    if (card === undefined) {
-      card = addCard('tool', isReplayed)
-      tools.set(toolCallId, card)
-    } else if (isReplayed) card.root.classList.add('replayed')
-    if (title) card.title.textContent = printable(title)
-    if (status) {
-      card.root.dataset.status = status
-      card.note.textContent = status.replaceAll('_', ' ')
-    }
-    if (content) {
-      card.body.replaceChildren(...content.map((one) => element('pre', '', printable(textOf(one)))))
-    }
-    follow()
+  const updateTool = (isChunk, { toolCallId, title, status, content }) => {
+    const card = itemOf(`tool ${toolCallId}`, () => add(createCard('tool')))
+    const render = (part) => element('pre', '', printable(toolTextOf(part)))
+    if (isReplayed()) card.root.classList.add('replayed')
+    if (title !== undefined) card.title.textContent = printable(title ?? '')
+    if (status !== undefined) card.setStatus(status ?? 'pending')
+    if (isChunk) card.body.append(render(content))
+    else if (content !== undefined) card.body.replaceChildren(...(content ?? []).map(render))
   }
 
-  const showPlan = ({ entries = [] }) => {
-    const card = addCard('plan', false)
+  const updatePlan = ({ planId, entries = [], content }) => {
+    const card = itemOf(`plan ${planId}`, () => add(createCard('plan')))
+    const text = content ?? entries.map((entry) => `${entry.content} (${entry.status})`).join('\n')
     card.title.textContent = 'Plan'
-    const lines = entries.map(({ content, status }) => `${content} (${status})`)
-    card.body.append(element('pre', '', printable(lines.join('\n'))))
+    card.body.replaceChildren(element('pre', '', printable(text)))
+  }
+
+  const removePlan = ({ planId }) => {
+    items.get(`plan ${planId}`)?.root.remove()
+    items.delete(`plan ${planId}`)
   }
 
   return {
-    addPrompt(text) {
-      paragraph = undefined
-      isFollowing = true
-      add(element('p', 'asked', text))
+    /** The text of the agent's messages. */
+    get text() {
+      const responses = [...items.values()].filter(({ kind }) => kind === 'response')
+      return responses.map(({ text }) => text).join('')
     },
 
-    /** Shows a `session/update`. */
-    addUpdate(update, isReplayed) {
-      const kind = update.sessionUpdate
-      if (kind === 'agent_message_chunk') addWords('answer', textOf(update), isReplayed)
-      else if (kind === 'agent_thought_chunk') addWords('thought', textOf(update), isReplayed)
-      else if (kind === 'tool_call' || kind === 'tool_call_update') showTool(update, isReplayed)
-      else if (kind === 'plan') showPlan(update)
+    /** Keeps pending permission requests, which the client delivers only once. */
+    clear() {
+      items.clear()
+      lastMessage = undefined
+      root.replaceChildren(...permissions.keys())
     },
 
-    /** Asks the user, and resolves with the outcome. `signal` withdraws the question. */
-    askPermission({ toolCall, options }, signal, isReplayed) {
-      const card = addCard('permission', isReplayed)
-      card.title.textContent = `Allow this action? ${printable(toolCall?.title ?? '')}`
-      card.note.textContent = 'awaiting permission'
+    update(update) {
+      const isChunk = update.sessionUpdate.endsWith('_chunk')
+      const type = update.sessionUpdate.replace(/_chunk$/, '')
+      if (MESSAGES.has(type)) updateMessage(MESSAGES.get(type), isChunk, update)
+      else if (['tool_call', 'tool_call_update', 'tool_call_content'].includes(type))
+        updateTool(isChunk, update)
+      else if (type === 'plan') updatePlan(update)
+      else if (type === 'plan_update') updatePlan(update.plan)
+      else if (type === 'plan_removed') removePlan(update)
+      follow()
+    },
+
+    /** Resolves with the user's choice. `signal` aborts if the agent cancels the request, or another tab responds to it. */
+    askPermission(title, options, signal) {
+      const card = createCard('permission')
+      if (isReplayed()) card.root.classList.add('replayed')
+      card.title.textContent = `Allow this action? ${printable(title)}`
+      card.setStatus('awaiting permission')
       const choices = element('div', 'choices')
       card.body.append(choices)
+      lastMessage = undefined
+      root.append(card.root)
       follow()
       return new Promise((resolve) => {
-        const settle = (outcome, note) => {
-          openQuestions.delete(withdraw)
+        const settle = (outcome, status) => {
+          if (!permissions.delete(card.root)) return
           choices.remove()
-          card.root.dataset.status = note
-          card.note.textContent = note
+          card.setStatus(status)
           resolve({ outcome })
         }
-        const withdraw = () => settle({ outcome: 'cancelled' }, 'withdrawn')
-        openQuestions.add(withdraw)
-        signal.addEventListener('abort', withdraw)
+        const cancel = () => settle({ outcome: 'cancelled' }, 'no longer needed')
+        permissions.set(card.root, cancel)
+        signal.addEventListener('abort', cancel)
         for (const { optionId, name } of options) {
-          const button = element('button', '', name)
-          button.type = 'button'
-          button.addEventListener('click', () =>
-            settle({ outcome: 'selected', optionId }, `you chose: ${name}`),
+          choices.append(
+            createButton(name, () => settle({ outcome: 'selected', optionId }, `you chose: ${name}`)),
           )
-          choices.append(button)
         }
       })
     },
 
-    /** The turn was stopped, or the agent has ended. */
-    withdrawQuestions() {
-      for (const withdraw of openQuestions) withdraw()
+    cancelPermissions() {
+      for (const cancel of permissions.values()) cancel()
     },
 
-    markCut: () => addMark('cut', 'warning', 'disconnected here'),
-    markReplay: () => addMark('replay', 'replay', 'reconnected, replayed:'),
-    markLive: (count) => addMark('live', 'gate', `live again, ${count} replayed`),
+    /** A label within the last message, or between two items. */
+    addMark(name, tone, text) {
+      const mark = element('span', `here ${tone}`, text)
+      mark.dataset.mark = name
+      if (lastMessage && lastMessage.kind !== 'user') lastMessage.root.append(mark)
+      else insert(mark)
+      follow()
+    },
 
     /** The line below a turn. */
     addResult(text, isComplete) {
-      paragraph = undefined
-      const line = add(element('p', 'result', text))
+      const line = element('p', 'result', text)
       line.dataset.complete = isComplete
+      add({ root: line })
     },
 
     /** @param {{ name: string, act: () => void }} [action] What the user can do about it. */
     addError(title, text, action) {
-      paragraph = undefined
       const mark = element('div', 'mark error')
-      mark.dataset.mark = 'fault'
+      mark.dataset.mark = 'error'
       const body = element('div', 'mark-text')
       body.append(element('b', '', title), ' ', element('span', '', printable(text)))
       mark.append(body)
-      if (action) {
-        const button = element('button', '', action.name)
-        button.type = 'button'
-        button.addEventListener('click', () => {
-          button.remove()
-          action.act()
-        })
-        mark.append(button)
-      }
-      add(mark)
+      if (action) mark.append(createButton(action.name, action.act))
+      add({ root: mark })
     },
   }
 }
@@ -173,12 +198,26 @@ function createCard(kind) {
   const body = element('div')
   head.append(title, note)
   root.append(head, body)
-  return { root, title, note, body }
+  const setStatus = (status) => {
+    root.dataset.status = status
+    note.textContent = status.replaceAll('_', ' ')
+  }
+  return { root, title, body, setStatus }
+}
+
+function createButton(name, onClick) {
+  const button = element('button', '', name)
+  button.type = 'button'
+  button.addEventListener('click', onClick)
+  return button
 }
 
 /** The text of a content block, or its type if it has none. */
-function textOf({ type, content, path }) {
-  if (type === 'diff') return `changes ${path}`
-  if (content?.type === 'text') return content.text
-  return `[${content?.type ?? type}]`
+function textOf(block) {
+  return block?.type === 'text' ? block.text : `[${block?.type}]`
+}
+
+function toolTextOf(part) {
+  if (part.type === 'diff') return `changes ${(part.changes ?? [part]).map(({ path }) => path).join(', ')}`
+  return textOf(part.content ?? part)
 }

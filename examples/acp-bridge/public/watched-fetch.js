@@ -6,27 +6,28 @@ const SESSION_HEADER = 'acp-session-id'
  * @param {object} listener
  * @param {(request: { name: string, status: number, cursor?: string }) => void} listener.onResponse The status is 0 if there
  * was no response.
- * @param {() => void} listener.onCut The stream of the session has broken off.
+ * @param {() => void} listener.onDisconnect The stream of the session has broken off.
  * @param {() => void} listener.onReplay It is back. Missed messages come first.
  * @param {(count: number) => void} listener.onReplayed All missed messages have come.
  */
-export function createWatchedFetch({ onResponse, onCut, onReplay, onReplayed }) {
-  let wasOpen = false
+export function createWatchedFetch({ onResponse, onDisconnect, onReplay, onReplayed }) {
+  /** The sessions whose stream has been open. */
+  const opened = new Set()
 
   return async (url, init) => {
     const headers = new Headers(init.headers)
     const name = nameOf(init, headers)
     const cursor = headers.get('last-event-id') ?? undefined
     try {
-      // `keepalive` lets the last request out after the page was closed.
-      const response = await fetch(url, { ...init, keepalive: init.method === 'DELETE' })
+      const response = await fetch(url, init)
       onResponse({ name, status: response.status, cursor })
       const isSession =
         response.ok && response.body !== null && init.method !== 'POST' && headers.has(SESSION_HEADER)
       if (!isSession) return response
+      const wasOpen = opened.has(headers.get(SESSION_HEADER))
       if (wasOpen) onReplay()
-      const body = watchedBody(response.body, init.signal, wasOpen ? onReplayed : () => {}, onCut)
-      wasOpen = true
+      const body = watchedBody(response.body, init.signal, wasOpen ? onReplayed : () => {}, onDisconnect)
+      opened.add(headers.get(SESSION_HEADER))
       return new Response(body, response)
     } catch (error) {
       if (!init.signal?.aborted) onResponse({ name, status: 0, cursor })
@@ -41,11 +42,11 @@ function nameOf({ method = 'GET', body }, headers) {
   return method
 }
 
-function watchedBody(body, signal, onReplayed, onCut) {
+function watchedBody(body, signal, onReplayed, onDisconnect) {
   const reader = body.getReader()
   const countReplay = createReplayCounter(onReplayed)
   const ended = () => {
-    if (!signal?.aborted) onCut()
+    if (!signal?.aborted) onDisconnect()
   }
   return new ReadableStream({
     async pull(controller) {
