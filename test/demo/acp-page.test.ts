@@ -160,10 +160,8 @@ describeInBrowser('the page of the ACP example', () => {
 
   it('says in one line that there is no such agent, and starts again when asked', async () => {
     await open(['no-such-agent'])
-    await page
-      .locator('[data-mark="error"]', { hasText: '"no-such-agent" could not be started' })
-      .waitFor(PATIENCE)
-    await page.click('[data-mark="error"] button')
+    await page.locator('#turns .error', { hasText: '"no-such-agent" could not be started' }).waitFor(PATIENCE)
+    await page.click('#turns .error button')
     await expect.poll(() => served?.output().match(/command not found/g), PATIENCE).toHaveLength(2)
   })
 
@@ -178,8 +176,8 @@ describeInBrowser('the page of the ACP example', () => {
       await open(tether.agent('--mortal'))
       await ask('go')
       await page.locator('#state-text', { hasText: 'exited with code 7' }).waitFor(PATIENCE)
-      await page.click('[data-mark="error"] button')
-      await page.locator('[data-mark="error"]', { hasText: 'This is a new conversation' }).waitFor(PATIENCE)
+      await page.click('#turns .error button')
+      await page.locator('#turns .error', { hasText: 'This is a new conversation' }).waitFor(PATIENCE)
       await ready()
     })
 

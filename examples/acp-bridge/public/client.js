@@ -32,8 +32,9 @@ export async function connect(stream, { cwd, onHandled }) {
     },
   })
 
-  // An agent without version 2 responds with 1.
-  const { protocolVersion: version } = await peer.request('initialize', { protocolVersion: 2, info: INFO })
+  // An agent without version 2 responds with 1, and reads `clientCapabilities`.
+  const offer = { protocolVersion: 2, info: INFO, clientCapabilities: {} }
+  const { protocolVersion: version } = await peer.request('initialize', offer)
   if (version !== 1 && version !== 2) throw new Error(`The agent speaks protocol version ${version}.`)
   const setup = { cwd, mcpServers: [] }
 

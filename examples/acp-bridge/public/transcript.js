@@ -180,7 +180,6 @@ export function createTranscript(root, isReplayed = () => false) {
     /** @param {{ name: string, act: () => void }} [action] What the user can do about it. */
     addError(title, text, action) {
       const mark = element('div', 'mark error')
-      mark.dataset.mark = 'error'
       const body = element('div', 'mark-text')
       body.append(element('b', '', title), ' ', element('span', '', printable(text)))
       mark.append(body)
