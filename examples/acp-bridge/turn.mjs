@@ -53,7 +53,7 @@ function responseTo(question, folder, counted) {
     'New words wait until then.',
     'If I had asked you for permission, the request is sent again.',
     'If you had already responded, it is not.',
-    'My response to your prompt comes last, after all words.',
+    'The end of my turn comes last, after all words.',
   ]
     .map((sentence, index) => `${index + 1}. ${sentence}`)
     .join('\n')

@@ -23,8 +23,12 @@ export function createTranscript(root, isReplayed = () => false) {
   const permissions = new Map()
   let isFollowing = true
 
+  // Only scrolling up stops it: the end may have moved away since the last frame.
+  let lastTop = 0
   root.addEventListener('scroll', () => {
-    isFollowing = root.scrollHeight - root.scrollTop - root.clientHeight < NEAR_END
+    const isNearEnd = root.scrollHeight - root.scrollTop - root.clientHeight < NEAR_END
+    if (isNearEnd || root.scrollTop < lastTop) isFollowing = isNearEnd
+    lastTop = root.scrollTop
   })
 
   /** Once per frame, since a history has many updates and each scroll forces a layout. */
@@ -33,6 +37,7 @@ export function createTranscript(root, isReplayed = () => false) {
     cancelAnimationFrame(frame)
     frame = requestAnimationFrame(() => {
       if (isFollowing) root.scrollTop = root.scrollHeight
+      lastTop = root.scrollTop
     })
   }
 
