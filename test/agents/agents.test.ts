@@ -1,121 +1,255 @@
-/** Agents from npm as processes behind the bridge, with the small model of model.ts. */
+/* Real agents from npm behind the bridge, against the mock model. Every scenario runs for every agent and transport. */
 
-import { existsSync, rmSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { drawFrom } from '../support/chaos-plan.ts'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { chaosProxy } from '../support/chaos-proxy.ts'
-import { Page, Place } from './bridge.ts'
-import { AGENTS, SKIPPED } from './programs.ts'
+import { Deployment } from './deployment.ts'
+import { words } from './model.ts'
+import { Page, TRANSPORTS, type Transport } from './page.ts'
+import { AGENTS, type Agent, SKIPPED } from './programs.ts'
+import type { ChatMessage } from './view.ts'
 
 if (SKIPPED !== undefined) console.warn(`The agents are skipped: ${SKIPPED}`)
 
-/** A process that starts on a busy machine takes half a minute. */
 const TIMEOUT_MS = 240_000
 
-const upTo = (count: number) => Array.from({ length: count }, (_, n) => n + 1)
+/** A prompt and the agent's reply, which is complete unless `count` is given. */
+function turn(prompt: string, count?: number): ChatMessage[] {
+  const [name, total] = prompt.split(' ').slice(-2) as [string, string]
+  return [
+    { role: 'user', text: prompt },
+    { role: 'agent', text: words(name, count ?? Number(total)) },
+  ]
+}
 
-describe.skipIf(SKIPPED !== undefined).each(AGENTS)(
-  '%s behind the bridge',
-  { timeout: TIMEOUT_MS },
-  (name) => {
-    let place: Place
-    let madeFile: string
+/** Waits for the end of the last turn on each page, which must then show exactly these messages. */
+async function expectFinished(pages: Page[], conversation: ChatMessage[]): Promise<void> {
+  const lastWord = conversation.at(-1)?.text.split(' ').at(-1) as string
+  for (const page of pages) {
+    await page.untilText(lastWord)
+    await page.untilIdle()
+    expect(page.view.conversation).toEqual(conversation)
+    expect(page.stopReason).toBe('end_turn')
+  }
+}
 
-    beforeAll(async () => {
-      place = await Place.open(name)
-      madeFile = join(place.folder, 'made-by-agent.txt')
-    }, TIMEOUT_MS)
+const paramsOf = (page: Page, method: string) =>
+  page.received.filter((message) => message.method === method).map(({ params }) => params)
 
-    afterAll(() => place.close(), TIMEOUT_MS)
+const replayMarkers = (page: Page) =>
+  paramsOf(page, 'session/update').filter(({ update }) => update.sessionUpdate === 'replay_complete')
 
-    async function open(transport: 'http' | 'websocket', port?: number): Promise<Page> {
-      const page = new Page(place, transport, port)
-      await page.initialize()
-      return page
-    }
+function scenarios(agent: Agent, transport: Transport): void {
+  const { version } = agent
+  const otherTransport = transport === 'http' ? 'websocket' : 'http'
+  let deployment: Deployment
 
-    test.each(['http', 'websocket'] as const)('loses no word to cuts, over %s', async (transport) => {
-      const proxy = await chaosProxy(place.port)
-      const page = await open(transport, proxy.port)
-      const session = await page.newSession()
-      const turn = page.prompt(session, 'say cut 300 4')
-      const draw = drawFrom(1)
-      for (const cut of upTo(5)) {
-        await page.untilHeard('cut', cut * 40 + draw(20))
+  beforeAll(async () => {
+    deployment = await Deployment.start(agent)
+  })
+
+  afterAll(() => deployment.close(), TIMEOUT_MS)
+
+  /** A page with a new session. */
+  async function start(where = deployment, port = where.port): Promise<Page> {
+    onTestFailed(() => console.error(`The agent's stderr:\n${where.stderr}`))
+    const page = await Page.open(where, transport, { port })
+    expect(page.version).toBe(version)
+    await page.newSession()
+    return page
+  }
+
+  /** Another device of the same user, on the other transport. */
+  async function secondClient({ sessionId }: Page): Promise<Page> {
+    const page = await Page.open(deployment, otherTransport)
+    expect(page.version).toBe(version)
+    await page.join(sessionId)
+    return page
+  }
+
+  /** Starts a turn, and waits until the model holds it after `count` words. */
+  async function startTurn(page: Page, name: string, count: number, total: number, where = deployment) {
+    where.model.hold(name, count)
+    await page.prompt(`say ${name} ${total}`)
+    await page.untilText(`${name}${count}`)
+  }
+
+  const exists = (file: string) => existsSync(join(deployment.cwd, file))
+
+  describe('for a signed-in user', () => {
+    afterEach(() => {
+      expect(deployment.processes).toEqual(['running'])
+    })
+
+    test('delivers every word once across disconnects', async () => {
+      const proxy = await chaosProxy(deployment.port)
+      const page = await start(deployment, proxy.port)
+      await startTurn(page, 'flaky', 50, 300)
+      for (let count = 50; count < 300; count += 50) {
+        // One disconnect precedes the next 50 words, and one races with them.
         proxy.cut()
+        deployment.model.hold('flaky', count + 50)
+        await page.untilText(`flaky${count + 1}`)
+        proxy.cut()
+        await page.untilText(`flaky${count + 50}`)
       }
-      expect(await turn).toMatchObject({ stopReason: 'end_turn' })
-      expect(page.heard('cut')).toEqual(upTo(300))
-      await page.close()
+      await expectFinished([page], turn('say flaky 300'))
+      expect(paramsOf(page, '_resumable_bus/state_resync_required')).toEqual([])
+      expect(deployment.forwarded(page.sessionId)).toEqual(['session/prompt'])
     })
 
-    test('asks again when the page was reloaded, which then sees the whole turn', async () => {
-      rmSync(madeFile, { force: true })
-      const before = await open('http')
-      const session = await before.newSession()
-      await before.prompt(session, 'say old 5 1')
-      void before.prompt(session, 'touch say live 300 4').catch(() => {})
-      await before.question()
-      before.vanish()
+    test('replays the history and the running turn after a reload', async () => {
+      const before = await start()
+      await before.runTurn('say early 5')
+      await startTurn(before, 'live', 40, 200)
 
-      const after = await open('http')
-      await after.load(session)
-      expect([after.heard('old'), existsSync(madeFile)]).toEqual([upTo(5), false])
-      await after.allow(await after.question())
-      await after.untilHeard('live', 100)
+      const after = await before.reload()
+      expect(after.version).toBe(version)
+      expect(after.view.conversation).toEqual([...turn('say early 5'), ...turn('say live 200', 40)])
+      expect(after.state).toBe('running')
+      expect(replayMarkers(after)).toHaveLength(version === 2 ? 1 : 0)
 
-      const latecomer = await open('websocket')
-      await latecomer.load(session)
-      const heardAtOnce = latecomer.heard('live').length
-      expect(heardAtOnce).toBeGreaterThanOrEqual(100)
-      for (const page of [after, latecomer]) {
-        await page.untilHeard('live', 300)
-        expect(page.heard('live')).toEqual(upTo(300))
-        await page.close()
+      // This reload races with the words.
+      deployment.model.hold('live', 199)
+      const last = await after.reload()
+      deployment.model.release('live')
+      await expectFinished([last], [...turn('say early 5'), ...turn('say live 200')])
+      expect(deployment.forwarded(last.sessionId)).toEqual(['session/prompt', 'session/prompt'])
+    })
+
+    test('repeats a pending permission request after a reload', async () => {
+      const before = await start()
+      await before.prompt('touch say allowed 20')
+      const request = await before.untilPermission()
+
+      const after = await before.reload()
+      expect((await after.untilPermission()).params).toEqual(request.params)
+      expect(after.state).toBe(version === 2 ? 'requires_action' : 'running')
+      expect(exists('allowed.txt')).toBe(false)
+      await after.allow()
+      await expectFinished([after], turn('touch say allowed 20'))
+      expect(exists('allowed.txt')).toBe(true)
+      expect(after.view.toolCalls).toEqual(['completed'])
+      expect(paramsOf(after, 'session/request_permission')).toHaveLength(1)
+
+      const last = await after.reload()
+      await last.roundTrip()
+      expect(last.view.conversation).toEqual(turn('touch say allowed 20'))
+      expect(last.view.toolCalls).toEqual(['completed'])
+      expect(last.permissions.size).toBe(0)
+    })
+
+    test('lets a second client join mid-turn, prompt, and grant the permission of the first', async () => {
+      const one = await start()
+      await startTurn(one, 'first', 10, 20)
+      const two = await secondClient(one)
+      expect(two.view.conversation).toEqual(turn('say first 20', 10))
+      deployment.model.release('first')
+      await expectFinished([one, two], turn('say first 20'))
+
+      await two.prompt('say second 20')
+      const earlier = [...turn('say first 20'), ...turn('say second 20')]
+      await expectFinished([one, two], earlier)
+
+      await one.prompt('touch say third 20')
+      await one.untilPermission()
+      await two.allow()
+      await expectFinished([one, two], [...earlier, ...turn('touch say third 20')])
+      expect(exists('third.txt')).toBe(true)
+      expect(one.permissions.size).toBe(0)
+      expect([one.view.toolCalls, two.view.toolCalls]).toEqual([['completed'], ['completed']])
+      expect([replayMarkers(one), paramsOf(one, '_resumable_bus/history')]).toEqual([[], []])
+    })
+
+    test(`${version === 2 ? 'forwards' : 'queues'} a prompt during work`, async () => {
+      const one = await start()
+      await startTurn(one, 'busy', 10, 20)
+      const two = await secondClient(one)
+      await two.prompt('say next 20')
+      await two.roundTrip()
+      expect(deployment.forwarded(one.sessionId)).toHaveLength(version === 2 ? 2 : 1)
+
+      if (!agent.interrupts) deployment.model.release('busy')
+      const conversation = [...turn('say busy 20', agent.interrupts ? 10 : 20), ...turn('say next 20')]
+      await expectFinished(version === 2 ? [one, two] : [one], conversation)
+      // On version 1 the sender displays its own prompt at once, in the middle of the first reply.
+      await two.untilIdle()
+      expect([two.view.text('user'), two.view.text('agent')]).toEqual([
+        one.view.text('user'),
+        one.view.text('agent'),
+      ])
+      expect((await two.reload()).view.conversation).toEqual(conversation)
+    })
+
+    test('cancels a turn that began before a reload', async () => {
+      const before = await start()
+      await startTurn(before, 'endless', 10, 20)
+      const after = await before.reload()
+      await after.cancel()
+      await after.untilIdle()
+      expect(after.stopReason).toBe('cancelled')
+      await after.prompt('say again 5')
+      await expectFinished([after], [...turn('say endless 20', 10), ...turn('say again 5')])
+    })
+
+    /** The conversation of a page whose history came from the agent's own files. */
+    const restored = (page: Page) =>
+      page.view.conversation.map(({ role, text }) => ({ role, text: text.replace(agent.preamble ?? '', '') }))
+
+    test('gets the history from the agent for a page that reloads after a restart', async () => {
+      const before = await start()
+      await before.runTurn('say old 20')
+      before.unload()
+      await deployment.restart()
+
+      const after = await before.reload()
+      expect(restored(after)).toEqual(turn('say old 20'))
+      expect(replayMarkers(after)).toHaveLength(version === 2 ? 1 : 0)
+      await after.runTurn('say new 20')
+      for (const page of [after, await secondClient(after)]) {
+        expect(restored(page)).toEqual([...turn('say old 20'), ...turn('say new 20')])
       }
-      expect(existsSync(madeFile)).toBe(true)
+      const open = version === 2 ? 'session/resume' : 'session/load'
+      expect(deployment.forwarded(after.sessionId)).toEqual([open, 'session/prompt'])
     })
 
-    test('serves two pages with one session: either may answer, and both see both turns', async () => {
-      const [one, two] = [await open('http'), await open('websocket')]
-      const session = await one.newSession()
-      await two.load(session)
-      const turn = one.prompt(session, 'touch say first 20 4')
-      await one.question()
-      await two.allow(await two.question())
-      const next = two.prompt(session, 'say second 20 4')
-      expect(await turn).toMatchObject({ stopReason: 'end_turn' })
-      expect(await next).toMatchObject({ stopReason: 'end_turn' })
-      for (const page of [one, two]) {
-        await page.untilHeard('second', 20)
-        expect([page.heard('first'), page.heard('second')]).toEqual([upTo(20), upTo(20)])
-        await page.close()
+    test('reopens the session of a page that stays open during a restart', async () => {
+      const page = await start()
+      await page.runTurn('say old 20')
+      await deployment.restart()
+
+      const resyncs = () => paramsOf(page, '_resumable_bus/state_resync_required')
+      await page.until(() => resyncs().length > 0, 'a resync')
+      await page.join(page.sessionId)
+      expect(restored(page)).toEqual(turn('say old 20'))
+      await page.runTurn('say new 20')
+      for (const each of [page, await secondClient(page)]) {
+        expect(restored(each)).toEqual([...turn('say old 20'), ...turn('say new 20')])
       }
+      expect(resyncs()).toMatchObject([{ sessionId: page.sessionId, reason: 'session_reopened' }])
     })
+  })
 
-    test('stops when its user cancels', async () => {
-      const page = await open('websocket')
-      const session = await page.newSession()
-      const turn = page.prompt(session, 'say long 100000 4')
-      await page.untilHeard('long', 20)
-      await page.cancel(session)
-      expect(await turn).toMatchObject({ stopReason: 'cancelled' })
-      await page.close()
-    })
+  test('returns an anonymous page to its agent after a reload mid-turn', async () => {
+    const anonymous = await Deployment.start(agent, true)
+    onTestFinished(() => anonymous.close(), TIMEOUT_MS)
+    const before = await start(anonymous)
+    await startTurn(before, 'guest', 10, 20, anonymous)
+    const after = await before.reload()
+    expect(after.view.conversation).toEqual(turn('say guest 20', 10))
+    anonymous.model.release('guest')
+    await expectFinished([after], turn('say guest 20'))
+    expect(anonymous.processes).toEqual(['running'])
+  })
+}
 
-    test('has its sessions after the bridge was restarted', async () => {
-      const before = await open('http')
-      const session = await before.newSession()
-      await before.prompt(session, 'say old 20 1')
-      await before.close()
-      await place.restart()
-      const after = await open('websocket')
-      await after.load(session)
-      expect(after.heard('old')).toEqual(upTo(20))
-      expect(await after.prompt(session, 'say new 20 1')).toMatchObject({ stopReason: 'end_turn' })
-      expect(after.heard('new')).toEqual(upTo(20))
-      await after.close()
-    })
-  },
-)
+for (const agent of AGENTS) {
+  for (const transport of TRANSPORTS) {
+    describe.skipIf(SKIPPED !== undefined)(
+      `${agent.name} on version ${agent.version} over ${transport}`,
+      { timeout: TIMEOUT_MS },
+      () => scenarios(agent, transport),
+    )
+  }
+}

@@ -1,49 +1,47 @@
-/**
- * A model on the loopback, for agents of every kind: it speaks the streaming APIs of OpenAI (chat and responses), Gemini and
- * Anthropic.
+/*
+ * A mock model on the loopback interface, with the streaming APIs of OpenAI (Chat Completions and Responses), Gemini and Anthropic.
  *
- * The user's text says what it does. `say cat 20 5` makes it say `cat1 cat2 … cat20`, a word every 5 ms. With `touch` in front,
- * `touch say cat 20 5`, it first runs a command that needs a permission.
+ * The prompt is its script. For `say cat 20` it streams `cat1 cat2 … cat20`. For `touch say cat 20` it first calls the agent's
+ * shell tool to create `cat.txt`, which needs a permission.
  */
 
+import { EventEmitter, once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
-import { setTimeout as pause } from 'node:timers/promises'
+import { setImmediate } from 'node:timers/promises'
+import { close, listen } from './loopback.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: four APIs, of which it looks at a few fields.
+// biome-ignore lint/suspicious/noExplicitAny: the mock reads only a few fields of four APIs.
 type Json = any
 
 interface Turn {
-  /** What the user has said last. */
+  /** The last user message. */
   readonly text: string
-  /** The agent has run the command, or was refused to. */
+  /** Whether a tool result follows that message. */
   readonly hasRun: boolean
-  /** The tools of the agent. */
+  /** The names of the agent's tools. */
   readonly tools: readonly string[]
 }
 
 interface Api {
   readonly path: RegExp
+  /** The names that agents give their shell tool. */
   readonly shells: RegExp
   read(body: Json): Turn
-  /** The answer to a request that wants no stream, as for the title of a chat. */
+  /** The response to a non-streaming request, such as for a session title. */
   whole(body: Json): Json
   begin(send: Send, id: string): void
   word(send: Send, id: string, word: string): void
-  call(send: Send, id: string, tool: string): void
+  call(send: Send, id: string, tool: string, command: string): void
   end(send: Send, id: string, text: string, hasCalled: boolean): void
 }
 
-/** Sends an event. `name` is its type, where the API names it. */
+/** Sends a server-sent event. `name` is its `event` field, which only some APIs use. */
 type Send = (data: Json, name?: string) => void
-
-const COMMAND = 'touch made-by-agent.txt'
 
 const textOf = (content: Json): string =>
   typeof content === 'string' ? content : (content ?? []).map((part: Json) => part.text ?? '').join('\n')
 
-/** The last message of the user, and whether a result of a tool follows. */
 function lastTurn(messages: Json[], isResult: (message: Json) => boolean, textIn: (message: Json) => string) {
   const at = messages.map((message) => message.role === 'user' && !isResult(message)).lastIndexOf(true)
   return { text: textIn(messages[at] ?? {}), hasRun: messages.slice(at + 1).some(isResult) }
@@ -77,8 +75,8 @@ const openAiChat: Api = {
   }),
   begin: (send, id) => send(chatChunk(id, { role: 'assistant', content: '' })),
   word: (send, id, content) => send(chatChunk(id, { content })),
-  call: (send, id, name) => {
-    const args = JSON.stringify({ command: COMMAND, description: 'Make a file', is_background: false })
+  call: (send, id, name, command) => {
+    const args = JSON.stringify({ command, description: 'Make a file', is_background: false })
     const call = { index: 0, id: `call-${id}`, type: 'function', function: { name, arguments: args } }
     send(chatChunk(id, { tool_calls: [call] }))
   },
@@ -107,8 +105,8 @@ const gemini: Api = {
   whole: () => geminiChunk([{ text: 'ok' }], 'STOP'),
   begin: () => {},
   word: (send, _, text) => send(geminiChunk([{ text }])),
-  call: (send, _, name) =>
-    send(geminiChunk([{ functionCall: { name, args: { command: COMMAND, description: 'Make a file' } } }])),
+  call: (send, _, name, command) =>
+    send(geminiChunk([{ functionCall: { name, args: { command, description: 'Make a file' } } }])),
   end: (send) => send(geminiChunk([{ text: '' }], 'STOP')),
 }
 
@@ -146,9 +144,9 @@ const anthropic: Api = {
       { type: 'content_block_delta', index: 0, delta: { type: 'text_delta', text } },
       'content_block_delta',
     ),
-  call: (send, id, name) => {
+  call: (send, id, name, command) => {
     const call = { type: 'tool_use', id: `call-${id}`, name, input: {} }
-    const input = JSON.stringify({ command: COMMAND, description: 'Make a file' })
+    const input = JSON.stringify({ command, description: 'Make a file' })
     const delta = { type: 'input_json_delta', partial_json: input }
     send({ type: 'content_block_stop', index: 0 }, 'content_block_stop')
     send({ type: 'content_block_start', index: 1, content_block: call }, 'content_block_start')
@@ -172,7 +170,7 @@ const responsesMessage = (id: string, status: string, text?: string) => ({
 
 const openAiResponses: Api = {
   path: /\/responses$/,
-  shells: /^(shell|shell_command|exec_command)$/,
+  shells: /^(shell_command|exec_command)$/,
   read: ({ input, tools }) => ({
     ...lastTurn(
       input,
@@ -189,17 +187,13 @@ const openAiResponses: Api = {
     send({ type: 'response.output_item.added', output_index: 0, item }, 'response.output_item.added')
   },
   word: (send, id, delta) => {
-    const place = { item_id: `message-${id}`, output_index: 0, content_index: 0 }
-    send({ type: 'response.output_text.delta', ...place, delta }, 'response.output_text.delta')
+    const position = { item_id: `message-${id}`, output_index: 0, content_index: 0 }
+    send({ type: 'response.output_text.delta', ...position, delta }, 'response.output_text.delta')
   },
-  call: (send, id, name) => {
-    const rights = {
-      sandbox_permissions: 'require_escalated',
-      with_escalated_permissions: true,
-      justification: 'Needed',
-    }
-    const command = { shell: { command: ['sh', '-c', COMMAND] }, exec_command: { cmd: COMMAND } }[name]
-    const args = JSON.stringify({ ...(command ?? { command: COMMAND }), ...rights })
+  call: (send, id, name, command) => {
+    const escalation = { sandbox_permissions: 'require_escalated', justification: 'Needed' }
+    const input = name === 'exec_command' ? { cmd: command } : { command }
+    const args = JSON.stringify({ ...input, ...escalation })
     const item = { type: 'function_call', id: `item-${id}`, call_id: `call-${id}`, name, arguments: args }
     send({ type: 'response.output_item.done', output_index: 1, item }, 'response.output_item.done')
   },
@@ -214,58 +208,74 @@ const openAiResponses: Api = {
 
 const APIS = [openAiChat, gemini, anthropic, openAiResponses]
 
-/** The last order in a text. Agents add words of their own to those of the user. */
-const ORDER = /(touch )?say (\w+) (\d+) (\d+)(?![\s\S]*say \w+ \d+ \d+)/
+/** The last script in a message. Agents add text of their own to the prompt. */
+const SCRIPT = /(touch )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
 
-async function stream(api: Api, turn: Turn, id: string, res: ServerResponse): Promise<void> {
-  const [, touch, name = 'ok', count = 1, paceMs = 0] = ORDER.exec(turn.text) ?? []
-  const tool = turn.tools.find((tool) => api.shells.test(tool))
-  const mustCall = touch !== undefined && !turn.hasRun && tool !== undefined
-  const send: Send = (data, event) => {
-    const text = typeof data === 'string' ? data : JSON.stringify(data)
-    res.write(`${event ? `event: ${event}\n` : ''}data: ${text}\n\n`)
+/** The text that the model streams for `say <name> <count>`. */
+export const words = (name: string, count: number): string =>
+  Array.from({ length: count }, (_, n) => `${name}${n + 1}`).join(' ')
+
+export class MockModel {
+  readonly #server = createServer((req, res) => {
+    this.#respond(req, res).catch(() => res.destroy())
+  })
+  /** How many words of each name may be streamed. */
+  readonly #holds = new Map<string, number>()
+  readonly #events = new EventEmitter()
+  #requests = 0
+  url = ''
+
+  static async start(): Promise<MockModel> {
+    const model = new MockModel()
+    model.url = `http://127.0.0.1:${await listen(model.#server)}`
+    return model
   }
-  res.writeHead(200, { 'content-type': 'text/event-stream' })
-  api.begin(send, id)
-  let text = ''
-  if (mustCall) api.call(send, id, tool)
-  else {
-    for (let n = 1; n <= Number(count) && !res.destroyed; n++) {
-      text += `${name}${n} `
-      api.word(send, id, `${name}${n} `)
-      await pause(Number(paceMs))
-    }
+
+  /** Holds the turn `say <name> …` after `count` words. Call it again to move the hold forward. */
+  hold(name: string, count: number): void {
+    this.#holds.set(name, count)
+    this.#events.emit('hold')
   }
-  api.end(send, id, text, mustCall)
-  res.end()
-}
 
-export interface Model {
-  readonly url: string
-  close(): void
-}
+  release(name: string): void {
+    this.hold(name, Infinity)
+  }
 
-export async function startModel(): Promise<Model> {
-  let count = 0
-  const answer = async (req: IncomingMessage, res: ServerResponse) => {
-    const { pathname } = new URL(req.url ?? '', 'http://model')
+  close(): Promise<void> {
+    return close(this.#server)
+  }
+
+  async #respond(req: IncomingMessage, res: ServerResponse): Promise<void> {
+    const { pathname } = new URL(req.url ?? '', this.url)
     const body = req.method === 'POST' ? ((await json(req)) as Json) : {}
     const api = APIS.find(({ path }) => path.test(pathname))
-    const isStream = api === gemini || body.stream === true
-    if (api && isStream) return stream(api, api.read(body), `${++count}`, res)
+    if (api && (api === gemini || body.stream === true)) return this.#stream(api, api.read(body), res)
     const whole =
       api?.whole(body) ?? (pathname.endsWith(':generateContent') ? gemini.whole(body) : { data: [] })
     res.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(whole))
   }
-  const server = createServer((req, res) => {
-    answer(req, res).catch(() => res.destroy())
-  })
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    close: () => {
-      server.close()
-      server.closeAllConnections()
-    },
+
+  async #stream(api: Api, turn: Turn, res: ServerResponse): Promise<void> {
+    const id = `${++this.#requests}`
+    const shell = turn.tools.find((tool) => api.shells.test(tool))
+    // A request without a shell tool is for a title or a summary, and may quote the prompt.
+    const [, touch, name = 'ok', count = 1] = (shell && SCRIPT.exec(turn.text)) || []
+    const mustCall = shell !== undefined && touch !== undefined && !turn.hasRun
+    const send: Send = (data, event) => {
+      const text = typeof data === 'string' ? data : JSON.stringify(data)
+      res.write(`${event ? `event: ${event}\n` : ''}data: ${text}\n\n`)
+    }
+    res.writeHead(200, { 'content-type': 'text/event-stream' })
+    api.begin(send, id)
+    if (mustCall) api.call(send, id, shell, `touch ${name}.txt`)
+    else {
+      for (let n = 1; n <= Number(count) && !res.destroyed; n++) {
+        while (n > (this.#holds.get(name) ?? Infinity)) await once(this.#events, 'hold')
+        api.word(send, id, `${n > 1 ? ' ' : ''}${name}${n}`)
+        await setImmediate()
+      }
+    }
+    api.end(send, id, mustCall ? '' : words(name, Number(count)), mustCall)
+    res.end()
   }
 }

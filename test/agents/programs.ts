@@ -1,4 +1,4 @@
-/** How each agent is started: with a home of its own, and with the model of model.ts in place of its maker's. */
+/* How to start each agent: with a private home directory, a minimal environment, and the mock model as its only server. */
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -7,19 +7,30 @@ import { binaryOf } from '../runtimes/installed.ts'
 const INSTALL =
   'npm install --prefix test/agents --ignore-scripts --no-package-lock && node test/runtimes/install-conda.mjs node-22'
 
-interface Program {
-  /** A file below `node_modules`. */
+/** What the tests must know about an agent. */
+interface Behavior {
+  /** The protocol version that it picks when a client offers 2. */
+  readonly version: 1 | 2
+  /** On version 2, a prompt during work interrupts the model instead of waiting for the end of the turn. */
+  readonly interrupts?: boolean
+  /** Text of its own that it stores in front of the first prompt. */
+  readonly preamble?: RegExp
+}
+
+interface Program extends Behavior {
+  /** The entry point, relative to `node_modules`. */
   readonly file: string
   readonly args?: readonly string[]
-  /** It is a program of its own. All others run on Node 22. */
+  /** Whether it is a native executable. The others run on Node.js 22. */
   readonly isBinary?: boolean
   env(modelUrl: string): Record<string, string>
-  /** Files in the agent's home. */
+  /** Files to create in its home directory. */
   config?(modelUrl: string): Record<string, string | object>
 }
 
 const PROGRAMS: Record<string, Program> = {
   qwen: {
+    version: 1,
     file: '@qwen-code/qwen-code/cli-entry.js',
     args: ['--acp'],
     env: (url) => ({ OPENAI_BASE_URL: `${url}/v1`, OPENAI_API_KEY: 'none', OPENAI_MODEL: 'small' }),
@@ -33,8 +44,11 @@ const PROGRAMS: Record<string, Program> = {
     }),
   },
   gemini: {
+    version: 1,
+    preamble: /^<session_context>.*<\/session_context>/s,
     file: '@google/gemini-cli/bundle/gemini.js',
-    args: ['--acp'],
+    // Without a model, it first asks a routing model, and retries for 17 seconds if it cannot parse the response.
+    args: ['--acp', '--model', 'small'],
     env: (url) => ({
       GOOGLE_GEMINI_BASE_URL: url,
       GEMINI_API_KEY: 'none',
@@ -50,6 +64,7 @@ const PROGRAMS: Record<string, Program> = {
     }),
   },
   opencode: {
+    version: 1,
     file: 'opencode-linux-x64/bin/opencode',
     args: ['acp'],
     isBinary: true,
@@ -73,25 +88,31 @@ const PROGRAMS: Record<string, Program> = {
     }),
   },
   claude: {
+    version: 2,
     file: '@agentclientprotocol/claude-agent-acp/dist/index.js',
     env: (url) => ({
       ANTHROPIC_BASE_URL: url,
       ANTHROPIC_API_KEY: 'none',
       CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC: '1',
       DISABLE_AUTOUPDATER: '1',
+      DISABLE_ERROR_REPORTING: '1',
+      DISABLE_TELEMETRY: '1',
     }),
     config: () => ({ '.claude/settings.json': { permissions: { defaultMode: 'default' } } }),
   },
   codex: {
-    file: '@zed-industries/codex-acp-linux-x64/bin/codex-acp',
-    isBinary: true,
-    env: () => ({ MODEL_KEY: 'none', OPENAI_API_KEY: 'none' }),
+    version: 2,
+    interrupts: true,
+    file: '@agentclientprotocol/codex-acp/dist/index.js',
+    env: () => ({ MODEL_KEY: 'none', INITIAL_AGENT_MODE: 'read-only', NO_BROWSER: '1' }),
     config: (url) => ({
       '.codex/config.toml': `
 model = "small"
 model_provider = "local"
 approval_policy = "on-request"
 sandbox_mode = "read-only"
+check_for_update_on_startup = false
+web_search = "disabled"
 [model_providers.local]
 name = "Local"
 base_url = "${url}/v1"
@@ -99,6 +120,13 @@ wire_api = "responses"
 env_key = "MODEL_KEY"
 [analytics]
 enabled = false
+[feedback]
+enabled = false
+[features]
+apps = false
+daemon_auto_start = false
+plugins = false
+remote_plugin = false
 `,
     }),
   },
@@ -110,18 +138,35 @@ const NODE = binaryOf('node-22')
 const isInstalled = ({ file }: Program) => existsSync(join(MODULES, file)) && existsSync(NODE)
 
 /** The agents that `npm run test:agents` installs. */
-const EXPECTED = ['qwen', 'gemini']
+const EXPECTED = ['claude', 'codex', 'qwen', 'gemini']
 
-/** Others take part when they are installed beside these. */
-export const AGENTS = Object.keys(PROGRAMS).filter(
-  (name) => EXPECTED.includes(name) || isInstalled(PROGRAMS[name] as Program),
-)
+export interface Agent extends Behavior {
+  readonly name: string
+  /** The protocol version that its clients offer. */
+  readonly offer: 1 | 2
+}
 
-/** Outside CI, agents that are not there are skipped, with this reason. In CI they fail. */
+/** The other agents are tested too if they are installed. */
+export const AGENTS: readonly Agent[] = [
+  ...Object.entries(PROGRAMS)
+    .filter(([name, program]) => EXPECTED.includes(name) || isInstalled(program))
+    .map(([name, program]) => ({ ...program, name, offer: 2 as const })),
+  // Unlike Qwen and Gemini, it sends message IDs on version 1.
+  { name: 'claude', offer: 1, version: 1 },
+]
+
+/** Why the tests are skipped. In CI, a missing agent fails them instead. */
 export const SKIPPED =
   process.env.CI || EXPECTED.every((name) => isInstalled(PROGRAMS[name] as Program))
     ? undefined
     : `not installed: install with \`${INSTALL}\``
+
+interface Surroundings {
+  readonly home: string
+  readonly modelUrl: string
+  /** The proxy for every host but 127.0.0.1. */
+  readonly proxyUrl: string
+}
 
 export interface CommandLine {
   readonly command: string
@@ -129,17 +174,31 @@ export interface CommandLine {
   readonly env: Record<string, string>
 }
 
-/** Writes the configuration of an agent into its `home`, and returns how it is started. */
-export function commandLineOf(name: string, home: string, modelUrl: string): CommandLine {
+/** Writes an agent's configuration into its home directory, and returns its command line. */
+export function configure(name: string, { home, modelUrl, proxyUrl }: Surroundings): CommandLine {
   const { file, args = [], isBinary, env, config } = PROGRAMS[name] as Program
   for (const [path, content] of Object.entries(config?.(modelUrl) ?? {})) {
     mkdirSync(dirname(join(home, path)), { recursive: true })
     writeFileSync(join(home, path), typeof content === 'string' ? content : JSON.stringify(content))
   }
+  const proxies = { HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl, ALL_PROXY: proxyUrl, NO_PROXY: '127.0.0.1' }
   const program = join(MODULES, file)
   return {
     command: isBinary ? program : NODE,
     args: isBinary ? args : [program, ...args],
-    env: { PATH: process.env.PATH ?? '', HOME: home, TERM: 'dumb', NO_PROXY: '127.0.0.1', ...env(modelUrl) },
+    env: {
+      PATH: `${dirname(NODE)}:/usr/bin:/bin`,
+      HOME: home,
+      TMPDIR: home,
+      TERM: 'dumb',
+      DO_NOT_TRACK: '1',
+      // Cloud SDKs probe their metadata servers without the proxy.
+      AWS_EC2_METADATA_DISABLED: 'true',
+      METADATA_SERVER_DETECTION: 'none',
+      NODE_USE_ENV_PROXY: '1',
+      ...proxies,
+      ...Object.fromEntries(Object.entries(proxies).map(([key, value]) => [key.toLowerCase(), value])),
+      ...env(modelUrl),
+    },
   }
 }

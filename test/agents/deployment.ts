@@ -1,0 +1,131 @@
+/* A bridge on the loopback interface, with a real agent and the mock model behind it. */
+
+import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer, type Server } from 'node:http'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { WebSocketServer } from 'ws'
+import { type AcpBridge, createAcpBridge, type MessageStream } from '../../src/acp/index.ts'
+import { spawnAgent, toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
+import { until } from '../support/until.ts'
+import { close, createBlockingProxy, listen } from './loopback.ts'
+import { MockModel } from './model.ts'
+import { type Agent, type CommandLine, configure } from './programs.ts'
+import type { Message } from './view.ts'
+
+/** An agent takes half a minute to start on a busy machine. */
+export const WAIT_MS = 60_000
+
+/** Records the process ID, which `spawnAgent` does not expose, and keeps stderr out of the test report. */
+const LAUNCHER = 'echo $$ >> "$0/pids"; exec "$@" 2>> "$0/stderr"'
+
+export class Deployment {
+  readonly #root = realpathSync(mkdtempSync(join(tmpdir(), 'acp-agent-')))
+  /** The working directory of the agent and its sessions. */
+  readonly cwd = join(this.#root, 'project')
+  readonly agent: Agent
+  readonly model: MockModel
+  readonly #owner: string | true
+  readonly #proxy = createBlockingProxy()
+  #commandLine!: CommandLine
+  #bridge!: AcpBridge
+  #server!: Server
+  #sentToAgent: Message[] = []
+  #finalStderr: string | undefined
+  port = 0
+
+  /** `owner` is what `authorize` returns: `true` makes the clients anonymous. */
+  static async start(agent: Agent, owner: string | true = 'ada'): Promise<Deployment> {
+    const deployment = new Deployment(agent, owner, await MockModel.start())
+    deployment.#commandLine = configure(agent.name, {
+      home: join(deployment.#root, 'home'),
+      modelUrl: deployment.model.url,
+      proxyUrl: `http://127.0.0.1:${await listen(deployment.#proxy)}`,
+    })
+    await deployment.#startBridge()
+    return deployment
+  }
+
+  private constructor(agent: Agent, owner: string | true, model: MockModel) {
+    this.agent = agent
+    this.#owner = owner
+    this.model = model
+    mkdirSync(this.cwd)
+  }
+
+  /** For each agent process that the current bridge has started, whether it is running. */
+  get processes(): ('running' | 'exited')[] {
+    const pids = readFileSync(join(this.#root, 'pids'), 'utf8').match(/\d+/g) ?? []
+    return pids.map((pid) => (isGroupRunning(Number(pid)) ? 'running' : 'exited'))
+  }
+
+  get stderr(): string {
+    return this.#finalStderr ?? readFileSync(join(this.#root, 'stderr'), 'utf8')
+  }
+
+  /** The methods that the current bridge has sent to the agent for a session, in order. */
+  forwarded(sessionId: string): string[] {
+    return this.#sentToAgent
+      .filter(({ params }) => params?.sessionId === sessionId)
+      .map(({ method }) => method)
+  }
+
+  /** Starts a new bridge on the same port. Only what the agent has written to disk survives. */
+  async restart(): Promise<void> {
+    await this.#stopBridge()
+    await this.#startBridge()
+  }
+
+  async close(): Promise<void> {
+    await this.#stopBridge()
+    await Promise.all([this.model.close(), close(this.#proxy)])
+    this.#finalStderr = this.stderr
+    rmSync(this.#root, { recursive: true, force: true, maxRetries: 10, retryDelay: 100 })
+  }
+
+  async #startBridge(): Promise<void> {
+    for (const file of ['pids', 'stderr']) writeFileSync(join(this.#root, file), '')
+    this.#sentToAgent = []
+    this.#bridge = createAcpBridge({
+      authorize: () => this.#owner,
+      connectAgent: ({ signal }) => this.#spawn(signal),
+    })
+    this.#server = createServer(toNodeHandler(this.#bridge.handleRequest)).on(
+      'upgrade',
+      toNodeUpgradeHandler(this.#bridge.handleUpgrade, new WebSocketServer({ noServer: true })),
+    )
+    this.port = await listen(this.#server, this.port)
+  }
+
+  async #stopBridge(): Promise<void> {
+    await Promise.all([close(this.#server), this.#bridge.close()])
+    await until(() => !this.processes.includes('running'), 'the agent to exit', WAIT_MS)
+  }
+
+  #spawn(signal: AbortSignal): MessageStream {
+    const { command, args, env } = this.#commandLine
+    const agent = spawnAgent('sh', ['-c', LAUNCHER, this.#root, command, ...args], {
+      signal,
+      env,
+      cwd: this.cwd,
+    })
+    const stdin = agent.writable.getWriter()
+    const writable = new WritableStream<Message>({
+      write: (message) => {
+        this.#sentToAgent.push(message)
+        return stdin.write(message)
+      },
+      close: () => stdin.close(),
+      abort: (reason) => stdin.abort(reason),
+    })
+    return { readable: agent.readable, writable }
+  }
+}
+
+function isGroupRunning(pid: number): boolean {
+  try {
+    return process.kill(-pid, 0)
+  } catch {
+    return false
+  }
+}
