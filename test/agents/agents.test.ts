@@ -2,7 +2,18 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  describe,
+  expect,
+  onTestFailed,
+  onTestFinished,
+  test,
+  vi,
+} from 'vitest'
+import type { AcpBridgeOptions } from '../../src/acp/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { Deployment } from './deployment.ts'
 import { words } from './model.ts'
@@ -36,6 +47,8 @@ async function expectFinished(pages: Page[], conversation: ChatMessage[]): Promi
 
 const paramsOf = (page: Page, method: string) =>
   page.received.filter((message) => message.method === method).map(({ params }) => params)
+
+const resyncs = (page: Page) => paramsOf(page, '_resumable_bus/state_resync_required')
 
 const replayMarkers = (page: Page) =>
   paramsOf(page, 'session/update').filter(({ update }) => update.sessionUpdate === 'replay_complete')
@@ -77,7 +90,18 @@ function scenarios(agent: Agent, transport: Transport): void {
 
   const exists = (file: string) => existsSync(join(deployment.cwd, file))
 
-  describe('for a signed-in user', () => {
+  /** The conversation of a page whose history came from the agent's own files. */
+  const restored = (page: Page) =>
+    page.view.conversation.map(({ role, text }) => ({ role, text: text.replace(agent.preamble ?? '', '') }))
+
+  /** A bridge and an agent for one test. */
+  async function deploy(options: Partial<AcpBridgeOptions>): Promise<Deployment> {
+    const own = await Deployment.start(agent, options)
+    onTestFinished(() => own.close(), TIMEOUT_MS)
+    return own
+  }
+
+  describe('with default options', () => {
     afterEach(() => {
       expect(deployment.processes).toEqual(['running'])
     })
@@ -95,7 +119,7 @@ function scenarios(agent: Agent, transport: Transport): void {
         await page.untilText(`flaky${count + 50}`)
       }
       await expectFinished([page], turn('say flaky 300'))
-      expect(paramsOf(page, '_resumable_bus/state_resync_required')).toEqual([])
+      expect(resyncs(page)).toEqual([])
       expect(deployment.forwarded(page.sessionId)).toEqual(['session/prompt'])
     })
 
@@ -160,6 +184,11 @@ function scenarios(agent: Agent, transport: Transport): void {
       expect(one.permissions.size).toBe(0)
       expect([one.view.toolCalls, two.view.toolCalls]).toEqual([['completed'], ['completed']])
       expect([replayMarkers(one), paramsOf(one, '_resumable_bus/history')]).toEqual([[], []])
+
+      // Claude sends the title after the turn, so the two pages can differ for a moment.
+      const reloaded = await two.reload()
+      await vi.waitFor(() => expect(reloaded.view.details).toEqual(one.view.details), 10_000)
+      expect(reloaded.view.conversation).toEqual(one.view.conversation)
     })
 
     test(`${version === 2 ? 'forwards' : 'queues'} a prompt during work`, async () => {
@@ -193,10 +222,6 @@ function scenarios(agent: Agent, transport: Transport): void {
       await expectFinished([after], [...turn('say endless 20', 10), ...turn('say again 5')])
     })
 
-    /** The conversation of a page whose history came from the agent's own files. */
-    const restored = (page: Page) =>
-      page.view.conversation.map(({ role, text }) => ({ role, text: text.replace(agent.preamble ?? '', '') }))
-
     test('gets the history from the agent for a page that reloads after a restart', async () => {
       const before = await start()
       await before.runTurn('say old 20')
@@ -219,21 +244,19 @@ function scenarios(agent: Agent, transport: Transport): void {
       await page.runTurn('say old 20')
       await deployment.restart()
 
-      const resyncs = () => paramsOf(page, '_resumable_bus/state_resync_required')
-      await page.until(() => resyncs().length > 0, 'a resync')
+      await page.until(() => resyncs(page).length > 0, 'a resync')
       await page.join(page.sessionId)
       expect(restored(page)).toEqual(turn('say old 20'))
       await page.runTurn('say new 20')
       for (const each of [page, await secondClient(page)]) {
         expect(restored(each)).toEqual([...turn('say old 20'), ...turn('say new 20')])
       }
-      expect(resyncs()).toMatchObject([{ sessionId: page.sessionId, reason: 'session_reopened' }])
+      expect(resyncs(page)).toMatchObject([{ sessionId: page.sessionId, reason: 'session_reopened' }])
     })
   })
 
   test('returns an anonymous page to its agent after a reload mid-turn', async () => {
-    const anonymous = await Deployment.start(agent, true)
-    onTestFinished(() => anonymous.close(), TIMEOUT_MS)
+    const anonymous = await deploy({ authorize: () => true })
     const before = await start(anonymous)
     await startTurn(before, 'guest', 10, 20, anonymous)
     const after = await before.reload()
@@ -241,6 +264,21 @@ function scenarios(agent: Agent, transport: Transport): void {
     anonymous.model.release('guest')
     await expectFinished([after], turn('say guest 20'))
     expect(anonymous.processes).toEqual(['running'])
+  })
+
+  test('gets the history that the transcript has dropped from the agent, once it is idle', async () => {
+    const small = await deploy({ limits: { maxTranscriptBytes: 2000 } })
+    const before = await start(small)
+    await before.runTurn('say long 400')
+    await startTurn(before, 'more', 10, 20, small)
+
+    const after = await before.reload()
+    small.model.release('more')
+    await after.until(() => resyncs(after).length >= 2, 'two resyncs')
+    await after.join(after.sessionId)
+    expect(restored(after)).toEqual([...turn('say long 400'), ...turn('say more 20')])
+    expect(resyncs(after).map(({ reason }) => reason)).toEqual(['transcript_truncated', 'history_available'])
+    expect(small.processes).toEqual(['running'])
   })
 }
 

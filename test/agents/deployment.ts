@@ -5,7 +5,12 @@ import { createServer, type Server } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { WebSocketServer } from 'ws'
-import { type AcpBridge, createAcpBridge, type MessageStream } from '../../src/acp/index.ts'
+import {
+  type AcpBridge,
+  type AcpBridgeOptions,
+  createAcpBridge,
+  type MessageStream,
+} from '../../src/acp/index.ts'
 import { spawnAgent, toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
 import { until } from '../support/until.ts'
 import { close, createBlockingProxy, listen } from './loopback.ts'
@@ -25,7 +30,7 @@ export class Deployment {
   readonly cwd = join(this.#root, 'project')
   readonly agent: Agent
   readonly model: MockModel
-  readonly #owner: string | true
+  readonly #options: Partial<AcpBridgeOptions>
   readonly #proxy = createBlockingProxy()
   #commandLine!: CommandLine
   #bridge!: AcpBridge
@@ -34,9 +39,9 @@ export class Deployment {
   #finalStderr: string | undefined
   port = 0
 
-  /** `owner` is what `authorize` returns: `true` makes the clients anonymous. */
-  static async start(agent: Agent, owner: string | true = 'ada'): Promise<Deployment> {
-    const deployment = new Deployment(agent, owner, await MockModel.start())
+  /** By default, all clients belong to one signed-in user. */
+  static async start(agent: Agent, options: Partial<AcpBridgeOptions> = {}): Promise<Deployment> {
+    const deployment = new Deployment(agent, options, await MockModel.start())
     deployment.#commandLine = configure(agent.name, {
       home: join(deployment.#root, 'home'),
       modelUrl: deployment.model.url,
@@ -46,9 +51,9 @@ export class Deployment {
     return deployment
   }
 
-  private constructor(agent: Agent, owner: string | true, model: MockModel) {
+  private constructor(agent: Agent, options: Partial<AcpBridgeOptions>, model: MockModel) {
     this.agent = agent
-    this.#owner = owner
+    this.#options = options
     this.model = model
     mkdirSync(this.cwd)
   }
@@ -87,8 +92,9 @@ export class Deployment {
     for (const file of ['pids', 'stderr']) writeFileSync(join(this.#root, file), '')
     this.#sentToAgent = []
     this.#bridge = createAcpBridge({
-      authorize: () => this.#owner,
+      authorize: () => 'ada',
       connectAgent: ({ signal }) => this.#spawn(signal),
+      ...this.#options,
     })
     this.#server = createServer(toNodeHandler(this.#bridge.handleRequest)).on(
       'upgrade',
