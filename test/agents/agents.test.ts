@@ -13,7 +13,7 @@ import {
   test,
   vi,
 } from 'vitest'
-import type { AcpBridgeOptions } from '../../src/acp/index.ts'
+import type { AcpBridgeOptions, AcpDiagnostic } from '../../src/acp/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { Deployment } from './deployment.ts'
 import { words } from './model.ts'
@@ -256,7 +256,8 @@ function scenarios(agent: Agent, transport: Transport): void {
   })
 
   test('returns an anonymous page to its agent after a reload mid-turn', async () => {
-    const anonymous = await deploy({ authorize: () => true })
+    const diagnostics: AcpDiagnostic[] = []
+    const anonymous = await deploy({ authorize: () => true, onDiagnostic: (each) => diagnostics.push(each) })
     const before = await start(anonymous)
     await startTurn(before, 'guest', 10, 20, anonymous)
     const after = await before.reload()
@@ -264,6 +265,8 @@ function scenarios(agent: Agent, transport: Transport): void {
     anonymous.model.release('guest')
     await expectFinished([after], turn('say guest 20'))
     expect(anonymous.processes).toEqual(['running'])
+    // The reload was no orderly close.
+    expect(diagnostics).not.toContainEqual(expect.objectContaining({ reason: 'deleted' }))
   })
 
   test('gets the history that the transcript has dropped from the agent, once it is idle', async () => {
