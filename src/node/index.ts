@@ -52,7 +52,7 @@ export type {
   TransportStream,
 } from '../web/index.ts'
 export type { NodeRequest, NodeResponse } from './exchange.ts'
-export { type AgentStream, type SpawnAgentOptions, spawnAgent } from './spawn-agent.ts'
+export { type AgentStream, type SpawnAgentOptions, spawnAgent } from './spawn-agent/spawn-agent.ts'
 export { toNodeHandler } from './to-node-handler.ts'
 export {
   toNodeUpgradeHandler,

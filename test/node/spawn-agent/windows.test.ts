@@ -1,7 +1,7 @@
 /* These tests check the command lines only. Nothing here runs on Windows. */
 
 import { expect, test } from 'vitest'
-import { taskkillCommand, windowsCommand } from '../../../src/node/spawn-agent-windows.ts'
+import { taskkillCommand, windowsCommand } from '../../../src/node/spawn-agent/windows.ts'
 
 const FILES = [
   'C:\\Program Files\\nodejs\\npx',

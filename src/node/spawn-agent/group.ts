@@ -2,9 +2,9 @@
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import process from 'node:process'
-import { now, settlesWithin, sleep } from '../util/timer.ts'
-import { onProcessExit } from './spawn-agent-exit.ts'
-import { taskkillCommand } from './spawn-agent-windows.ts'
+import { now, settlesWithin, sleep } from '../../util/timer.ts'
+import { onProcessExit } from './exit.ts'
+import { taskkillCommand } from './windows.ts'
 
 const KILL_AFTER_MS = 5000
 /** Only the leader's exit is an event. Once the group is empty its ID can be reused, so that must be noticed soon. */

@@ -2,7 +2,7 @@
 
 import type { Buffer } from 'node:buffer'
 import type { Readable } from 'node:stream'
-import { after } from '../util/timer.ts'
+import { after } from '../../util/timer.ts'
 
 /** How long a read waits after the child has exited. A process that inherited the pipe may keep it open forever. */
 const DRAIN_MS = 100

@@ -11,11 +11,11 @@ import { type Stats, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import process from 'node:process'
 import type { Readable, Writable } from 'node:stream'
-import { createError } from '../util/errors.ts'
-import { settlesWithin } from '../util/timer.ts'
-import { ProcessGroup } from './spawn-agent-group.ts'
-import { StdoutReader } from './spawn-agent-stdout.ts'
-import { type Command, windowsCommand } from './spawn-agent-windows.ts'
+import { createError } from '../../util/errors.ts'
+import { settlesWithin } from '../../util/timer.ts'
+import { ProcessGroup } from './group.ts'
+import { StdoutReader } from './stdout.ts'
+import { type Command, windowsCommand } from './windows.ts'
 
 /** How long an agent has to act on its last messages, such as `session/cancel`, before SIGTERM. */
 const TERMINATE_AFTER_MS = 250

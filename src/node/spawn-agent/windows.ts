@@ -1,7 +1,7 @@
 /* The command lines that start and end an agent on Windows. These functions are pure, so they can be tested anywhere. */
 
 import { win32 } from 'node:path'
-import { invalidArgument } from '../util/errors.ts'
+import { invalidArgument } from '../../util/errors.ts'
 
 type Environment = Readonly<Record<string, string | undefined>>
 

@@ -1,11 +1,11 @@
 /* A stdio agent as a pair of message streams. */
 
-import { check, checkName, wrongType } from '../util/check.ts'
-import { createError, invalidArgument } from '../util/errors.ts'
-import { onAbort } from '../util/on-abort.ts'
-import { type OptionRules, readOptions } from '../util/read-options.ts'
-import { LineSplitter, parseMessage } from './spawn-agent-lines.ts'
-import { type AgentProcess, absentProcess, nameOf, startProcess } from './spawn-agent-process.ts'
+import { check, checkName, wrongType } from '../../util/check.ts'
+import { createError, invalidArgument } from '../../util/errors.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { LineSplitter, parseMessage } from './lines.ts'
+import { type AgentProcess, absentProcess, nameOf, startProcess } from './process.ts'
 
 /** The options of `spawnAgent`. */
 export interface SpawnAgentOptions {
