@@ -181,6 +181,21 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       expect(silent.pendingRequests).toEqual([])
     })
 
+    test('a permission request that was resolved during a gap is dismissed', async () => {
+      const { site, agent, page } = await startTurn(setup, { ringSize: 4 })
+      const tab = await site.join()
+      agent.requestPermission()
+      await flush()
+      tab.network.goOffline()
+      page.select('yes')
+      await flush()
+      for (let n = 0; n < 6; n++) agent.say('x')
+      await flush()
+      tab.network.goOnline()
+      await pass(2000)
+      expect(tab).toMatchObject({ text: page.text, resyncReasons: ['ring_evicted'], pendingRequests: [] })
+    })
+
     test.each(['unload', 'close'] as const)('a page that leaves by %s cancels nothing', async (leave) => {
       const { site, agent, page } = await startTurn(setup, GRACE)
       await page[leave]()
@@ -306,8 +321,22 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       expect(reloaded.network.downloaded).toBeLessThan(4000)
     })
 
-    async function overflow() {
-      const started = await startTurn(setup, SMALL_TRANSCRIPT)
+    test('terminal output in _meta survives a reload, also if it repeats', async () => {
+      const { site, agent, page } = await startTurn(setup)
+      agent.update(toolCall(setup, 'call'))
+      for (const data of ['.', '.', 'done']) {
+        agent.update({
+          sessionUpdate: 'tool_call_update',
+          toolCallId: 'call',
+          _meta: { terminal_output: { data } },
+        })
+      }
+      await flush()
+      expect((await site.reload(page)).view.snapshot()).toEqual(agent.view.snapshot())
+    })
+
+    async function overflow(options: DeploymentOptions = {}) {
+      const started = await startTurn(setup, { ...SMALL_TRANSCRIPT, ...options })
       for (let n = 0; n < 10; n++)
         started.agent.update(toolCall(setup, `call ${n}`, { rawOutput: 'x'.repeat(500) }))
       await flush()
@@ -341,6 +370,17 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
         expect(view.session(SESSION).values).toEqual(agent.view.session(SESSION).values)
         expect(pendingRequests).toHaveLength(1)
       }
+    })
+
+    test("a page that missed the end of a turn is idle after the agent's replay", async () => {
+      const { site, agent } = await overflow(GRACE)
+      const tab = await site.join()
+      tab.network.goOffline()
+      await pass(3000)
+      agent.finish()
+      tab.network.goOnline()
+      await pass(2000)
+      expect(tab).toMatchObject({ text: '[go]one ', isWorking: false })
     })
 
     test('an incomplete history is reported mid-turn, and completed when the work ends', async () => {

@@ -149,8 +149,10 @@ class Run {
     const { agent } = this.#site
     const isBusy = agent.isWorking || agent.view.session(SESSION).values.state?.background?.length > 0
     const couldCross = !this.#isTranscriptComplete && !isBusy
-    if (couldCross) await flush()
-    if (couldCross && agent.hasUnreadOutput) await this.#recover()
+    if (couldCross) {
+      for (const { network } of this.#pages) network.throttle(Infinity)
+      await pass(50)
+    }
     this.#send(update, depth)
     if (couldCross) await flush()
   }

@@ -47,16 +47,11 @@ export class ModelAgent {
     return this.signals.some(({ aborted }) => !aborted)
   }
 
-  get hasUnreadOutput(): boolean {
-    return (this.#output?.desiredSize ?? 1) < 1
-  }
-
   /** The agent's own messages go to the newest process. */
   readonly connect = ({ signal }: AgentContext): MessageStream => {
     this.signals.push(signal)
     this.#pendingPrompts = []
-    this.isWorking = false
-    this.#storedLength = this.#history.length
+    this.#setWorking(false)
     if (this.#version === 2) this.view.apply(SESSION, { sessionUpdate: 'state_update', state: 'idle' })
     let output: ReadableStreamDefaultController<Message>
     const stop = () => {
@@ -106,14 +101,12 @@ export class ModelAgent {
   /** Version 2 only: version 1 reports no state. */
   setState(state: string, fields: object = {}): void {
     if (this.#version === 1) return
-    this.isWorking = state !== 'idle'
-    if (!this.isWorking) this.#storedLength = this.#history.length
+    this.#setWorking(state !== 'idle')
     this.update({ sessionUpdate: 'state_update', state, ...fields })
   }
 
   finish(stopReason = 'end_turn', fields: object = {}): void {
-    this.isWorking = false
-    this.#storedLength = this.#history.length
+    this.#setWorking(false)
     this.setState('idle', { stopReason, ...fields })
     for (const { id } of this.#pendingPrompts.splice(0)) this.send({ id, result: { stopReason } })
   }
@@ -155,6 +148,11 @@ export class ModelAgent {
     } else if (method !== undefined && id !== undefined) respond({})
   }
 
+  #setWorking(isWorking: boolean): void {
+    if (!this.isWorking) this.#storedLength = this.#history.length
+    this.isWorking = isWorking
+  }
+
   #settings(): object {
     const { configOptions, availableCommands, mode = 'ask' } = this.view.session(SESSION).values
     const availableModes = ['ask', 'code'].map((id) => ({ id, name: id }))
@@ -173,7 +171,7 @@ export class ModelAgent {
       if (!this.isWorking) this.setState('running')
       return
     }
-    this.isWorking = true
+    this.#setWorking(true)
     this.#pendingPrompts.push(message)
     for (const content of prompt) {
       this.#store({ sessionUpdate: 'user_message_chunk', content }, SESSION)
