@@ -79,7 +79,7 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       page.network.throttle(Infinity)
       page.network.goOnline()
       await pass(RECONNECT_MS)
-      expect(page).toMatchObject({ text: '[go]one two three', isWorking: false, resyncReasons: [] })
+      expect(page.status).toMatchObject({ text: '[go]one two three', isWorking: false, resyncReasons: [] })
       expect(await response).toHaveProperty('result')
       expect(agent.calls('session/prompt')).toHaveLength(1)
     })
@@ -89,7 +89,7 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       agent.finish()
       await flush()
       const reloaded = await site.reload(page)
-      expect(reloaded).toMatchObject({ text: '[go]one ', isWorking: false })
+      expect(reloaded.status).toMatchObject({ text: '[go]one ', isWorking: false })
 
       void reloaded.prompt('more')
       await flush()
@@ -103,12 +103,12 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
     test('a reload mid-turn shows the text so far, the rest, and the end of the turn', async () => {
       const { site, agent, page } = await startTurn(setup)
       const reloaded = await site.reload(page)
-      expect(reloaded).toMatchObject({ text: '[go]one ', isWorking: true })
+      expect(reloaded.status).toMatchObject({ text: '[go]one ', isWorking: true })
 
       agent.say('two')
       agent.finish()
       await flush()
-      expect(reloaded).toMatchObject({ text: '[go]one two', isWorking: false })
+      expect(reloaded.status).toMatchObject({ text: '[go]one two', isWorking: false })
       expect(agent.signals).toHaveLength(1)
     })
 
@@ -140,7 +140,8 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       await flush()
       agent.say('two')
       await flush()
-      for (const one of [page, tab]) expect(one).toMatchObject({ text: '[go]one [more]two', isWorking: true })
+      for (const one of [page, tab])
+        expect(one.status).toMatchObject({ text: '[go]one [more]two', isWorking: true })
       expect(agent.signals).toHaveLength(1)
     })
 
@@ -150,7 +151,7 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       await flush()
       await site.restart()
       await pass(2000)
-      expect(page).toMatchObject({ text: '[go]one ', resyncReasons: ['session_reopened'], errors: [] })
+      expect(page.status).toMatchObject({ text: '[go]one ', resyncReasons: ['session_reopened'], errors: [] })
 
       void page.prompt('more')
       await flush()
@@ -193,7 +194,11 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       await flush()
       tab.network.goOnline()
       await pass(2000)
-      expect(tab).toMatchObject({ text: page.text, resyncReasons: ['ring_evicted'], pendingRequests: [] })
+      expect(tab.status).toMatchObject({
+        text: page.text,
+        resyncReasons: ['ring_evicted'],
+        pendingRequests: [],
+      })
     })
 
     test.each(['unload', 'close'] as const)('a page that leaves by %s cancels nothing', async (leave) => {
@@ -208,7 +213,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
         'session/new',
         'session/prompt',
       ])
-      expect(await site.join()).toMatchObject({ text: '[go]one two', isWorking: false })
+      expect((await site.join()).status).toMatchObject({ text: '[go]one two', isWorking: false })
     })
 
     test('a page that returns after the grace period catches up on a running turn', async () => {
@@ -218,7 +223,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       agent.say('two ')
       page.network.goOnline()
       await pass(2000)
-      expect(page).toMatchObject({ text: '[go]one two ', isWorking: true, errors: [] })
+      expect(page.status).toMatchObject({ text: '[go]one two ', isWorking: true, errors: [] })
 
       agent.finish()
       await flush()
@@ -272,7 +277,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       page.unload()
       await site.restart()
       const reloaded = await site.reload(page)
-      expect(reloaded).toMatchObject({ text: '[go]one ', isWorking: false, pendingRequests: [] })
+      expect(reloaded.status).toMatchObject({ text: '[go]one ', isWorking: false, pendingRequests: [] })
 
       void reloaded.prompt('more')
       await flush()
@@ -380,14 +385,14 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       agent.finish()
       tab.network.goOnline()
       await pass(2000)
-      expect(tab).toMatchObject({ text: '[go]one ', isWorking: false })
+      expect(tab.status).toMatchObject({ text: '[go]one ', isWorking: false })
     })
 
     test('an incomplete history is reported mid-turn, and completed when the work ends', async () => {
       const { site, agent, page } = await overflow()
       const tab = await site.join()
       await pass(1000)
-      expect(tab).toMatchObject({ resyncReasons: ['transcript_truncated'], isWorking: true })
+      expect(tab.status).toMatchObject({ resyncReasons: ['transcript_truncated'], isWorking: true })
       expect(agent.received.filter(isOpen)).toEqual([])
 
       agent.say('two')
@@ -495,7 +500,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       const tab = await site.connect()
       void tab.open()
       await pass(3000)
-      expect(tab).toMatchObject({ text: '[go]one ', errors: [] })
+      expect(tab.status).toMatchObject({ text: '[go]one ', errors: [] })
     })
 
     test('does not time out while the agent replays', async () => {

@@ -53,7 +53,7 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
       await until(() => agent.responsesTo(id).length === 1)
       agent.finish()
       expect(await response).toHaveProperty('result')
-      expect(page).toMatchObject({ text: '[go]one two', resyncReasons: [] })
+      expect(page.status).toMatchObject({ text: '[go]one two', resyncReasons: [] })
       await expectNextTurn(site, page)
     })
 
@@ -63,7 +63,7 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
         const id = agent.requestPermission()
         const reloaded = await site.reload(page)
         await until(() => reloaded.pendingRequests.length === 1)
-        expect(reloaded).toMatchObject({ text: '[go]one ', isWorking: true })
+        expect(reloaded.status).toMatchObject({ text: '[go]one ', isWorking: true })
         reloaded.select('yes')
         await until(() => agent.responsesTo(id).length === 1)
         agent.finish()

@@ -80,6 +80,12 @@ export class Page {
       .map(({ params }) => params.reason)
   }
 
+  /** Plain data, which a failed assertion can print. */
+  get status() {
+    const { text, isWorking, resyncReasons, pendingRequests, errors } = this
+    return { text, isWorking, resyncReasons, pendingRequests, errors }
+  }
+
   /** Resolves with the response, also if that is an error. */
   request(method: string, params: object): Promise<Message> {
     const id = `page ${this.methods.size}`
