@@ -52,7 +52,7 @@ class Run {
   /** The pages that steps disturb. */
   readonly #pages: Page[] = []
   #announced = 0
-  #outputs = 0
+  #serial = 0
 
   constructor(site: Deployment, version: Version, isTranscriptComplete: boolean) {
     this.#isTranscriptComplete = isTranscriptComplete
@@ -99,7 +99,7 @@ class Run {
         for (let n = 0; n < 12; n++) {
           const content = [{ type: 'content', content: textBlock('x'.repeat(10_000)) }]
           await this.#update(
-            { sessionUpdate: 'tool_call_update', toolCallId: `output ${this.#outputs++}`, content },
+            { sessionUpdate: 'tool_call_update', toolCallId: `output ${this.#serial++}`, content },
             0,
           )
         }
@@ -108,8 +108,7 @@ class Run {
         this.#site.agent.finish()
         break
       case 'request permission':
-        this.#site.agent.requestPermission()
-        return flush()
+        return this.#act(() => this.#site.agent.requestPermission())
       case 'respond':
         if (page.pendingRequests.length > 0) page.select('yes')
         break
@@ -144,7 +143,14 @@ class Run {
     return page
   }
 
-  async #update(update: Message, depth: number): Promise<void> {
+  #update(update: Message, depth: number): Promise<void> {
+    // Beside a snapshot of the content, the bridge takes a repeated version 1 `_meta` for a label, and stores it once.
+    const couldRepeat = this.#version === 1 && update.toolCallId && update.content && update._meta
+    const sent = couldRepeat ? { ...update, _meta: { ...update._meta, serial: this.#serial++ } } : update
+    return this.#act(() => this.#send(sent, depth))
+  }
+
+  async #act(action: () => void): Promise<void> {
     // A live update that crosses the bridge's request for the history cannot be told from the replay.
     const { agent } = this.#site
     const isBusy = agent.isWorking || agent.view.session(SESSION).values.state?.background?.length > 0
@@ -153,7 +159,7 @@ class Run {
       for (const { network } of this.#pages) network.throttle(Infinity)
       await pass(50)
     }
-    this.#send(update, depth)
+    action()
     if (couldCross) await flush()
   }
 

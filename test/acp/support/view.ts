@@ -148,9 +148,7 @@ export class View {
       if (kind === 'tool_call') entry.isAnnounced = true
       this.#patch(entry, Object.fromEntries(Object.entries(rest).filter(([, value]) => value !== null)))
       // Version 1 has no merge rule, and agents stream terminal output here.
-      // Only a repetition beside a snapshot of the content is a label, and carries no output.
-      const isLabel = rest.content && isDeepStrictEqual(_meta, entry.metas?.at(-1))
-      if (_meta && !isLabel) entry.metas = [...(entry.metas ?? []), _meta]
+      if (_meta) entry.metas = [...(entry.metas ?? []), _meta]
     } else if (chunk) {
       const id = fields[chunk.id] ?? undefined
       const last = timeline.at(-1)
