@@ -133,7 +133,7 @@ export class SessionOpener {
   #openFromTranscript(request: ClientRequest, history: RequestedHistory): void {
     if (history === 'all') this.#session.history.announceReplay(request.client)
     this.#join(request.client, history)
-    this.#finish(request, history, true)
+    this.#finish(request, history)
   }
 
   #openInAgent(request: ClientRequest, history: RequestedHistory): Promise<boolean> {
@@ -173,7 +173,7 @@ export class SessionOpener {
     session.history.endAgentReplay('result' in response && history === 'all')
     if ('result' in response) {
       this.becomeLive(request.message, response.result)
-      this.#finish(request, history, false, response)
+      this.#finish(request, history, response)
     } else this.#agentFailed(opening, response)
     this.replayEnded()
     session.openingEnded(response)
@@ -194,17 +194,12 @@ export class SessionOpener {
     } else if (keepsView && history === 'all' && !retained.isComplete) {
       participants.endReplay(client)
       retained.announceTruncation(client)
-      this.#finish(request, history, false)
+      this.#finish(request, history)
     } else this.#openFromTranscript(request, history)
   }
 
   /** Sends everything that follows the history. Without a response of the agent, the result is the current one. */
-  #finish(
-    request: ClientRequest,
-    history: RequestedHistory,
-    isFromTranscript: boolean,
-    response?: Message,
-  ): void {
+  #finish(request: ClientRequest, history: RequestedHistory, response?: Message): void {
     const { client } = request
     const session = this.#session
     const promptIds = session.takeOverPrompts(client)
@@ -219,8 +214,7 @@ export class SessionOpener {
       if (history === 'none') session.history.sendActiveEntities(client)
       else session.history.sendReplayEnd(client)
       session.history.sendCurrentValues(client)
-      for (const message of session.turns.snapshot(promptIds, isFromTranscript))
-        client.send(message, session.id)
+      for (const message of session.turns.snapshot(promptIds)) client.send(message, session.id)
       session.deliverAgentRequests()
       if (!respondsFirst) respond()
     })

@@ -38,7 +38,7 @@ export interface Turns {
   /** A client opens the session, so its view starts over. */
   reset(client: ClientConnection): void
   /** What that client needs beside the current values. `promptIds` are its own pending prompts. */
-  snapshot(promptIds: readonly unknown[], isFromTranscript: boolean): Message[]
+  snapshot(promptIds: readonly unknown[]): Message[]
 }
 
 export function createTurns(version: ProtocolVersion, host: TurnsHost): Turns {
@@ -98,9 +98,8 @@ class BridgeManagedTurns implements Turns {
     if (this.prompter === client) this.prompter = undefined
   }
 
-  snapshot(prompts: readonly unknown[], isFromTranscript: boolean): Message[] {
-    const isNeeded = isFromTranscript || prompts.length > 0
-    return isNeeded ? [turnNotification(this.#host.id, this.isRunning, { prompts })] : []
+  snapshot(prompts: readonly unknown[]): Message[] {
+    return [turnNotification(this.#host.id, this.isRunning, { prompts })]
   }
 }
 

@@ -12,6 +12,7 @@ import { chaosProxy } from '../../support/chaos-proxy.ts'
 import { serve } from '../../support/http-server.ts'
 import { within } from '../../support/until.ts'
 
+const TURN = '_resumable_bus/turn'
 const UPDATES = 2000
 const words = Array.from({ length: UPDATES }, (_, n) => `${n}`)
 
@@ -78,7 +79,7 @@ describe('the response that opens a session', () => {
       const proxy = await chaosProxy(server.port, () => ({ ...far, delayMs }))
       const label = `${name}: ${method}, ${delayMs} ms away`
       expect(await within(read(create(`${proxy.url}acp`), method), label, 15_000), label).toEqual(
-        method === 'session/load' ? ['_resumable_bus/history', ...words] : words,
+        method === 'session/load' ? ['_resumable_bus/history', ...words, TURN] : [...words, TURN],
       )
     }
     await Promise.all(cases.map(check))
