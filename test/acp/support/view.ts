@@ -153,6 +153,7 @@ export class View {
       const id = fields[chunk.id] ?? undefined
       const last = timeline.at(-1)
       const groupsByAdjacency = this.#version === 1 && /^(user|agent)_/.test(kind)
+      if (groupsByAdjacency && fields.content.text === '') return
       const isAdjacent = last?.type === chunk.upsert && last.id === id
       const entry = groupsByAdjacency && !isAdjacent ? create(chunk.upsert, id) : find(chunk.upsert, id)
       append(entry, chunk.field, fields.content ?? bytesOf(fields), fields._meta)
