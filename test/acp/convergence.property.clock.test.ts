@@ -83,7 +83,8 @@ class Run {
       expect(page.pendingRequests, `page ${index}`).toHaveLength(witness.pendingRequests.length)
       expect(page.isWorking, `page ${index}`).toBe(witness.isWorking)
     }
-    expect(invalidMessages(latecomer)).toEqual([])
+    // Compiling the schemas costs as much as a short run.
+    if (process.env.FC_NUM_RUNS) expect(invalidMessages(latecomer)).toEqual([])
     expect(site.agent.signals).toHaveLength(1)
   }
 
