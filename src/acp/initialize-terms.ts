@@ -1,4 +1,4 @@
-/* The terms on which both ends agree in `initialize`: an entry in its `_meta`, and in that of its result, named like this package. */
+/* What this package's client and bridge negotiate in `initialize`, under one key in the `_meta` of its params and its result. */
 
 import { fieldsOf, isMessage } from './messages.ts'
 
@@ -6,17 +6,17 @@ const META_KEY = 'resumable-bus'
 
 export interface InitializeTerms {
   /**
-   * From a client that comes back with a new connection, as a reloaded page does: the id of its last one. The bridge then gives it the
-   * agent of that connection, if the same owner asks and the agent is still there; otherwise the connection begins like any other.
+   * From a client that reconnects, such as a reloaded page: the ID of its previous connection. It gets that connection's agent if
+   * the owner is the same and the agent is still running. Otherwise this is ignored.
    */
   readonly connection?: unknown
-  /** From the client: a name that is the same on all its connections. The answers to its prompts follow it from one to the next. */
+  /** From the client: a name shared by all its connections, so that the responses to its prompts reach the current one. */
   readonly client?: unknown
-  /** From the bridge, only if the client is back with the same agent: the ids of the agent's open requests about no session. */
+  /** From the bridge, only if the client has its previous agent: the IDs of pending agent requests that name no session. */
   readonly openRequests?: unknown
-  /** Over WebSocket. From the client: the version of the wire that resumes, 1. From the bridge: the id of the connection, a secret. */
+  /** WebSocket only. From the client: the version of the resume protocol, 1. From the bridge: the secret connection ID. */
   readonly resume?: unknown
-  /** Over WebSocket, from the bridge: how often it shows that it is alive; 0 = never. */
+  /** WebSocket only, from the bridge: the heartbeat interval, or 0 for none. */
   readonly heartbeatMs?: unknown
 }
 
@@ -27,7 +27,7 @@ export function termsIn(value: unknown): InitializeTerms | undefined {
   return isMessage(terms) ? (terms as InitializeTerms) : undefined
 }
 
-/** A copy of `params` or of a result, with these terms in place of others; without any where `terms` is undefined. */
+/** Copies `params` or a result and replaces its terms. `undefined` removes them. */
 export function withTerms(value: unknown, terms: InitializeTerms | undefined): Record<string, unknown> {
   const { _meta: meta, ...rest } = fieldsOf(value)
   const { [META_KEY]: _, ...others } = fieldsOf(meta)

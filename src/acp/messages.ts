@@ -95,16 +95,6 @@ export function errorResponse(
   return { jsonrpc: '2.0', id, error: { code, message, ...(data !== undefined && { data }) } }
 }
 
-/** The response to a JSON-RPC batch, which the bridge does not support. */
-export function batchError(): Message {
-  return errorResponse(null, 'JSON-RPC batches are not supported', undefined, RPC_INVALID_REQUEST)
-}
-
-/** Replaces a response that cannot be serialized, or that names a session which can have no stream. */
-export function undeliverable(id: unknown): Message {
-  return errorResponse(id, 'no stream is available to deliver the message')
-}
-
 /** The response to a request that its recipient will no longer handle. */
 export function cancelledResponse({ id, method }: Message): Message {
   if (method === 'session/request_permission') return { jsonrpc: '2.0', id, result: CANCELLED_PERMISSION }

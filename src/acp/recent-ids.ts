@@ -1,6 +1,6 @@
 const MAX_IDS = 256
 
-/** The last 256 ids that were added. Older ones are forgotten, so that the memory of a long connection does not grow. */
+/** The last 256 IDs that were added. Older ones are evicted, which bounds the memory of a long-lived connection. */
 export class RecentIds {
   readonly #ids = new Set<string>()
 
@@ -8,13 +8,13 @@ export class RecentIds {
     return this.#ids.has(id)
   }
 
-  /** Returns whether the id was there. */
+  /** Returns whether the ID was present. */
   delete(id: string): boolean {
     return this.#ids.delete(id)
   }
 
   add(id: string): void {
-    // An id that is added again becomes the newest.
+    // An ID that is added again becomes the newest.
     this.#ids.delete(id)
     this.#ids.add(id)
     if (this.#ids.size > MAX_IDS) this.#ids.delete(this.#ids.values().next().value as string)

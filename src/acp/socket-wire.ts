@@ -1,35 +1,36 @@
 /*
- * ACP over WebSocket: one JSON-RPC message in each text frame, as `@agentclientprotocol/sdk` has it. Between two ends of this
- * package, the messages also survive the end of a socket:
+ * ACP over WebSocket: one JSON-RPC message per text frame, as in `@agentclientprotocol/sdk`. Between this package's client and
+ * bridge, a connection also survives a disconnect:
  *
  * ```text
  * client   initialize, with _meta: { "resumable-bus": { "resume": 1 } }
  * bridge   its result, with _meta: { "resumable-bus": { "resume": "<id>", "heartbeatMs": 8000 } }
  *          and from then on, at the top of every message: "cursor", and "received", the number of client messages so far
- *   x      the socket is cut
+ *   x      the socket disconnects
  * client   on a new socket: _resumable_bus/resume { "resume": "<id>", "cursor": <the last one> }
  * bridge   result { "received": 12 }, then its messages after the cursor
  * client   its messages after the twelfth
  * ```
  *
- * The id is that of the connection. It is a secret, like `Acp-Connection-Id` over HTTP.
+ * The ID is the secret `Acp-Connection-Id` of the first socket's 101 response. The header of a socket that resumes is never used,
+ * since the bridge sends it before it has read the first message.
  *
- * `received` counts the messages of the client after `initialize`, without its requests to resume. An end that does not know all
- * this leaves `_meta` alone, and the socket is plain ACP.
+ * `received` counts the client's messages after `initialize`, excluding resume requests. A peer without this extension ignores
+ * `_meta`, and the socket carries plain ACP.
  */
 
 import { type Message, OWN_METHODS } from './messages.ts'
 
-/** Asks for the rest of a connection, as the first message on a new socket. */
+/** Resumes a connection, as the first message on a new socket. */
 export const RESUME_METHOD = `${OWN_METHODS}resume`
 
-/** Shows on an idle socket that the connection is alive. It is for the other end itself, not for its user. */
+/** Sent on an idle socket. The client does not pass it to the application. */
 export const HEARTBEAT_METHOD = `${OWN_METHODS}heartbeat`
 
-/** The last message of a bridge: the connection is over. */
+/** The bridge's last message on a connection. */
 export const LAST_METHOD = `${OWN_METHODS}stream_error`
 
-/** A message of a bridge on a socket that can be resumed. */
+/** A message from the bridge on a resumable socket. */
 export interface BridgeFrame extends Message {
   readonly cursor?: unknown
   readonly received?: unknown

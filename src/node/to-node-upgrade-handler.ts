@@ -1,4 +1,4 @@
-/* WebSockets of Node's server for a handler that decides on a fetch `Request`. */
+/* Adapts a handler of fetch `Request`s to the `upgrade` event of Node's server. */
 
 import { type IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
@@ -8,13 +8,19 @@ import { invalidArgument } from '../util/errors.ts'
 import { writeHead } from './exchange.ts'
 import { requestOf } from './request.ts'
 
+/** Accepts an upgrade, and receives the open socket. */
+type Accept<Socket> = ((socket: Socket) => void) & {
+  /** Extra headers for the 101 response. */
+  readonly headers?: Headers | Readonly<Record<string, string>> | undefined
+}
+
 /**
  * Handles a WebSocket upgrade request. Return a function that receives the open socket to accept it, or a `Response` to
- * reject it.
+ * reject it. If the function has a `headers` property, those headers are added to the 101 response.
  */
 export type UpgradeHandler<Socket> = (
   request: Request,
-) => Response | ((socket: Socket) => void) | Promise<Response | ((socket: Socket) => void)>
+) => Response | Accept<Socket> | Promise<Response | Accept<Socket>>
 
 /** The part of a `WebSocketServer` from the `ws` package that performs upgrades. Create it with `noServer: true`. */
 export interface WebSocketServerLike<Socket> {
@@ -32,7 +38,8 @@ export interface WebSocketServerLike<Socket> {
  * CORS does not apply to WebSockets: if the handler trusts cookies, it must check `Origin`.
  *
  * If the handler throws or returns an invalid result, the client gets a 500, and the error is not logged. Throws a
- * `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`.
+ * `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`. Headers for the 101 response are
+ * dropped unless `server` has the `headers` event of `ws`.
  *
  * @example
  * ```ts
@@ -58,16 +65,22 @@ export function toNodeUpgradeHandler<Socket>(
     // `close` follows. Without a listener, the error of a client that has left would end the process.
     const onError = () => {}
     socket.on('error', onError).on('close', onClose)
-    const answer = await decide(handler, requestOf(req, gone.signal))
+    const decision = await decide(handler, requestOf(req, gone.signal))
     socket.off('close', onClose)
-    if (typeof answer === 'function') {
+    if ('accept' in decision) {
       socket.off('error', onError)
-      server.handleUpgrade(req, socket, head, answer)
-    } else refuseUpgrade(req, socket, answer)
+      addHandshakeHeaders(server, req, decision.headers)
+      server.handleUpgrade(req, socket, head, decision.accept)
+    } else rejectUpgrade(req, socket, decision)
   }
 }
 
-interface UpgradeRefusal {
+interface Accepted<Socket> {
+  readonly accept: Accept<Socket>
+  readonly headers: Headers
+}
+
+interface Rejected {
   readonly status: number
   readonly headers: Headers
   readonly text: string
@@ -76,12 +89,13 @@ interface UpgradeRefusal {
 async function decide<Socket>(
   handler: UpgradeHandler<Socket>,
   request: Request | undefined,
-): Promise<UpgradeRefusal | ((socket: Socket) => void)> {
+): Promise<Accepted<Socket> | Rejected> {
   if (!request) return { status: 400, headers: new Headers(), text: '' }
   try {
-    const answer = await handler(request)
-    if (typeof answer === 'function') return answer
-    const response = forwardable(answer)
+    const result = await handler(request)
+    // `Headers` throws for line breaks, which `ws` would write to the socket unchecked.
+    if (typeof result === 'function') return { accept: result, headers: new Headers(result.headers) }
+    const response = forwardable(result)
     const { status, headers } = response
     // The status of `Response.error()`, which no server can send.
     if (status === 0) throw invalidArgument('no response')
@@ -91,11 +105,24 @@ async function decide<Socket>(
   }
 }
 
-function refuseUpgrade(
-  req: IncomingMessage,
-  socket: Duplex,
-  { status, headers, text }: UpgradeRefusal,
-): void {
+/** `ws` has one event for all handshakes of a server, so one listener per server looks up each request's headers. */
+const handshakeHeaders = /* @__PURE__ */ new WeakMap<IncomingMessage, Headers>()
+const observedServers = /* @__PURE__ */ new WeakSet<object>()
+
+interface HeadersEmitter {
+  on?(event: 'headers', listener: (lines: string[], req: IncomingMessage) => void): unknown
+}
+
+function addHandshakeHeaders(server: object, req: IncomingMessage, headers: Headers): void {
+  handshakeHeaders.set(req, headers)
+  if (observedServers.has(server)) return
+  observedServers.add(server)
+  ;(server as HeadersEmitter).on?.('headers', (lines, request) => {
+    handshakeHeaders.get(request)?.forEach((value, name) => void lines.push(`${name}: ${value}`))
+  })
+}
+
+function rejectUpgrade(req: IncomingMessage, socket: Duplex, { status, headers, text }: Rejected): void {
   const res = new ServerResponse(req)
   res.shouldKeepAlive = false
   res.assignSocket(socket as import('node:net').Socket)

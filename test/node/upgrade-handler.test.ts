@@ -44,7 +44,32 @@ describe('toNodeUpgradeHandler', () => {
     expect(seen).toEqual(['?query', 'a token', WebSocket.OPEN])
   })
 
-  it('opens no socket where the handler returns a response, and sends that', async () => {
+  it('adds the headers of each accepting function to its own 101 response', async () => {
+    const { port, sockets } = await upgrading((request) => {
+      const name = request.headers.get('x-name') ?? ''
+      const headers = new Headers([
+        ['x-name', name],
+        ['set-cookie', 'a=1'],
+        ['set-cookie', 'b=2'],
+      ])
+      return Object.assign((socket: WebSocket) => socket.close(), name ? { headers } : {})
+    })
+    const seen = await Promise.all(
+      ['ada', '', 'bob'].map(async (name) => {
+        const socket = new WebSocket(`ws://127.0.0.1:${port}`, { headers: { 'x-name': name } })
+        const [{ headers }] = await once(socket, 'upgrade')
+        return [headers['x-name'], headers['set-cookie']]
+      }),
+    )
+    expect(seen).toEqual([
+      ['ada', ['a=1', 'b=2']],
+      [undefined, undefined],
+      ['bob', ['a=1', 'b=2']],
+    ])
+    expect(sockets.listenerCount('headers')).toBe(1)
+  })
+
+  it('opens no socket if the handler returns a response, and sends that', async () => {
     const { port, sockets } = await upgrading(
       async () => new Response('not you', { status: 403, headers: { 'x-why': 'origin' } }),
     )
@@ -58,8 +83,8 @@ describe('toNodeUpgradeHandler', () => {
       ['set-cookie', 'b=2'],
     ])
     const { port } = await upgrading(() => new Response(null, { status: 401, headers }))
-    const asking = get({ port, headers: { connection: 'upgrade', upgrade: 'websocket' } })
-    const [response] = await once(asking, 'response')
+    const request = get({ port, headers: { connection: 'upgrade', upgrade: 'websocket' } })
+    const [response] = await once(request, 'response')
     response.resume()
     expect(response.headers['set-cookie']).toEqual(['a=1', 'b=2'])
   })
@@ -72,14 +97,15 @@ describe('toNodeUpgradeHandler', () => {
       },
     ],
     ['returns nothing', () => undefined],
+    ['returns a header with a line break', () => Object.assign(() => {}, { headers: { a: '1\r\nb: 2' } })],
     ['returns a response that was read already', () => readResponse()],
     ['returns a response that no server can send', () => Response.error()],
-  ])('answers 500 where the handler %s, and does not say why', async (_, handler) => {
+  ])('responds with 500 if the handler %s, and does not say why', async (_, handler) => {
     const { port } = await upgrading(handler as UpgradeHandler<WebSocket>)
     expect(await opened(port)).toBe('500 undefined ')
   })
 
-  it('aborts the signal of a request whose client has left, and survives its reset', async () => {
+  it('aborts the signal of a request whose client has disconnected, and survives its reset', async () => {
     let signal: AbortSignal | undefined
     const { port } = await upgrading(async (request) => {
       signal = request.signal

@@ -1,319 +1,189 @@
 /*
- * One client's connection over HTTP: what its agent says goes out on streams, and what it posts goes to the agent.
+ * A connection over HTTP. The client POSTs its messages, and reads the agent's from event streams: the connection's own, and one
+ * per session. A notification or agent request uses the stream of the session that it names, and a response that of its request.
  *
- * A connection has a stream of its own and one for each session. A notification or a question goes out on the stream of the
- * session that it names, an answer on the stream that its request belongs to.
- *
- * States:
- *
- * - *Starting*: the client waits for the answer to `initialize`.
- * - *Open*: the agent has answered.
- * - *Draining*: the agent is gone. Every stream ends after what it said last. The client can still fetch what it has missed.
- * - *Closed*: every stream is closed, and the connection has left its agent. `close` is the only way there, from any state.
- *
- * Grace: a client that has not opened the connection's own stream, or has left it, has `connectionGraceMs` to come back. After
- * that, the connection closes as soon as it has no session, so that it never takes a session with it that is in its own grace.
+ * `connectionGraceMs` runs whenever the client does not read the connection's own stream.
  */
 
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
-import type { SessionRegistry } from '../../session/index.ts'
-import { createError } from '../../util/errors.ts'
-import { after } from '../../util/timer.ts'
-import type { Agent } from '../agent/agent.ts'
-import type { ClientConnection } from '../agent/client-connection.ts'
 import { AGENT_GONE } from '../agent/client-request.ts'
-import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
-import {
-  isRequest,
-  isResponse,
-  type Message,
-  sessionInResult,
-  sessionOf,
-  undeliverable,
-} from '../messages.ts'
+import { isRequest, isResponse, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
+import { RecentIds } from '../recent-ids.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
-import { ClientRequests } from './client-requests.ts'
-import { accepted, textResponse } from './http.ts'
-import type { BridgeSettings } from './options.ts'
+import { Connection, type ConnectionOptions, type Rejection } from './connection.ts'
+import { accepted, textResponse, unknownConnection } from './http.ts'
 import { SessionStreams } from './session-streams.ts'
-import { streamError } from './sse-transport.ts'
-import { AcpStream, type StreamChange } from './stream.ts'
+import { openAcpTransport } from './sse-transport.ts'
+import type { AcpStream, StreamChange } from './stream.ts'
 
-/** The bridge, as its connections see it. */
-export interface ConnectionHost {
-  readonly settings: BridgeSettings
-  readonly registry: SessionRegistry
-  readonly report: (diagnostic: AcpDiagnostic) => void
-  /** The connection has closed. */
-  readonly onClose: () => void
+/** The event stream detects a stalled client itself. */
+const NO_STALL_TIMEOUT = 0
+
+export const alreadyInitialized = () => textResponse(400, 'Already initialized')
+const tooManyRequests = () => textResponse(429, 'Too many requests')
+
+const RESPONSES: Readonly<Record<Rejection, () => Response>> = {
+  // Not 404, after which clients discard what they have not read yet.
+  agent_gone: () => textResponse(409, AGENT_GONE),
+  backlog_full: tooManyRequests,
+  id_too_long: () => textResponse(400, 'The id is too long'),
+  already_initialized: alreadyInitialized,
+  // The client is retrying a POST whose response it missed.
+  duplicate_id: accepted,
+  too_many_requests: tooManyRequests,
+  // Not 429, which clients retry: waiting frees no slot.
+  too_many_sessions: () => textResponse(409, 'Too many sessions'),
 }
 
-export class HttpConnection implements ClientConnection {
-  readonly id: string
-  /** Who opened the connection, if `authorize` says so. Nobody else may use it. */
-  readonly owner: string | undefined
-  agent: Agent
-  clientName: unknown
-  readonly #host: ConnectionHost
-  readonly #requests = new ClientRequests()
-  readonly #ownStream: AcpStream
-  readonly #sessions: SessionStreams
-  #state: 'starting' | 'open' | 'draining' | 'closed' = 'starting'
-  #stopGrace = () => {}
-  #isGraceOver = false
+export class HttpConnection extends Connection {
+  protected readonly sessions: SessionStreams
+  /** A retried POST may arrive after the response to its request, and must not run twice. */
+  readonly #acceptedIds = new RecentIds()
 
-  constructor(id: string, owner: string | undefined, agent: Agent, host: ConnectionHost) {
-    this.id = id
-    this.owner = owner
-    this.agent = agent
-    this.#host = host
-    this.#ownStream = this.#createStream(undefined)
-    this.#sessions = new SessionStreams(host.settings.limits, (sessionId) => this.#createStream(sessionId))
-    host.report({ type: 'connection_opened', connectionId: id })
+  constructor(options: ConnectionOptions) {
+    super(options, NO_STALL_TIMEOUT)
+    const { limits, sessionGraceMs } = this.context.settings
+    this.sessions = new SessionStreams(limits, (sessionId) =>
+      this.createStream({
+        sessionId,
+        graceMs: sessionGraceMs,
+        stallTimeoutMs: NO_STALL_TIMEOUT,
+        onClose: (reason) => this.#onSessionStreamClosed(sessionId, reason),
+      }),
+    )
   }
 
-  get stats(): { readonly sessions: number; readonly streams: number; readonly pending: number } {
-    return {
-      sessions: this.#sessions.size,
-      streams: this.#allStreams().filter((stream) => stream.isAttached).length,
-      pending: this.#requests.size,
-    }
+  /** Resolves with the agent's response. Rejects if there is none, or if the connection closes first. */
+  initialize(message: Message): Promise<Message> {
+    return this.open(message, () => this.#startGrace())
   }
 
-  /** Resolves with the agent's answer. Rejects if there is none, or if the connection closes before. */
-  async initialize(message: Message): Promise<Message> {
-    const { agent, response: answer } = await this.agent.initialize(this, message)
-    this.agent = agent
-    if (this.#state === 'closed') agent.leave(this)
-    if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
-    this.#state = 'open'
-    if (this.agent.isGone) this.agentGone()
-    else this.#startGrace()
-    return answer
+  override agentGone(): void {
+    if (this.state === 'open') this.#startGrace()
+    super.agentGone()
   }
 
-  close(reason: ConnectionEnd): void {
-    if (this.#state === 'closed') return
-    this.#state = 'closed'
-    this.#stopGrace()
-    const code = reason === 'deleted' ? 'gone' : reason
-    for (const stream of this.#allStreams()) stream.close(code)
-    this.agent.leave(this)
-    this.#host.onClose()
-    this.#host.report({ type: 'connection_closed', connectionId: this.id, reason })
-  }
+  // POST
 
-  // Requests of the client
-
-  /** Answers the POST of a message: 202 once the agent has it, also where it had it before. */
+  /** Responds with 202 once the agent has read the message. */
   async post(message: Message, sessionId: string | undefined): Promise<Response> {
-    if (this.#state === 'draining' || this.#state === 'closed') return this.#answerWithoutAgent(message)
-    if (this.agent.backlog >= this.#host.settings.limits.maxPendingRequests) return tooManyRequests()
-    const refusal = isResponse(message)
-      ? this.#checkAnswer(message, sessionId)
-      : this.#checkCall(message, sessionId)
-    if (refusal) return refusal
-    const wasRead = await this.agent.receive(this, message, sessionId)
-    return wasRead ? accepted() : this.#answerWithoutAgent(message)
+    if (!this.#matchesHeader(message, sessionId)) {
+      return textResponse(400, 'Missing or mismatched Acp-Session-Id')
+    }
+    const rejection = this.admit(message, sessionId)
+    if (rejection) return this.#reject(message, rejection)
+    if (isRequest(message)) this.#acceptedIds.add(keyOf(message.id))
+    if (await this.agent.receive(this, message, sessionId)) return accepted()
+    this.dropRequest(message)
+    return this.#reject(message, 'agent_gone')
   }
 
-  /** Returns the response if the answer is not for the agent. */
-  #checkAnswer(answer: Message, sessionId: string | undefined): Response | undefined {
-    const question = this.agent.requests.find(answer.id)
-    if (question?.sessionId === undefined) return undefined
-    // The two differ for a subagent's request.
-    return [question.sessionId, sessionOf(question.message)].includes(sessionId) ? undefined : otherSession()
+  #reject(message: Message, rejection: Rejection): Response {
+    if (this.state === 'closed') return unknownConnection()
+    // Nothing waits for this message, and the streams report that the agent is gone.
+    if (rejection === 'agent_gone' && !isRequest(message)) return accepted()
+    return RESPONSES[rejection]()
   }
 
-  /** Returns the response if the call is not for the agent. */
-  #checkCall(call: Message, sessionId: string | undefined): Response | undefined {
-    const named = sessionOf(call)
-    const { needsSession } = ruleOf(call)
-    const isMissing = named === undefined && sessionId === undefined && needsSession
-    if (isMissing || (named !== undefined && named !== sessionId)) return otherSession()
-    if (this.#isTooLong(sessionId) || this.#isTooLong(call.id)) return idTooLong()
-    if (!isRequest(call)) return undefined
-    if (this.#requests.wasAccepted(call.id)) return accepted()
-    if (this.#requests.size >= this.#host.settings.limits.maxPendingRequests) return tooManyRequests()
-    // The answer will need the stream.
-    if (sessionId !== undefined && !this.#sessions.getOrCreate(sessionId)) return tooManySessions()
-    this.#requests.add(call, sessionId)
-    return undefined
+  protected override isDuplicate(key: string): boolean {
+    return this.#acceptedIds.has(key) || super.isDuplicate(key)
   }
 
-  /**
-   * Answers the POST of a message that the agent will never take. Not with 404, for which clients give up what they have not
-   * read yet. Messages that expect no answer are accepted: the streams say that the agent is gone.
-   */
-  #answerWithoutAgent(message: Message): Response {
-    if (this.#state === 'closed') return unknownConnection()
-    if (!isRequest(message)) return accepted()
-    this.#requests.remove(message.id)
-    return textResponse(409, AGENT_GONE)
+  #matchesHeader(message: Message, header: string | undefined): boolean {
+    if (isResponse(message)) {
+      const request = this.agent.requests.find(message.id)
+      if (request?.sessionId === undefined) return true
+      // The two differ for a subagent's request.
+      return header === request.sessionId || header === sessionOf(request.message)
+    }
+    const named = sessionOf(message)
+    return named === undefined ? header !== undefined || !ruleOf(message).needsSession : named === header
   }
 
-  /** Answers a GET with the stream of a session, or with the connection's own. */
+  // GET
+
+  /** Responds with the stream of a session, or with the connection's own. */
   openStream(request: Request, sessionId: string | undefined): Response {
-    if (this.#state === 'closed') return unknownConnection()
-    if (this.#isTooLong(sessionId)) return idTooLong()
+    if (this.state === 'closed') return unknownConnection()
+    if (this.isTooLong(sessionId)) return RESPONSES.id_too_long()
     let hasInvalidCursor = false
-    // A page of another origin sends it in the query, since the header would need a preflight.
+    // A cross-origin page sends it in the query, since the header would need a preflight.
     const lastEventId =
       request.headers.get('last-event-id') || new URL(request.url).searchParams.get('lastEventId')
     const cursor = parseCursor(lastEventId, (value) => {
       hasInvalidCursor = true
-      this.#host.report({ type: 'invalid_last_event_id', ...this.#idsOf(sessionId), value })
+      this.context.report({ type: 'invalid_last_event_id', ...this.idsOf(sessionId), value })
     })
-    const stream = sessionId === undefined ? this.#ownStream : this.#sessionStreamFor(sessionId, cursor)
+    const stream = sessionId === undefined ? this.ownStream : this.#requestedStream(sessionId, cursor)
     if (stream instanceof Response) return stream
-    const response = stream.attach(request, cursor, hasInvalidCursor)
-    if (stream === this.#ownStream && stream.isAttached && this.#state === 'open') {
-      this.#stopGrace()
-      this.#isGraceOver = false
-    }
+
+    const { heartbeatMs, maxDurationMs } = this.context.settings
+    // The client of the official SDK sends no cursor, and does not reconnect.
+    const { transport, response } = openAcpTransport(
+      request,
+      stream.epoch,
+      heartbeatMs,
+      cursor ? maxDurationMs : 0,
+    )
+    if (hasInvalidCursor) void transport.send(stream.invalidCursorNotification())
+    // A first cursor ahead of all messages shows the client that the stream is resumable.
+    if (cursor && isStart(cursor)) void transport.cursor?.(0)
+    stream.attach(transport, cursor)
+    if (stream === this.ownStream && stream.isAttached && this.state === 'open') this.stopGrace()
     this.agent.presenceChanged()
     return response
   }
 
-  // Messages of the agent
-
-  get isAttached(): boolean {
-    return this.#allStreams().some((stream) => stream.isAttached)
-  }
-
-  send(message: Message, sessionId: string | undefined): boolean {
-    if (this.#state === 'draining' || this.#state === 'closed') return false
-    const stream = sessionId === undefined ? this.#ownStream : this.#sessions.getForAgent(sessionId)
-    return stream?.publish(message) !== undefined
-  }
-
-  respond(answer: Message, sessionId: string | undefined): boolean {
-    if (this.#state === 'closed') return false
-    const request = this.#requests.remove(answer.id)
-    const named = sessionInResult(answer)
-    const canHaveStream = named === undefined || this.#sessions.getOrCreate(named) !== undefined
-    this.#streamOf(sessionId)?.reply(canHaveStream ? answer : undeliverable(answer.id))
-    if (request?.sessionId !== undefined && ruleOf(request).effect === 'end' && 'result' in answer) {
-      this.#sessions.markClosed(request.sessionId)
-    }
-    return canHaveStream
-  }
-
-  hasOpened(sessionId: string): boolean {
-    return this.#sessions.get(sessionId)?.wasOpened ?? false
-  }
-
-  whenCaughtUp(sessionId: string | undefined): Promise<void> | undefined {
-    return this.#streamOf(sessionId)?.whenCaughtUp()
-  }
-
-  whenReady(sessionId: string): Promise<void> | undefined {
-    return this.#sessions.get(sessionId)?.whenReady()
-  }
-
-  agentGone(): void {
-    // `initialize` has not returned yet.
-    if (this.#state !== 'open') return
-    this.#state = 'draining'
-    for (const stream of this.#allStreams()) {
-      stream.reply(streamError('gone'))
-      stream.end()
-    }
-    this.#startGrace()
+  #requestedStream(sessionId: string, cursor: Cursor | undefined): AcpStream | Response {
+    const stream = this.sessions.get(sessionId)
+    if (cursor && stream) return stream
+    const isResuming = cursor && !isStart(cursor)
+    // The client is told once that the stream has ended, and may then start another.
+    const hasEnded = cursor && this.sessions.forgetEnd(sessionId)
+    if (this.state === 'draining' || isResuming || hasEnded) return textResponse(409, SESSION_EXPIRED)
+    return (this.sessions.reserve(sessionId) && this.sessions.get(sessionId)) || RESPONSES.too_many_sessions()
   }
 
   // Streams
 
-  #createStream(sessionId: string | undefined): AcpStream {
-    const { registry, settings } = this.#host
-    const isOwn = sessionId === undefined
-    return new AcpStream({
-      registry,
-      id: isOwn ? this.id : `${this.id}/${sessionId}`,
-      sessionId,
-      // The connection itself watches over its own stream, since that depends on its sessions.
-      graceMs: isOwn ? Infinity : settings.sessionGraceMs,
-      stallTimeoutMs: 0,
-      settings,
-      listener: {
-        onChange: (type) => {
-          // The client has closed this session itself, so it did not expire.
-          if (type === 'session_expired' && this.#sessions.isClosed(sessionId)) return
-          this.#report(type, sessionId)
-          if (type !== 'stream_detached') return
-          if (isOwn) this.#startGrace()
-          this.agent.presenceChanged()
-        },
-        onClose: (reason) => {
-          if (isOwn) this.close('overflow')
-          else this.#sessionEnded(sessionId, reason)
-        },
-        isOpen: (question) => this.agent.requests.isPending(question),
-      },
-    })
+  hasOpened(sessionId: string): boolean {
+    return this.sessions.get(sessionId)?.wasOpened ?? false
   }
 
-  #sessionEnded(sessionId: string, reason: string | undefined): void {
-    const hasReason = reason !== undefined && !this.#sessions.isClosed(sessionId)
-    this.#sessions.remove(sessionId)
-    this.#host.report({ type: 'session_closed', ...this.#idsOf(sessionId), ...(hasReason && { reason }) })
+  protected sessionStreams(): AcpStream[] {
+    return this.sessions.all()
+  }
+
+  protected streamOf(sessionId: string): AcpStream | undefined {
+    return this.sessions.get(sessionId)
+  }
+
+  protected streamForAgent(sessionId: string): AcpStream | undefined {
+    return this.sessions.getForAgent(sessionId)
+  }
+
+  protected override onStreamChange(change: StreamChange, sessionId: string | undefined): void {
+    // No client is expected to reconnect to a released session.
+    if (change === 'session_expired' && sessionId !== undefined && !this.sessions.has(sessionId)) return
+    if (change === 'stream_detached' && sessionId === undefined) this.#startGrace()
+    super.onStreamChange(change, sessionId)
+  }
+
+  #onSessionStreamClosed(sessionId: string, reason: string | undefined): void {
+    const hasReason = reason !== undefined && this.sessions.has(sessionId)
+    this.sessions.remove(sessionId)
+    this.context.report({ type: 'session_closed', ...this.idsOf(sessionId), ...(hasReason && { reason }) })
     this.agent.leaveSession(this, sessionId)
-    this.#closeIfAbandoned()
-  }
-
-  /** For a GET. With a cursor, the client comes back to a stream that it knows. The cursor `0` is from in front of a stream. */
-  #sessionStreamFor(sessionId: string, cursor: Cursor | undefined): AcpStream | Response {
-    const stream = this.#sessions.get(sessionId)
-    if (cursor && stream) return stream
-    const comesBack = cursor && (cursor.id > 0 || cursor.epoch !== undefined)
-    // It is told once that the stream has ended, and may then begin another.
-    const hasEnded = cursor && this.#sessions.forgetEnd(sessionId)
-    if (this.#state === 'draining' || comesBack || hasEnded) return sessionExpired()
-    return this.#sessions.getOrCreate(sessionId) ?? tooManySessions()
-  }
-
-  #streamOf(sessionId: string | undefined): AcpStream | undefined {
-    return sessionId === undefined ? this.#ownStream : this.#sessions.get(sessionId)
-  }
-
-  #allStreams(): AcpStream[] {
-    return [...this.#sessions.all(), this.#ownStream]
+    this.closeIfAbandoned()
   }
 
   #startGrace(): void {
-    this.#stopGrace()
-    this.#isGraceOver = false
-    this.#stopGrace = after(this.#host.settings.connectionGraceMs, () => {
-      this.#isGraceOver = true
-      this.#closeIfAbandoned()
-    })
-  }
-
-  #closeIfAbandoned(): void {
-    if (!this.#isGraceOver || this.#sessions.size > 0) return
-    this.close(this.#state === 'draining' ? 'agent_gone' : 'expired')
-  }
-
-  // Helpers
-
-  #isTooLong(id: unknown): boolean {
-    return typeof id === 'string' && id.length > this.#host.settings.limits.maxIdLength
-  }
-
-  #idsOf(sessionId: string | undefined) {
-    return { connectionId: this.id, ...(sessionId !== undefined && { sessionId }) }
-  }
-
-  #report(type: StreamChange, sessionId?: string): void {
-    this.#host.report({ type, ...this.#idsOf(sessionId) })
+    this.startGrace(this.context.settings.connectionGraceMs)
   }
 }
 
-export const unknownConnection = () => textResponse(404, 'Unknown Acp-Connection-Id')
-const otherSession = () => textResponse(400, 'Missing or mismatched Acp-Session-Id')
-const idTooLong = () => textResponse(400, 'The id is too long')
-const sessionExpired = () => textResponse(409, SESSION_EXPIRED)
-// Clients take 429 for "later", but a session ends only when its client ends it.
-const tooManySessions = () => textResponse(409, 'Too many sessions')
-const tooManyRequests = () => textResponse(429, 'Too many requests')
+/** The cursor `0`, from a client that has received nothing yet. */
+function isStart({ id, epoch }: Cursor): boolean {
+  return id === 0 && epoch === undefined
+}

@@ -1,10 +1,9 @@
-/* Bodies of requests and responses of the bridge. */
+/* Reads the bodies of HTTP requests, and creates responses. */
 
 import { isTooDeep } from '../../util/json-depth.ts'
 import { tooDeepResponse } from '../depth-limit.ts'
 import { JSON_TYPE } from '../wire.ts'
 
-/** Plain text: why a request is refused. */
 export function textResponse(status: number, text: string, headers: Record<string, string> = {}): Response {
   return new Response(text, { status, headers })
 }
@@ -13,14 +12,22 @@ export function jsonResponse(status: number, value: unknown, headers: Record<str
   return textResponse(status, JSON.stringify(value), { 'content-type': JSON_TYPE, ...headers })
 }
 
-/** The answer to every message that the bridge has taken in. What the agent answers comes on a stream. */
+/** The HTTP response to an accepted message. The agent's JSON-RPC response arrives on a stream. */
 export function accepted(): Response {
   return new Response(null, { status: 202 })
 }
 
+export function unavailable(reason: string): Response {
+  return textResponse(503, reason, { 'retry-after': '15' })
+}
+
+export function unknownConnection(): Response {
+  return textResponse(404, 'Unknown Acp-Connection-Id')
+}
+
 /**
- * The JSON value in the body of a request, or the response that refuses it: 413 above `maxBytes`, which is checked before
- * anything is parsed, and 400 for all else, a body that breaks off included.
+ * Returns the JSON value of a request body, or an error response: 413 above `maxBytes`, which is checked before anything is
+ * parsed, and 400 for any other failure, including a truncated body.
  */
 export async function readJson(request: Request, maxBytes: number): Promise<{ value: unknown } | Response> {
   const tooLarge = () => textResponse(413, 'Content Too Large')

@@ -1,9 +1,8 @@
-/* The options of a bridge: checked when it is created, with every default filled in. */
+/* The options of a bridge, with their checks and defaults. */
 
-import { checkMaxDuration } from '../../stream/max-duration.ts'
 import { bindContext } from '../../util/async-context.ts'
-import { check, option, wrongType } from '../../util/check.ts'
-import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { wrongType } from '../../util/check.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { AgentContext } from '../agent/settings.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { MessageStream } from '../messages.ts'
@@ -20,19 +19,27 @@ export interface AcpLimits {
   maxAgents?: number | undefined
   /** Like `maxAgents`, for the agents of one owner. Reaching it never closes another owner's agent. Default: 32. */
   maxAgentsPerOwner?: number | undefined
-  /** Maximum sessions with a stream, per connection. A GET or POST for another session gets a 409. Default: 1024. */
+  /**
+   * Maximum sessions per connection. A request for another session gets a 409, or over WebSocket an error with `data.code`
+   * set to `session_limit_exceeded`. Sessions that were closed, failed to open or were only inspected do not count.
+   * Default: 1024.
+   */
   maxSessions?: number | undefined
   /**
    * Maximum client requests awaiting a response and, separately, client messages that the agent has not read, per
-   * connection. Further POSTs get a 429. Default: 1024.
+   * connection. Further POSTs get a 429. Over WebSocket, a further request fails with `data.code` set to
+   * `too_many_requests`, and a further unread message closes the socket with code 1013. Default: 1024.
    */
   maxPendingRequests?: number | undefined
   /**
-   * Maximum size of a client message. A larger POST gets a 413, and a larger WebSocket frame closes the socket with
-   * code 1009. Default: 16 MiB.
+   * Maximum size of a client message, in UTF-8 bytes. A larger POST gets a 413, and a larger WebSocket frame closes the
+   * socket with code 1009. Default: 16 MiB.
    */
   maxBodyBytes?: number | undefined
-  /** Maximum characters of a session ID or request ID. A POST or GET with a longer one gets a 400. Default: 1024. */
+  /**
+   * Maximum characters of a session ID or request ID. A POST or GET with a longer one gets a 400, and a request over
+   * WebSocket fails with `data.code` set to `invalid_request`. Default: 1024.
+   */
   maxIdLength?: number | undefined
   /**
    * Maximum bytes of history per session, as JSON, for clients that join later. The oldest messages are dropped first,
@@ -158,95 +165,68 @@ export interface AcpBridgeOptions {
   onDiagnostic?: ((diagnostic: AcpDiagnostic) => void) | undefined
 }
 
-const BRIDGE_OPTIONS: OptionNames<AcpBridgeOptions> = {
-  connectAgent: true,
-  authorize: true,
-  allowedHosts: true,
-  allowedOrigins: true,
-  sessionGraceMs: true,
-  connectionGraceMs: true,
-  agentGraceMs: true,
-  maxUnattendedMs: true,
-  openTimeoutMs: true,
-  cancelTimeoutMs: true,
-  ringSize: true,
-  limits: true,
-  heartbeatMs: true,
-  maxDurationMs: true,
-  permissionTimeoutMs: true,
-  onDiagnostic: true,
-}
+const BRIDGE_RULES = {
+  connectAgent: { type: 'function', required: true },
+  authorize: { type: 'function' },
+  allowedHosts: {},
+  allowedOrigins: {},
+  sessionGraceMs: { type: 'number', min: 0, default: 60_000 },
+  connectionGraceMs: { type: 'number', min: 0, default: 60_000 },
+  agentGraceMs: { type: 'number', min: 0, default: 600_000 },
+  maxUnattendedMs: { type: 'number', min: 0 },
+  openTimeoutMs: { type: 'number', min: 0, default: 60_000 },
+  cancelTimeoutMs: { type: 'number', min: 0, default: 10_000 },
+  ringSize: { type: 'number', min: 0, default: 8000 },
+  limits: { type: 'object' },
+  heartbeatMs: { type: 'number', min: 0, default: 8000 },
+  maxDurationMs: { type: 'number', min: 0, default: 0 },
+  permissionTimeoutMs: { type: 'number', min: 0, default: Infinity },
+  onDiagnostic: { type: 'function' },
+} as const satisfies OptionRules<AcpBridgeOptions>
 
-const BRIDGE_LIMITS: OptionNames<AcpLimits> = {
-  maxConnections: true,
-  maxAgents: true,
-  maxAgentsPerOwner: true,
-  maxSessions: true,
-  maxPendingRequests: true,
-  maxBodyBytes: true,
-  maxIdLength: true,
-  maxTranscriptBytes: true,
-  maxTotalTranscriptBytes: true,
-  maxRingBytes: true,
-  maxReplies: true,
-  maxReplyBytes: true,
-  maxTotalReplyBytes: true,
-}
+const LIMIT_RULES = {
+  maxConnections: { type: 'number', default: 4096 },
+  maxAgents: { type: 'number' },
+  maxAgentsPerOwner: { type: 'number', default: 32 },
+  maxSessions: { type: 'number', default: 1024 },
+  maxPendingRequests: { type: 'number', default: 1024 },
+  maxBodyBytes: { type: 'number', default: 16_777_216 },
+  maxIdLength: { type: 'number', default: 1024 },
+  maxTranscriptBytes: { type: 'number', default: 16_777_216 },
+  maxTotalTranscriptBytes: { type: 'number', default: 268_435_456 },
+  maxRingBytes: { type: 'number', default: 4_194_304 },
+  maxReplies: { type: 'number', default: 256 },
+  maxReplyBytes: { type: 'number', default: 4_194_304 },
+  maxTotalReplyBytes: { type: 'number', default: 67_108_864 },
+} as const satisfies OptionRules<AcpLimits>
+
+const DAY_MS = 86_400_000
 
 export type BridgeSettings = ReturnType<typeof checkBridgeOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkBridgeOptions(options: AcpBridgeOptions) {
-  const ms = (name: keyof AcpBridgeOptions & `${string}Ms`, fallback: number) =>
-    option(options, name, 'number', fallback, 0)
-  warnOfMisspelledOptions(options, BRIDGE_OPTIONS)
-  const connectAgent = check('connectAgent', check('options', options, 'object').connectAgent, 'function')
-  const limits: AcpLimits = option(options, 'limits', 'object') ?? {}
-  warnOfMisspelledOptions(limits, BRIDGE_LIMITS)
-  const list = (name: 'allowedHosts' | 'allowedOrigins') => {
-    const values = options[name]
-    if (
-      values === undefined ||
-      (Array.isArray(values) && values.every((value) => typeof value === 'string'))
-    ) {
-      return values?.map((value) => value.toLowerCase())
-    }
+  const checked = readOptions(options, BRIDGE_RULES)
+  const limits = readOptions<AcpLimits, typeof LIMIT_RULES>(checked.limits ?? {}, LIMIT_RULES)
+  return {
+    ...checked,
+    allowedHosts: lowercaseList('allowedHosts', checked.allowedHosts),
+    allowedOrigins: lowercaseList('allowedOrigins', checked.allowedOrigins),
+    // For these five, 0 also means no limit.
+    maxUnattendedMs: (checked.maxUnattendedMs ?? Math.max(DAY_MS, checked.agentGraceMs)) || Infinity,
+    openTimeoutMs: checked.openTimeoutMs || Infinity,
+    cancelTimeoutMs: checked.cancelTimeoutMs || Infinity,
+    permissionTimeoutMs: checked.permissionTimeoutMs || Infinity,
+    maxDurationMs: checked.maxDurationMs || Infinity,
+    onDiagnostic: bindContext(checked.onDiagnostic),
+    limits: { ...limits, maxAgents: limits.maxAgents ?? limits.maxConnections },
+  } as const
+}
+
+function lowercaseList(name: string, values: readonly string[] | undefined): string[] | undefined {
+  if (values === undefined) return undefined
+  if (!Array.isArray(values) || !values.every((value) => typeof value === 'string')) {
     throw wrongType(name, 'an array of strings', values)
   }
-  const limit = (name: keyof AcpLimits, fallback: number) => option(limits, name, 'number', fallback)
-  const agentGraceMs = ms('agentGraceMs', 600_000)
-  const maxConnections = limit('maxConnections', 4096)
-  return {
-    connectAgent,
-    authorize: option(options, 'authorize', 'function'),
-    allowedHosts: list('allowedHosts'),
-    allowedOrigins: list('allowedOrigins'),
-    sessionGraceMs: ms('sessionGraceMs', 60_000),
-    connectionGraceMs: ms('connectionGraceMs', 60_000),
-    agentGraceMs,
-    ringSize: option(options, 'ringSize', 'number', 8000, 0),
-    heartbeatMs: ms('heartbeatMs', 8000),
-    maxDurationMs: checkMaxDuration(options),
-    // 0 also means no limit.
-    maxUnattendedMs: ms('maxUnattendedMs', Math.max(86_400_000, agentGraceMs)) || Infinity,
-    openTimeoutMs: ms('openTimeoutMs', 60_000) || Infinity,
-    cancelTimeoutMs: ms('cancelTimeoutMs', 10_000) || Infinity,
-    permissionTimeoutMs: ms('permissionTimeoutMs', Infinity) || Infinity,
-    onDiagnostic: bindContext(option(options, 'onDiagnostic', 'function')),
-    limits: {
-      maxConnections,
-      maxAgents: limit('maxAgents', maxConnections),
-      maxAgentsPerOwner: limit('maxAgentsPerOwner', 32),
-      maxSessions: limit('maxSessions', 1024),
-      maxPendingRequests: limit('maxPendingRequests', 1024),
-      maxBodyBytes: limit('maxBodyBytes', 16_777_216),
-      maxIdLength: limit('maxIdLength', 1024),
-      maxTranscriptBytes: limit('maxTranscriptBytes', 16_777_216),
-      maxTotalTranscriptBytes: limit('maxTotalTranscriptBytes', 268_435_456),
-      maxRingBytes: limit('maxRingBytes', 4_194_304),
-      maxReplies: limit('maxReplies', 256),
-      maxReplyBytes: limit('maxReplyBytes', 4_194_304),
-      maxTotalReplyBytes: limit('maxTotalReplyBytes', 67_108_864),
-    },
-  } as const
+  return values.map((value) => value.toLowerCase())
 }

@@ -1,131 +1,71 @@
 /*
- * One client's connection over WebSocket. One stream (stream.ts) carries everything, whatever session it is about.
+ * A connection over WebSocket. Its own stream carries all sessions.
  *
- * States:
- *
- * - *Starting*: the client waits for the answer to `initialize`.
- * - *Open*: messages pass both ways. A client that can resume (socket-wire.ts) may be away for `sessionGraceMs`. For any other,
- *   the connection ends with its socket.
- * - *Draining*: the agent is gone. The stream ends after what it said last.
- * - *Closed*: `close` is the only way there, from any state.
+ * A client that can resume (socket-wire.ts) has `sessionGraceMs` to reconnect. For any other, the connection ends with its socket.
  */
 
 import { type Cursor, parseCursor } from '../../last-event-id/index.ts'
 import { cursorText } from '../../protocol/cursor.ts'
-import { createError } from '../../util/errors.ts'
-import { after } from '../../util/timer.ts'
-import type { Agent } from '../agent/agent.ts'
-import type { ClientConnection } from '../agent/client-connection.ts'
+import type { ErrorCode } from '../../util/error-code.ts'
 import { AGENT_GONE } from '../agent/client-request.ts'
 import { limitDepth } from '../depth-limit.ts'
-import type { ConnectionEnd } from '../diagnostics.ts'
 import { termsIn, withTerms } from '../initialize-terms.ts'
-import {
-  errorResponse,
-  isRequest,
-  isResponse,
-  keyOf,
-  type Message,
-  sessionInResult,
-  sessionOf,
-  undeliverable,
-} from '../messages.ts'
-import { ruleOf } from '../protocol.ts'
-import type { ConnectionHost } from './http-connection.ts'
+import { isRequest, type Message, sessionOf } from '../messages.ts'
+import { Connection, type ConnectionOptions, type Rejection } from './connection.ts'
+import { bridgeError } from './errors.ts'
+import { SessionSlots } from './session-slots.ts'
 import { CLOSE, type ServerSocket } from './socket.ts'
 import { SocketTransport } from './socket-transport.ts'
-import { streamError } from './sse-transport.ts'
-import { AcpStream } from './stream.ts'
+import type { AcpStream } from './stream.ts'
 
-/** How long a message may take until it has left. A socket does not tell how much of it has, and it may be large. */
+/** How long sending one message may take. It may be large, and a socket reports no progress within it. */
 const STALL_TIMEOUT_MS = 300_000
 
-export interface SocketConnectionOptions {
-  readonly id: string
-  readonly owner: string | undefined
-  readonly agent: Agent
-  readonly host: ConnectionHost
-  /** Its client knows how to come back. */
-  readonly canResume: boolean
+/** A full backlog has no error response, because it also applies to notifications and responses. */
+type RequestRejection = Exclude<Rejection, 'backlog_full'>
+
+const ERRORS: Readonly<Record<RequestRejection, readonly [code: ErrorCode, message: string]>> = {
+  agent_gone: ['agent_gone', AGENT_GONE],
+  id_too_long: ['invalid_request', 'the id is too long'],
+  already_initialized: ['invalid_request', 'already initialized'],
+  duplicate_id: ['invalid_request', 'a request with this id is pending'],
+  too_many_requests: ['too_many_requests', 'too many requests'],
+  too_many_sessions: ['session_limit_exceeded', 'too many sessions'],
 }
 
-export class SocketConnection implements ClientConnection {
-  /** Who opened the connection, if `authorize` says so. Nobody else may resume it. */
-  readonly owner: string | undefined
-  clientName: unknown
-  #canResume: boolean
-  readonly #id: string
-  #agent: Agent
-  readonly #host: ConnectionHost
-  readonly #stream: AcpStream
-  /** The client's socket, or the one that was lost last. */
+export class SocketConnection extends Connection {
+  protected readonly sessions: SessionSlots
+  #canResume = false
+  /** The client's current socket, or its last one. */
   #socket: ServerSocket | undefined
-  /** How many messages of the client have come after `initialize`. */
+  /** The number of client messages after `initialize`. */
   #receivedCount = 0
-  /** Requests of the client that have no answer yet, by the key of their id. */
-  readonly #requests = new Map<string, Message>()
-  readonly #sessions = new Set<string>()
-  #state: 'starting' | 'open' | 'draining' | 'closed' = 'starting'
-  #stopGrace = () => {}
 
-  constructor({ id, owner, agent, host, canResume }: SocketConnectionOptions) {
-    this.owner = owner
-    this.#id = id
-    this.#canResume = canResume
-    this.#agent = agent
-    this.#host = host
-    this.#stream = new AcpStream({
-      registry: host.registry,
-      id,
-      sessionId: undefined,
-      // The connection itself watches over it.
-      graceMs: Infinity,
-      stallTimeoutMs: STALL_TIMEOUT_MS,
-      settings: host.settings,
-      listener: {
-        onChange: (type) => host.report({ type, connectionId: id }),
-        onClose: () => this.close('overflow'),
-        isOpen: (question) => this.#agent.requests.isPending(question),
-      },
-    })
-    host.report({ type: 'connection_opened', connectionId: id })
+  constructor(options: ConnectionOptions) {
+    super(options, STALL_TIMEOUT_MS)
+    this.sessions = new SessionSlots(this.context.settings.limits)
   }
 
-  get canResume(): boolean {
-    return this.#canResume
-  }
-
-  get stats(): { readonly sessions: number; readonly streams: number; readonly pending: number } {
-    return {
-      sessions: this.#sessions.size,
-      streams: this.isAttached ? 1 : 0,
-      pending: this.#requests.size,
-    }
-  }
-
-  /** Answers the first message of the client, and takes all others. Rejects if there is no answer. */
+  /** Responds to the first message, and then reads the socket. Rejects if the agent does not respond. */
   async initialize(message: Message, socket: ServerSocket): Promise<void> {
     this.#watch(socket)
-    const { agent, response: answer } = await this.#agent.initialize(this, message)
-    this.#agent = agent
-    if (this.#state === 'closed') agent.leave(this)
-    if (this.#state === 'closed') throw createError('closed', 'the connection is closed')
-    this.#state = 'open'
-    // An error has no place for the terms.
-    this.#canResume &&= 'result' in answer
-    socket.send(this.canResume ? this.#withTerms(answer) : answer)
-    this.#attach(socket, undefined)
-    if (this.#agent.isGone) this.agentGone()
+    await this.open(message, (response) => {
+      // An error response has no `_meta` for the terms.
+      this.#canResume = termsIn(message.params)?.resume === 1 && 'result' in response
+      socket.send(this.#canResume ? this.#withTerms(response) : response)
+      this.#attach(socket, undefined)
+    })
   }
 
-  /** The client comes back on another socket. Returns false if it cannot. */
+  /** Continues on a new socket. Returns false if that is not possible. */
   resume(request: Message, socket: ServerSocket): boolean {
+    if (!this.#canResume || this.state === 'closed') return false
     const { cursor: text } = request.params as { cursor?: unknown }
     const cursor = parseCursor(`${text}`)
-    if (this.#state === 'closed' || this.#state === 'starting' || !cursor) return false
-    // Messages that still come on the old socket count as lost.
+    if (!cursor) return false
+    // Messages that still arrive on the old socket count as lost, so the client resends them.
     this.#socket?.close(CLOSE.interrupted)
-    this.#stopGrace()
+    this.stopGrace()
     this.#watch(socket)
     const received = this.#receivedCount
     socket.send({ jsonrpc: '2.0', id: request.id, result: { received }, cursor: text, received } as Message)
@@ -133,153 +73,81 @@ export class SocketConnection implements ClientConnection {
     return true
   }
 
-  close(reason: ConnectionEnd): void {
-    if (this.#state === 'closed') return
-    this.#state = 'closed'
-    this.#stopGrace()
-    this.#stream.close(reason === 'deleted' ? 'gone' : reason)
-    this.#agent.leave(this)
-    this.#host.onClose()
-    this.#host.report({ type: 'connection_closed', connectionId: this.#id, reason })
-  }
-
-  // The client's socket
+  // The socket
 
   #watch(socket: ServerSocket): void {
     this.#socket = socket
     void socket.closed.then((code) => {
-      if (this.#socket === socket) this.#left(code)
+      if (this.#socket === socket) this.#onSocketClosed(code)
     })
   }
 
-  #withTerms(answer: Message): Message {
-    const terms = {
-      ...termsIn(answer.result),
-      resume: this.#id,
-      heartbeatMs: this.#host.settings.heartbeatMs,
-    }
-    const cursor = cursorText(0, this.#stream.epoch)
-    return { ...answer, result: withTerms(answer.result, terms), cursor, received: 0 } as Message
+  #withTerms(response: Message): Message {
+    const { heartbeatMs } = this.context.settings
+    const result = withTerms(response.result, { ...termsIn(response.result), resume: this.id, heartbeatMs })
+    return { ...response, result, cursor: cursorText(0, this.ownStream.epoch), received: 0 } as Message
   }
 
   #attach(socket: ServerSocket, cursor: Cursor | undefined): void {
-    const { heartbeatMs } = this.#host.settings
-    const received = this.canResume ? () => this.#receivedCount : undefined
-    const position = { epoch: this.#stream.epoch, id: cursor?.id ?? 0 }
-    this.#stream.attachTransport(
-      new SocketTransport(socket.webSocket, position, heartbeatMs, received),
-      cursor,
-    )
-    this.#agent.presenceChanged()
+    const { heartbeatMs } = this.context.settings
+    const received = this.#canResume ? () => this.#receivedCount : undefined
+    const position = { epoch: this.ownStream.epoch, id: cursor?.id ?? 0 }
+    this.ownStream.attach(new SocketTransport(socket.webSocket, position, heartbeatMs, received), cursor)
+    this.agent.presenceChanged()
     socket.listen((message) => this.#receive(message))
   }
 
-  /** The socket was closed, by whichever end. */
-  #left(code: number): void {
-    const isDone = code !== CLOSE.broken && (this.#state === 'draining' || code === CLOSE.done)
-    if (this.#state === 'starting') this.close('not_initialized')
-    else if (this.#state === 'draining' && isDone) this.close('agent_gone')
-    else if (isDone || !this.canResume) this.close('deleted')
-    else {
-      this.#stopGrace = after(this.#host.settings.sessionGraceMs, () => this.close('expired'))
-      this.#agent.presenceChanged()
-    }
+  #onSocketClosed(code: number): void {
+    if (this.state === 'starting') this.close('not_initialized')
+    else if (this.state === 'draining' && code !== CLOSE.broken) this.close('agent_gone')
+    else if (code === CLOSE.done || !this.#canResume) this.close('deleted')
+    else this.startGrace(this.context.settings.sessionGraceMs)
   }
 
-  // Messages of the client
+  // From the client to the agent
 
   #receive(received: Message): void {
-    const { maxPendingRequests } = this.#host.settings.limits
-    if (this.#agent.backlog >= maxPendingRequests) {
+    const message = limitDepth(received, (error) => this.ownStream.reply(error))
+    if (!message) {
+      this.#receivedCount++
+      this.context.report({ type: 'message_dropped', connectionId: this.id })
+      return
+    }
+    const rejection = this.admit(message, sessionOf(message))
+    if (rejection === 'backlog_full') {
+      // The message is not counted, so a client that resumes sends it again.
       this.#socket?.close(CLOSE.tryLater, 'maxPendingRequests')
       return
     }
     this.#receivedCount++
-    const message = limitDepth(received, (error) => this.#stream.reply(error))
-    if (!message) {
-      this.#host.report({ type: 'message_dropped', connectionId: this.#id })
-      return
-    }
-    const objection = this.#objectionTo(message)
-    if (objection !== undefined) {
-      if (isRequest(message)) this.#stream.reply(errorResponse(message.id, objection))
-      return
-    }
-    const key = isRequest(message) ? keyOf(message.id) : undefined
-    if (key !== undefined) this.#requests.set(key, message)
-    void this.#agent.receive(this, message).then((wasRead) => {
-      if (wasRead || key === undefined || !this.#requests.delete(key)) return
-      this.#stream.reply(errorResponse(message.id, AGENT_GONE))
-    })
+    if (rejection) this.#reject(message, rejection)
+    else void this.#forward(message)
   }
 
-  /** Returns why a message is not for the agent. */
-  #objectionTo(message: Message): string | undefined {
-    // The id of a response was made by the agent.
-    if (isResponse(message)) return undefined
-    const { maxIdLength, maxPendingRequests } = this.#host.settings.limits
-    const session = sessionOf(message)
-    const isTooLong = (id: unknown) => typeof id === 'string' && id.length > maxIdLength
-    if (isTooLong(session) || isTooLong(message.id)) return 'the id is too long'
-    if (!isRequest(message)) return undefined
-    if (message.method === 'initialize') return 'already initialized'
-    if (this.#requests.size >= maxPendingRequests) return 'too many requests'
-    // Reusing an id would get around that limit.
-    if (this.#requests.has(keyOf(message.id))) return 'a request with this id is pending'
-    if (session === undefined || ruleOf(message).effect === 'inspect') return undefined
-    return this.#hasRoomFor(session) ? undefined : 'too many sessions'
+  async #forward(message: Message): Promise<void> {
+    const wasRead = await this.agent.receive(this, message)
+    if (!wasRead && this.dropRequest(message)) this.#reject(message, 'agent_gone')
   }
 
-  #hasRoomFor(session: string): boolean {
-    if (this.#sessions.has(session)) return true
-    if (this.#sessions.size >= this.#host.settings.limits.maxSessions) return false
-    this.#sessions.add(session)
-    return true
+  #reject(message: Message, rejection: RequestRejection): void {
+    if (isRequest(message)) this.ownStream.reply(bridgeError(message.id, ...ERRORS[rejection]))
   }
 
-  // Messages of the agent
+  // Streams
 
-  get isAttached(): boolean {
-    return this.#stream.isAttached
-  }
-
-  send(message: Message): boolean {
-    if (this.#state === 'draining' || this.#state === 'closed') return false
-    return this.#stream.publish(message) !== undefined
-  }
-
-  respond(answer: Message): boolean {
-    if (this.#state === 'closed') return false
-    const key = keyOf(answer.id)
-    const request = this.#requests.get(key)
-    this.#requests.delete(key)
-    const created = sessionInResult(answer)
-    const hasRoom = created === undefined || this.#hasRoomFor(created)
-    this.#stream.reply(hasRoom ? answer : undeliverable(answer.id))
-    if (request && ruleOf(request).effect === 'end' && 'result' in answer) {
-      this.#sessions.delete(`${sessionOf(request)}`)
-    }
-    return hasRoom
-  }
-
-  /** One stream carries all sessions. */
   hasOpened(): boolean {
     return true
   }
 
-  whenCaughtUp(): Promise<void> | undefined {
-    return this.#stream.whenCaughtUp()
+  protected sessionStreams(): AcpStream[] {
+    return []
   }
 
-  whenReady(): Promise<void> | undefined {
-    return this.#stream.whenReady()
+  protected streamOf(): AcpStream {
+    return this.ownStream
   }
 
-  agentGone(): void {
-    // `initialize` has not returned yet.
-    if (this.#state !== 'open') return
-    this.#state = 'draining'
-    this.#stream.reply(streamError('gone'))
-    this.#stream.end()
+  protected streamForAgent(): AcpStream {
+    return this.ownStream
   }
 }

@@ -1,8 +1,8 @@
 /*
  * A WebSocket as the transport of a connection's stream (stream.ts): one message in each text frame.
  *
- * For a client that can resume, each message has the cursor after it. An answer has the one before it, so it may come again
- * after a cut. The client drops an answer that it has.
+ * For a client that can resume, each message carries the cursor after it. A response carries the cursor before it, so it may be
+ * resent after a reconnect, and the client drops the duplicate.
  */
 
 import { payloadJson } from '../../core/encoding-cache.ts'
@@ -13,13 +13,11 @@ import { type TransportStream, transportClosedError } from '../../stream/transpo
 import { after } from '../../util/timer.ts'
 import { notification } from '../messages.ts'
 import { HEARTBEAT_METHOD } from '../socket-wire.ts'
+import { streamError } from './errors.ts'
 import { CLOSE, type ServerWebSocket } from './socket.ts'
-import { REPLAY_COMPLETE, streamError } from './sse-transport.ts'
+import { REPLAY_COMPLETE } from './stream.ts'
 
-/**
- * Messages are given to the socket without waiting, up to so many bytes that it has not sent. To wait for each one would take
- * longer than to send it.
- */
+/** Below this many buffered bytes, `send` does not wait for the socket. Awaiting each message takes longer than sending it. */
 const MAX_UNSENT_BYTES = 16_384
 
 const HEARTBEAT_FRAME = JSON.stringify(notification(HEARTBEAT_METHOD, {}))
@@ -34,7 +32,7 @@ export class SocketTransport implements TransportStream {
   #cursorId: number
   #stopHeartbeat = () => {}
 
-  /** `position` is where the client is. */
+  /** `position` is the client's cursor. */
   constructor(
     socket: ServerWebSocket,
     position: { readonly epoch: string; readonly id: number },
@@ -47,24 +45,24 @@ export class SocketTransport implements TransportStream {
     this.#epoch = position.epoch
     this.#cursorId = position.id
     this.#received = received
-    this.#beatEvery(heartbeatMs || Infinity)
+    this.#scheduleHeartbeat(heartbeatMs || Infinity)
   }
 
   get isClosed(): boolean {
     return this.#transport.isClosed
   }
 
-  /** Takes an event of the bus with its id, or a message without one. */
+  /** Sends a bus event with its ID, or a message without one. */
   send(message: unknown, id?: number): void | Promise<void> {
     if (message === REPLAY_COMPLETE) return undefined
     if (id === undefined) return this.#write(JSON.stringify(message))
-    // The JSON of an event was made when it was published.
+    // An event is serialized when it is published.
     const json = payloadJson(message as BusEvent)
     this.#cursorId = id
     return this.#write(json)
   }
 
-  /** The client learns it with the next message, a heartbeat at the latest. */
+  /** The cursor travels with the next message or heartbeat. */
   cursor(id: number): void {
     this.#cursorId = id
   }
@@ -72,8 +70,8 @@ export class SocketTransport implements TransportStream {
   close(reason?: string): void {
     if (this.isClosed) return
     if (reason !== undefined) void this.#write(JSON.stringify(streamError(reason)))
-    const mayComeBack = reason === undefined && this.#received !== undefined
-    this.#socket.close(mayComeBack ? CLOSE.interrupted : CLOSE.done)
+    const mayReconnect = reason === undefined && this.#received !== undefined
+    this.#socket.close(mayReconnect ? CLOSE.interrupted : CLOSE.done)
   }
 
   #write(json: string): void | Promise<void> {
@@ -83,21 +81,21 @@ export class SocketTransport implements TransportStream {
     this.#socket.send(frame)
   }
 
-  /** Adds the positions of both ends to the JSON of a message, after everything that the message itself has. */
+  /** Appends `cursor` and `received`. They come last, so that they override fields of the same name. */
   #withPosition(json: string, received: number): string {
     const rest = json === '{}' ? '{' : `${json.slice(0, -1)},`
     return `${rest}"cursor":"${cursorText(this.#cursorId, this.#epoch)}","received":${received}}`
   }
 
-  /** A socket that has not sent everything needs no heartbeat. Clients that cannot resume get a ping, where the socket has one. */
-  #beatEvery(ms: number): void {
+  /** A socket with buffered data needs no heartbeat. Clients that cannot resume get a ping, if the socket supports it. */
+  #scheduleHeartbeat(ms: number): void {
     this.#stopHeartbeat = after(ms, () => {
       if (this.isClosed) return
       if (!this.#socket.bufferedAmount) {
         if (this.#received) void this.#write(HEARTBEAT_FRAME)
         else (this.#socket as { ping?: () => void }).ping?.()
       }
-      this.#beatEvery(ms)
+      this.#scheduleHeartbeat(ms)
     })
   }
 }

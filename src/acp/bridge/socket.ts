@@ -1,7 +1,9 @@
-/* A WebSocket that a client has opened, as the bridge reads it: its text frames as messages, which wait until they are taken. */
+/* Parses the text frames of a client's WebSocket, and queues the messages while there is no listener. */
 
+import { utf8 } from '../../core/encoding-cache.ts'
 import type { WebSocketLike } from '../../session/index.ts'
-import { batchError, errorResponse, isMessage, type Message, RPC_INVALID_REQUEST } from '../messages.ts'
+import { isMessage, type Message } from '../messages.ts'
+import { batchError, type ErrorResponse, invalidMessage, parseError } from './errors.ts'
 import type { BridgeSettings } from './options.ts'
 
 /** A server-side WebSocket, native or from the `ws` package. */
@@ -11,7 +13,7 @@ export interface ServerWebSocket extends Omit<WebSocketLike, 'addEventListener'>
   addEventListener(type: 'open' | 'message' | 'close' | 'error', listener: (event?: any) => void): void
 }
 
-/** Why a bridge closes a WebSocket: the codes of RFC 6455, § 7.4.1, and of its registry. */
+/** The close codes of RFC 6455, § 7.4.1, and of the IANA registry. */
 export const CLOSE = {
   done: 1000,
   protocolError: 1002,
@@ -19,7 +21,7 @@ export const CLOSE = {
   broken: 1006,
   tooLarge: 1009,
   failed: 1011,
-  /** The client is to come back on another socket. */
+  /** The client should reconnect. */
   interrupted: 1012,
   tryLater: 1013,
 }
@@ -27,16 +29,14 @@ export const CLOSE = {
 /** `readyState` of an open socket. Higher: it is closing or closed. */
 const OPEN = 1
 
-const RPC_PARSE_ERROR = -32_700
-
 export class ServerSocket {
   readonly webSocket: ServerWebSocket
   /** Resolves with the code of the close frame. */
   readonly closed: Promise<number>
   readonly #limits: BridgeSettings['limits']
-  readonly #waiting: Message[] = []
+  readonly #queue: Message[] = []
   /** Errors that were sent since the send buffer was last empty. */
-  #unreadRefusals = 0
+  #unreadErrors = 0
   #listener: ((message: Message) => void) | undefined
 
   constructor(webSocket: ServerWebSocket, limits: BridgeSettings['limits']) {
@@ -50,13 +50,13 @@ export class ServerSocket {
     webSocket.addEventListener('message', ({ data }) => this.#receive(data))
   }
 
-  /** Calls back with each message, from the first that nobody has taken. Undefined: the messages wait. */
+  /** Calls back with each message, starting with the queued ones. Without a listener, messages are queued. */
   listen(listener: ((message: Message) => void) | undefined): void {
     this.#listener = listener
-    while (this.#listener && this.#waiting.length > 0) this.#listener(this.#waiting.shift() as Message)
+    while (this.#listener && this.#queue.length > 0) this.#listener(this.#queue.shift() as Message)
   }
 
-  /** The next message. Undefined if the socket ends before. */
+  /** Resolves with the next message, or with undefined if the socket closes first. */
   next(): Promise<Message | undefined> {
     return new Promise((resolve) => {
       void this.closed.then(() => resolve(undefined))
@@ -75,47 +75,57 @@ export class ServerSocket {
     this.webSocket.close(code, reason)
   }
 
-  /** Answers the first message with an error, and closes the socket. */
-  fail(id: unknown, reason: string): void {
-    this.send(errorResponse(id, reason))
-    this.close(CLOSE.failed, reason)
+  /** Sends the error response to the first message, and closes the socket with the error's message. */
+  fail(response: ErrorResponse): void {
+    this.send(response)
+    this.close(CLOSE.failed, response.error.message)
   }
 
   /** These errors bypass the stream and its limits, so they would pile up for a client that never reads. */
-  #refuse(error: Message): void {
-    if (!this.webSocket.bufferedAmount) this.#unreadRefusals = 0
-    if (++this.#unreadRefusals > this.#limits.maxPendingRequests)
+  #sendError(error: Message): void {
+    if (!this.webSocket.bufferedAmount) this.#unreadErrors = 0
+    if (++this.#unreadErrors > this.#limits.maxPendingRequests)
       this.close(CLOSE.tryLater, 'maxPendingRequests')
     else this.send(error)
   }
 
   #receive(data: unknown): void {
-    // Messages that still come on a socket after the bridge has closed it were not received.
+    // The client resends what arrives after the bridge has started to close the socket.
     if (this.webSocket.readyState > OPEN) return
     const { maxBodyBytes, maxPendingRequests } = this.#limits
-    // A text has no more characters than bytes. Binary frames of `ws` are buffers, which have a length, too.
-    if ((data as string).length > maxBodyBytes) {
+    if (isLargerThan(maxBodyBytes, data)) {
       this.close(CLOSE.tooLarge, 'maxBodyBytes')
       return
     }
+    // ACP's transport specification says to ignore binary frames.
+    if (typeof data !== 'string') return
     const message = parseClientFrame(data)
-    if ('refusal' in message) this.#refuse(message.refusal)
+    if ('error' in message) this.#sendError(message.error)
     else if (this.#listener) this.#listener(message.value)
-    else if (this.#waiting.push(message.value) > maxPendingRequests) {
+    else if (this.#queue.push(message.value) > maxPendingRequests) {
       this.close(CLOSE.tryLater, 'maxPendingRequests')
     }
   }
 }
 
-/** The message in a frame, or the error that answers the frame. */
-function parseClientFrame(data: unknown): { value: Message } | { refusal: Message } {
+/** A binary frame is a `Buffer`, an `ArrayBuffer` or a `Blob`, depending on the runtime. */
+function isLargerThan(maxBytes: number, data: unknown): boolean {
+  if (typeof data !== 'string') {
+    const { byteLength, size } = (data ?? {}) as { byteLength?: number; size?: number }
+    return (byteLength ?? size ?? 0) > maxBytes
+  }
+  // A UTF-16 code unit takes one to three bytes, so most frames need no encoding.
+  return data.length > maxBytes || (data.length * 3 > maxBytes && utf8(data).length > maxBytes)
+}
+
+/** Returns the message in a frame, or the error response to the frame. */
+function parseClientFrame(text: string): { value: Message } | { error: Message } {
   let value: unknown
   try {
-    value = JSON.parse(data as string)
+    value = JSON.parse(text)
   } catch {
-    return { refusal: errorResponse(null, 'Parse error', undefined, RPC_PARSE_ERROR) }
+    return { error: parseError() }
   }
-  if (Array.isArray(value)) return { refusal: batchError() }
-  if (isMessage(value)) return { value }
-  return { refusal: errorResponse(null, 'Invalid request', undefined, RPC_INVALID_REQUEST) }
+  if (Array.isArray(value)) return { error: batchError() }
+  return isMessage(value) ? { value } : { error: invalidMessage() }
 }

@@ -1,6 +1,6 @@
 /*
- * The response to one GET, as the transport of a resumable session. ACP's clients read every `data:` as a JSON-RPC message, so
- * there is nothing else in it: no envelope, no event names, and the end of a replay is a comment.
+ * The response to one GET, as the transport of a stream (stream.ts). ACP clients parse every `data:` as a JSON-RPC message, so
+ * there are no envelopes or event names, and the end of a replay is a comment.
  */
 
 import { payloadJson } from '../../core/encoding-cache.ts'
@@ -8,24 +8,22 @@ import type { BusEvent } from '../../index.ts'
 import { cursorText } from '../../protocol/cursor.ts'
 import type { TransportStream } from '../../stream/transport.ts'
 import { cursorBlock, openTransport, responseBody, webBytes } from '../../web/internal.ts'
-import { type Message, ownNotification } from '../messages.ts'
-
-/** The message for the end of a replay. `send` writes it as a comment. */
-export const REPLAY_COMPLETE = 'replay_complete'
+import { streamError } from './errors.ts'
+import { REPLAY_COMPLETE } from './stream.ts'
 
 /**
- * Messages leave in batches of at most this many characters. `send` returns a promise only when a batch is full, since a promise
- * for each message takes a tenth of its time. While that is pending, the messages after it wait in the queue of the bus.
+ * Messages are written in batches of at most this many characters. `send` returns a promise only when a batch is full, since a
+ * promise per message adds a tenth to its cost. While it is pending, later messages wait in the queue of the bus.
  */
 const MAX_BATCH_LENGTH = 16_384
 
 export interface AcpTransport {
-  /** `send` takes an event of the bus with its id, or a message, or `REPLAY_COMPLETE`, without one. */
+  /** `send` takes a bus event with its ID, or a message or `REPLAY_COMPLETE` without one. */
   readonly transport: TransportStream
   readonly response: Response
 }
 
-/** Without `retry:`, which other ACP clients do not know, and for which ours has a delay of its own. */
+/** Writes no `retry:` field: other ACP clients do not support it, and ours has its own delay. */
 export function openAcpTransport(
   request: Request,
   epoch: string,
@@ -38,7 +36,7 @@ export function openAcpTransport(
   )
 
   const blockOf = (message: unknown, id: number | undefined): string => {
-    // The JSON of an event was made when it was published.
+    // An event is serialized when it is published.
     if (id !== undefined) return `id: ${cursorText(id, epoch)}\ndata: ${payloadJson(message as BusEvent)}\n\n`
     return message === REPLAY_COMPLETE ? `: ${REPLAY_COMPLETE}\n\n` : `data: ${JSON.stringify(message)}\n\n`
   }
@@ -65,9 +63,4 @@ export function openAcpTransport(
     },
     response: new Response(responseBody(stream, request), { headers }),
   }
-}
-
-/** The last message of a stream that will not go on, or not over this connection. */
-export function streamError(code: string): Message {
-  return ownNotification('stream_error', { error: code, code })
 }

@@ -1,19 +1,16 @@
 /*
- * A stream of messages to one client, the connection's own or that of a session. It survives the client's connections: each GET
- * goes on where the last one stopped.
+ * A stream of messages to one client: the connection's own, or that of a session. It outlives its transports, and each one resumes
+ * where the previous one stopped.
  *
- * Notifications and questions are the events of a bus, whose ring keeps them for replay. Answers are replies of a resumable
- * session: they have no id, and are sent again until the client has confirmed them.
+ * Notifications and agent requests are events on a bus, whose ring retains them for replay. Responses are replies of a
+ * `ResumableSession`: they have no event ID, and are resent until the client acknowledges them.
  *
  * States:
  *
- * - *Waiting* for the first GET, which has the time of the grace.
+ * - *Waiting* for the first transport, for the grace period.
  * - *Attached*: a client reads the stream.
- * - *Detached*: the client has left, and has the time of the grace to come back.
- * - *Closed*: by `close`, because the grace is over, or because more answers had to be kept than the limits allow.
- *
- * Back-pressure: the agent waits for a client that reads (`whenCaughtUp`), so that this one misses nothing, however small the
- * ring is. It does not wait for a client that has stopped reading or is away: the ring keeps the last messages for that one.
+ * - *Detached*: the client has disconnected, and has the grace period to reconnect.
+ * - *Closed*: by `close`, at the end of the grace period, or because unacknowledged responses exceeded the limits.
  */
 
 import { EventBus } from '../../core/bus.ts'
@@ -23,57 +20,44 @@ import type { Cursor } from '../../last-event-id/index.ts'
 import type { ResumableSession, SessionRegistry } from '../../session/index.ts'
 import type { TransportStream } from '../../stream/transport.ts'
 import { after } from '../../util/timer.ts'
-import { isRequest, type Message, ownNotification, undeliverable } from '../messages.ts'
+import { isRequest, type Message, ownNotification } from '../messages.ts'
+import { undeliverable } from './errors.ts'
 import type { BridgeSettings } from './options.ts'
-import { openAcpTransport, REPLAY_COMPLETE } from './sse-transport.ts'
+import { ReaderProgress } from './reader-progress.ts'
 
 export interface AcpStreamOptions {
   readonly registry: SessionRegistry
   /** Names the stream in the registry. */
   readonly id: string
-  /** The ACP session that the stream is about. Undefined for the own stream of a connection. */
+  /** Undefined for a connection's own stream. */
   readonly sessionId: string | undefined
   readonly graceMs: number
-  /** How long a client may take for one message; 0 = for ever, where the transport itself sees whether bytes are taken. */
+  /** How long sending one message may take; 0 means no limit. */
   readonly stallTimeoutMs: number
   readonly settings: BridgeSettings
-  readonly listener: StreamListener
+  readonly onChange: (change: StreamChange) => void
+  readonly onClose: (reason: string | undefined) => void
+  /** Whether an agent request still awaits its response. Other requests are left out of the stream. */
+  readonly isPending: (request: Message) => boolean
 }
 
-/** The client has left, has come back, or has opened the stream anew; or nobody came in time. */
+/** The client has disconnected, reconnected, opened the stream a second time, or missed the grace period. */
 export type StreamChange = 'stream_detached' | 'stream_reclaimed' | 'stream_replaced' | 'session_expired'
 
-export interface StreamListener {
-  onChange(change: StreamChange): void
-  /** The stream has ended for good. */
-  onClose(reason: string | undefined): void
-  /** Whether a question still waits for its answer. One that does not is left out of the stream. */
-  isOpen(question: Message): boolean
-}
+/** Sent to a transport in place of a message, to mark the end of a replay. */
+export const REPLAY_COMPLETE = 'replay_complete'
 
-/** The type of every event of the bus. Clients do not see it. */
+/** The type of every event on the bus. Clients do not see it. */
 const EVENT_TYPE = 'acp'
 
 /**
- * History is sent no further ahead of a client than this, so that the ring still has what was on its way when the connection is
- * cut.
- */
-const MAX_HISTORY_BACKLOG = 16
-
-/**
- * A client has stopped reading if it takes nothing for so long. Behind a slow link it may take nothing for seconds: the systems on the
- * way hold megabytes, and take more only when much of that has arrived.
- */
-const STUCK_MS = 10_000
-
-/**
- * The data of an event: one message. Its JSON is made when it is published, if the ring is bounded in bytes, and kept with the
- * event. The message is then released, since it takes twice the memory of its JSON, which the bound does not count.
+ * The data of an event. If the ring has a byte limit, the bus serializes it on publishing and caches the JSON. The message is then
+ * released, since it takes twice the memory of its JSON and the limit does not count it.
  */
 class PublishedMessage {
   message: Message | undefined
-  /** Bytes of everything that the stream has published up to here, where the ring is bounded in bytes. */
-  endByte = 0
+  /** The bytes of all messages up to and including this one, if the ring has a byte limit. */
+  totalBytes = 0
 
   constructor(message: Message) {
     this.message = message
@@ -87,29 +71,21 @@ class PublishedMessage {
 export class AcpStream {
   readonly #options: AcpStreamOptions
   readonly #bus: EventBus
-  /** Carries the stream from one GET to the next. Not a session of ACP. */
-  readonly #session: ResumableSession
+  /** Delivers events and replies across transports. */
+  readonly #delivery: ResumableSession
+  readonly #progress: ReaderProgress
   readonly #stopWaiting: () => void
-  /** Not `#bus.lastEventId`, which also counts the fences that `#session` publishes. */
-  #lastPublishedId = 0
-  #publishedBytes = 0
-  /** The last event that was given to a GET. */
-  #lastSentId = 0
-  #sentBytes = 0
-  #hasStoppedReading = false
+  /** Agent requests that may still be pending, with their event IDs. */
+  readonly #requests = new Map<Message, number>()
   #wasOpened = false
-  /** Questions that may still be open, with their ids in the ring. */
-  readonly #questions = new Map<Message, number>()
-  /** Called when a message was given to a GET, and when a GET comes or goes. */
-  readonly #onProgress = new Set<() => void>()
-  #catchingUp: Promise<void> | undefined
 
   constructor(options: AcpStreamOptions) {
-    const { registry, id, graceMs, settings, listener } = options
+    const { registry, id, graceMs, settings, onChange } = options
     const { ringSize, limits, connectionGraceMs } = settings
     this.#options = options
     this.#bus = new EventBus({ ringSize, maxRingBytes: limits.maxRingBytes })
-    this.#session = registry.create({
+    this.#progress = new ReaderProgress(settings, () => this.isAttached)
+    this.#delivery = registry.create({
       id,
       bus: this.#bus,
       graceMs,
@@ -117,195 +93,131 @@ export class AcpStream {
       limits: { maxReplies: limits.maxReplies, maxReplyBytes: limits.maxReplyBytes },
       translate: (frame) => this.#translate(frame),
       onDetach: () => {
-        this.#progressed()
-        listener.onChange('stream_detached')
+        this.#progress.update()
+        onChange('stream_detached')
       },
-      onReclaim: () => listener.onChange('stream_reclaimed'),
-      onReplace: () => listener.onChange('stream_replaced'),
-      onExpire: () => listener.onChange('session_expired'),
-      onClose: (reason) => this.#closed(reason),
+      onReclaim: () => onChange('stream_reclaimed'),
+      onReplace: () => onChange('stream_replaced'),
+      onExpire: () => onChange('session_expired'),
+      onClose: (reason) => this.#onClosed(reason),
     })
-    // Without a grace, the first GET still needs time to come.
+    // Even without a grace period, the first transport needs time to attach.
     this.#stopWaiting = after(graceMs || connectionGraceMs, () => {
-      listener.onChange('session_expired')
+      onChange('session_expired')
       this.close('expired')
     })
   }
 
-  /** A client reads the stream. */
   get isAttached(): boolean {
-    return this.#session.state === 'attached'
+    return this.#delivery.state === 'attached'
   }
 
-  /** A client has read the stream, and may come back to it. */
+  /** A client has attached at least once. */
   get wasOpened(): boolean {
     return this.#wasOpened
   }
 
-  /** Publishes a notification or a question. Returns its id, or undefined if JSON cannot carry it or the stream has ended. */
-  publish(message: Message): number | undefined {
-    const data = new PublishedMessage(message)
-    const event = this.#bus.publish({ type: EVENT_TYPE, data })
-    if (!event) return undefined
-    const { id } = event
-    this.#lastPublishedId = id
-    const isBoundedInBytes = this.#options.settings.limits.maxRingBytes < Infinity
-    if (isBoundedInBytes) this.#publishedBytes += sizeOf(event)
-    data.endByte = this.#publishedBytes
-    // A question is kept, to see later whether it is still open.
-    if (isRequest(message)) this.#noteQuestion(message, id)
-    else if (isBoundedInBytes) data.message = undefined
-    return id
-  }
-
-  /** Sends an answer after everything that was published before. An error takes its place if JSON cannot carry it. */
-  reply(answer: Message): void {
-    try {
-      this.#session.reply(answer)
-    } catch {
-      this.#session.reply(undeliverable(answer.id))
-    }
-  }
-
-  /** Names this stream in cursors. */
+  /** Identifies this stream in cursors. */
   get epoch(): string {
     return this.#bus.epoch
   }
 
-  /** The response to a GET. `hasInvalidCursor`: its `Last-Event-ID` is no cursor. The first message then says so. */
-  attach(request: Request, cursor: Cursor | undefined, hasInvalidCursor: boolean): Response {
-    const { epoch, earliestAvailableId } = this.#bus
-    const { heartbeatMs, maxDurationMs } = this.#options.settings
-    // The client of the official SDK sends no cursor, and does not reconnect.
-    const { transport, response } = openAcpTransport(request, epoch, heartbeatMs, cursor ? maxDurationMs : 0)
-    if (hasInvalidCursor) {
-      const data = { reason: 'invalid_cursor', earliestAvailableId, epoch }
-      void transport.send(this.#ownNotification('state_resync_required', data))
+  /** Publishes a notification or an agent request. Returns false if it cannot be serialized or the stream has ended. */
+  publish(message: Message): boolean {
+    const data = new PublishedMessage(message)
+    const event = this.#bus.publish({ type: EVENT_TYPE, data })
+    if (!event) return false
+    const hasByteLimit = this.#options.settings.limits.maxRingBytes < Infinity
+    data.totalBytes = this.#progress.published(event.id, hasByteLimit ? sizeOf(event) : 0)
+    // A request is retained, to check later whether it is still pending.
+    if (isRequest(message)) this.#trackRequest(message, event.id)
+    else if (hasByteLimit) data.message = undefined
+    return true
+  }
+
+  /** Sends a response after everything published so far. An error replaces one that cannot be serialized. */
+  reply(response: Message): void {
+    try {
+      this.#delivery.reply(response)
+    } catch {
+      this.#delivery.reply(undeliverable(response.id, 'invalid_message'))
     }
-    // A client that has no cursor of this stream yet gets one ahead of everything else, and knows by it that the stream can be resumed.
-    if (cursor?.id === 0 && cursor.epoch === undefined) void transport.cursor?.(0)
-    this.attachTransport(transport, cursor)
-    return response
   }
 
-  /** Sends the stream over this transport from now on. Without a cursor, it begins after what the last transport took. */
-  attachTransport(transport: TransportStream, cursor?: Cursor): void {
+  /** Switches to this transport. Without a cursor, it starts after the last message that the previous one accepted. */
+  attach(transport: TransportStream, cursor: Cursor | undefined): void {
     this.#stopWaiting()
-    this.#session.attach(transport, cursor && { lastEventId: cursor.id, epoch: cursor.epoch })
+    this.#delivery.attach(transport, cursor && { lastEventId: cursor.id, epoch: cursor.epoch })
     this.#wasOpened = true
-    this.#progressed()
+    this.#progress.update()
   }
 
-  /** Resolves when the client has come, or has taken a message. Undefined: it is here, and has taken most of what there was. */
+  /** Tells a client that its `Last-Event-ID` was ignored. */
+  invalidCursorNotification(): Message {
+    const { epoch, earliestAvailableId } = this.#bus
+    return this.#notification('state_resync_required', {
+      reason: 'invalid_cursor',
+      earliestAvailableId,
+      epoch,
+    })
+  }
+
   whenReady(): Promise<void> | undefined {
-    if (this.#session.state === 'closed') return undefined
-    if (this.isAttached && this.#backlog < MAX_HISTORY_BACKLOG) return undefined
-    return new Promise((resolve) => {
-      const finish = () => {
-        this.#onProgress.delete(finish)
-        resolve()
-      }
-      this.#onProgress.add(finish)
-    })
+    return this.#delivery.state === 'closed' ? undefined : this.#progress.whenReady()
   }
 
-  /**
-   * Resolves when the agent may go on: the client has taken most of the ring, or takes nothing any more. Undefined: at once. The agent
-   * waits only if a client that reads has half of the ring ahead of it, since more might be dropped before it gets there.
-   */
   whenCaughtUp(): Promise<void> | undefined {
-    if (!this.isAttached || this.#hasStoppedReading || this.#unreadShare <= 1 / 2) return undefined
-    this.#catchingUp ??= new Promise((resolve) => {
-      let stopTimer = () => {}
-      const progressed = () => {
-        const isBehind = this.isAttached && !this.#hasStoppedReading && this.#unreadShare > 1 / 4
-        if (isBehind) return
-        stopTimer()
-        this.#onProgress.delete(progressed)
-        this.#catchingUp = undefined
-        resolve()
-      }
-      const watch = (lastSentId: number) => {
-        stopTimer = after(STUCK_MS, () => {
-          this.#hasStoppedReading = lastSentId === this.#lastSentId
-          if (this.#hasStoppedReading) progressed()
-          else watch(this.#lastSentId)
-        })
-      }
-      this.#onProgress.add(progressed)
-      watch(this.#lastSentId)
-    })
-    return this.#catchingUp
+    return this.#progress.whenCaughtUp()
   }
 
-  #progressed(): void {
-    for (const callback of this.#onProgress) callback()
-  }
-
-  /** Ends the stream after what was published. The client can still fetch that within the grace. */
+  /** Ends the stream after its last message. The client can still fetch the rest within the grace period. */
   end(): void {
     this.#bus.end()
   }
 
-  /** Ends at once. An attached client is told the reason. */
+  /** Ends the stream immediately. An attached client receives the reason. */
   close(reason: string): void {
-    this.#session.close(reason)
+    this.#delivery.close(reason)
   }
 
-  get #backlog(): number {
-    return this.#lastPublishedId - this.#lastSentId
-  }
-
-  /** How much of the ring the client has not taken, in messages or in bytes, whichever is more. */
-  get #unreadShare(): number {
-    const { ringSize, limits } = this.#options.settings
-    // A ring of one message holds the one that is being sent.
-    const messages = this.#backlog / Math.max(ringSize, 2)
-    return Math.max(messages, (this.#publishedBytes - this.#sentBytes) / limits.maxRingBytes)
-  }
-
-  /** Returns what the transport is to send for a frame of the bus: an event, a message, or undefined for nothing. */
+  /** Returns what the transport should send for a frame: an event, a message, or undefined for nothing. */
   #translate(frame: Frame): unknown {
-    const { listener } = this.#options
     if (frame.id === undefined) {
       if (frame.type === 'replay_complete') return REPLAY_COMPLETE
-      // The agent waits for the client, so there is nothing to warn of.
+      // Backpressure makes the warning unnecessary.
       if (frame.type === 'slow_client_warning') return undefined
-      if (frame.type === 'state_resync_required') this.#askAgain(frame.data.earliestAvailableId)
-      return this.#ownNotification(frame.type, frame.data as object)
+      if (frame.type === 'state_resync_required') this.#republishRequests(frame.data.earliestAvailableId)
+      return this.#notification(frame.type, frame.data as object)
     }
-    const { message, endByte } = frame.data as PublishedMessage
-    this.#lastSentId = frame.id
-    this.#sentBytes = endByte
-    this.#hasStoppedReading = false
-    this.#progressed()
-    return message && isRequest(message) && !listener.isOpen(message) ? undefined : frame
+    const { message, totalBytes } = frame.data as PublishedMessage
+    this.#progress.sent(frame.id, totalBytes)
+    return message && isRequest(message) && !this.#options.isPending(message) ? undefined : frame
   }
 
-  #noteQuestion(question: Message, id: number): void {
-    for (const [other] of this.#questions) {
-      if (!this.#options.listener.isOpen(other)) this.#questions.delete(other)
+  #trackRequest(request: Message, id: number): void {
+    for (const [other] of this.#requests) {
+      if (!this.#options.isPending(other)) this.#requests.delete(other)
     }
-    this.#questions.set(question, id)
+    this.#requests.set(request, id)
   }
 
-  /** Publishes open questions anew that have left the ring, or the agent would wait for ever. Clients know their ids. */
-  #askAgain(earliestAvailableId: number): void {
-    for (const [question, id] of [...this.#questions]) {
-      if (id < earliestAvailableId && this.#options.listener.isOpen(question)) this.publish(question)
+  /** The agent would wait forever for a request that the ring has evicted. Clients recognize a duplicate by its ID. */
+  #republishRequests(earliestAvailableId: number): void {
+    for (const [request, id] of [...this.#requests]) {
+      if (id < earliestAvailableId && this.#options.isPending(request)) this.publish(request)
     }
   }
 
-  #ownNotification(type: string, data: object): Message {
+  #notification(type: string, data: object): Message {
     const { sessionId } = this.#options
     return ownNotification(type, { ...(sessionId !== undefined && { sessionId }), ...data })
   }
 
-  #closed(reason: string | undefined): void {
+  #onClosed(reason: string | undefined): void {
     this.#stopWaiting()
     // Releases the ring.
     this.#bus.close({ drain: false })
-    this.#progressed()
-    this.#options.listener.onClose(reason)
+    this.#progress.update()
+    this.#options.onClose(reason)
   }
 }

@@ -3,30 +3,13 @@ import { describe, expect, it } from 'vitest'
 import { createAcpHttpStream, createAcpWebSocketStream } from '../../../src/acp/index.ts'
 import { METHODS } from '../../../src/acp/protocol.ts'
 import { UPDATES } from '../../../src/acp/updates.ts'
-import type { Message } from '../../support/acp-agent.ts'
-import { INITIALIZE, JSON_HEADERS, type Scene, scene } from '../../support/acp-bridge.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../support/acp-bridge.ts'
 import { isResponseTo, userOf } from '../../support/acp-client.ts'
 import { deploy, isCall } from '../../support/acp-deployment.ts'
 import { overWebSocket, SocketEnd, TRANSPORTS } from '../../support/acp-wires.ts'
 import { nested, nestedJson, suggestionsOf } from '../../support/session-input.ts'
 import { until } from '../../support/until.ts'
-
-/** A WebSocket on which the test writes the frames. */
-async function rawSocket({ bridge }: Scene, first = JSON.stringify(INITIALIZE)) {
-  const accept = await bridge.handleUpgrade(new Request('http://host/acp'))
-  if (typeof accept !== 'function') throw new Error('the upgrade was refused')
-  const read: Message[] = []
-  const socket = Object.assign(new SocketEnd(), {
-    readyState: 1,
-    bufferedAmount: 0,
-    send: (text: string) => void read.push(JSON.parse(text)),
-  })
-  accept(socket)
-  const write = (data: string) => socket.tell('message', { data })
-  write(first)
-  await until(() => read.length > 0 || socket.readyState > 1)
-  return { socket, read, write }
-}
+import { rawSocket } from './raw-socket.ts'
 
 const TOO_DEEP = { error: { data: { code: 'too_deep' } } }
 
@@ -75,12 +58,56 @@ it('closes a socket that sends invalid frames and never reads the errors', async
   expect(read.filter(({ error }) => error)).toHaveLength(3)
 })
 
-it('refuses a request on a socket while another with its id is pending', async () => {
-  const server = scene()
-  const { write, read } = await rawSocket(server)
-  for (let n = 0; n < 2; n++) write('{"jsonrpc":"2.0","id":1,"method":"_slow"}')
-  await until(() => read.some(({ error }) => error))
-  expect(server.agents[0]?.of('_slow')).toHaveLength(1)
+it.each([
+  ['a Buffer', Buffer.from],
+  ['an ArrayBuffer', (json: string) => new TextEncoder().encode(json).buffer],
+  ['a Blob', (json: string) => new Blob([json])],
+])('ignores a binary frame that arrives as %s, unless it exceeds `maxBodyBytes`', async (_, encode) => {
+  const server = scene({ limits: { maxBodyBytes: 100 } })
+  const { write, read, socket } = await rawSocket(server, encode('{'), JSON.stringify(INITIALIZE))
+  write(encode('{'))
+  write(encode('{"jsonrpc":"2.0","method":"_binary"}'))
+  write('{"jsonrpc":"2.0","method":"_text"}')
+  await server.agents[0]?.receives('_text')
+  expect(server.agents[0]?.received.map(({ method }) => method)).toEqual(['initialize', '_text'])
+  expect(read).toMatchObject([{ id: 0, result: {} }])
+  write(encode(' '.repeat(101)))
+  await until(() => socket.readyState > 1)
+})
+
+it('responds to invalid text frames with coded errors', async () => {
+  const { write, read } = await rawSocket(scene())
+  for (const text of ['{', '[]', '7']) write(text)
+  await until(() => read.length === 4)
+  expect(read.slice(1)).toMatchObject(
+    [-32700, -32600, -32600].map((code) => ({
+      id: null,
+      error: { code, data: { code: 'invalid_message' } },
+    })),
+  )
+})
+
+it('gives each socket its own connection if one upgrade is used twice', async () => {
+  const { bridge } = scene()
+  const accept = await bridge.handleUpgrade(new Request('http://host/acp'))
+  const reusing = { bridge: { ...bridge, handleUpgrade: async () => accept } }
+  await rawSocket(reusing)
+  await rawSocket(reusing)
+  expect(bridge.stats().connections).toBe(2)
+})
+
+it('measures the depth of the JSON that a message has, and rejects a cycle', async () => {
+  const { page, agent } = deploy(overWebSocket)
+  const user = await page()
+  const cycle: Record<string, unknown> = {}
+  cycle.self = cycle
+  agent().send(
+    { id: 'cycle', method: '_x', params: cycle },
+    { id: 'deep', method: '_x', params: { toJSON: () => nested(512) } },
+    { method: '_flat', params: { cycle, toJSON: () => ({ n: 1 }) } },
+  )
+  expect((await user.receives(isCall('_flat'))).params).toEqual({ n: 1 })
+  for (const id of ['cycle', 'deep']) expect(await agent().receives(id)).toMatchObject(TOO_DEEP)
 })
 
 it('warns of misspelled options', () => {

@@ -232,7 +232,7 @@ describe('initialize', () => {
     const { postInitialize, bridge } = scene({ connectAgent })
     const response = await postInitialize()
     expect(response.status).toBe(500)
-    const error = { code: -32603, message: 'Initialize failed' }
+    const error = { code: -32603, message: 'Initialize failed', data: { code: 'not_initialized' } }
     expect(await response.json()).toEqual({ jsonrpc: '2.0', id: 0, error })
     expect(bridge.stats().connections).toBe(0)
   })

@@ -1,173 +1,258 @@
 import { describe, expect, it } from 'vitest'
+import type { AcpLimits } from '../../../src/acp/index.ts'
 import { type Message, MockAgent } from '../../support/acp-agent.ts'
-import { JSON_HEADERS, prompt, scene } from '../../support/acp-bridge.ts'
+import { INITIALIZE, type Scene, scene } from '../../support/acp-bridge.ts'
 import { settle, until } from '../../support/until.ts'
+import { rawSocket } from './raw-socket.ts'
 
-const CANCELLED = { outcome: { outcome: 'cancelled' } }
+/** A client without limits of its own. */
+interface RawClient {
+  /** Resolves with how the bridge has rejected the message, or with `accepted`. */
+  send(message: Message): Promise<string>
+  /** Everything that the client has read. */
+  received(): Message[]
+  /** Starts to read a session, as a client does for one that it uses. */
+  follow(sessionId: string): Promise<void>
+  close(): Promise<void>
+}
 
-describe('what no stream can carry', () => {
-  it('is dropped and reported, if it is no message or names an impossible session', async () => {
-    const { diagnostics, initialize } = scene()
-    const { agent, newSession } = await initialize()
-    const { session, stream } = await newSession()
-    for (const odd of [null, 7, 'text', [], [{ id: 1 }]]) agent.sendRaw(odd)
-    agent.send({ method: 'session/update', params: { sessionId: 'x'.repeat(2000) } })
-    agent.chunk(session, 'still here')
-    await stream.until(({ chunks }) => chunks.length > 0)
-    expect(diagnostics.filter(({ type }) => type === 'message_dropped')).toHaveLength(6)
-  })
+const REJECTIONS = {
+  idTooLong: { HTTP: '400', WebSocket: 'invalid_request' },
+  alreadyInitialized: { HTTP: '400', WebSocket: 'invalid_request' },
+  // Over HTTP, it is the retry of a POST.
+  duplicateId: { HTTP: 'accepted', WebSocket: 'invalid_request' },
+  tooManyRequests: { HTTP: '429', WebSocket: 'too_many_requests' },
+  tooManySessions: { HTTP: '409', WebSocket: 'session_limit_exceeded' },
+  backlogFull: { HTTP: '429', WebSocket: 'closed 1013' },
+  tooLarge: { HTTP: '413', WebSocket: 'closed 1009' },
+}
 
-  it('becomes an error if it is an answer with something that is no JSON', async () => {
-    const { agent, newSession, post } = await scene().initialize()
-    const { own, session, stream } = await newSession()
-    await post(prompt(session))
-    await post({ id: 2, method: '_x' })
-    agent.respond({ id: 1 }, { n: 1n })
-    agent.respond({ id: 2 }, { n: 1n })
-    agent.chunk(session, 'after')
-    await stream.until(({ chunks }) => chunks.includes('after'))
-    await own.until(({ messages }) => messages.some(({ id }) => id === 2))
-    const error = { code: -32603, message: 'no stream is available to deliver the message' }
-    expect(stream.messages[0]).toEqual({ jsonrpc: '2.0', id: 1, error })
-    expect(own.messages.at(-1)).toEqual({ jsonrpc: '2.0', id: 2, error })
-  })
-})
-
-describe('the id of a session', () => {
-  it.each(['', ' ', ' s', 's ', 'a\nb', 'a\0', 'naïve 日本', '\ud800', 's'.repeat(1025)])(
-    'cannot be %j, which no header can carry: the client gets an error, and questions are cancelled',
-    async (odd) => {
-      const { agent, newSession, post, get } = await scene().initialize()
-      const { own, stream, session } = await newSession()
-      await post({ id: 1, method: '_fork' })
-      agent.respond({ id: 1 }, { sessionId: odd })
-      await own.until(({ messages }) => messages.some(({ id }) => id === 1))
-      expect(own.messages.at(-1)).toMatchObject({ error: { code: -32603 } })
-      agent.requestPermission(odd, 'p1')
-      expect((await agent.receives('p1')).result).toEqual(CANCELLED)
-      agent.chunk(session, 'unharmed')
-      await stream.until(({ chunks }) => chunks.includes('unharmed'))
-      expect((await get(undefined, own.cursor)).status).toBe(200)
+async function overHttp(server: Scene): Promise<RawClient> {
+  const connection = await server.initialize()
+  const streams = [await connection.get()]
+  return {
+    async send(message) {
+      // The POST stays pending until the agent has read the message.
+      const status = await Promise.race([connection.post(message), settle().then(() => 202)])
+      return status === 202 ? 'accepted' : `${status}`
     },
-  )
+    received: () => streams.flatMap(({ messages }) => messages),
+    follow: async (sessionId) => void streams.push(await connection.get(sessionId, 0)),
+    close: async () => void (await connection.close()),
+  }
+}
 
-  it.each(['s', 'two words', 'a,b;c="d"', 'né', '__proto__', 'constructor', 's'.repeat(1024)])(
-    'can be %j',
-    async (odd) => {
-      const { agent, newSession, post, get } = await scene().initialize()
-      const { own } = await newSession()
-      await post({ id: 1, method: 'session/fork', params: { sessionId: odd } })
-      await post({ id: 2, method: '_fork' })
-      agent.respond({ id: 2 }, { sessionId: odd })
-      await own.until(({ messages }) => messages.some(({ id }) => id === 2))
-      expect(own.messages.at(-1)).toMatchObject({ result: { sessionId: odd } })
-      agent.chunk(odd, 'heard')
-      await (await get(odd)).until(({ chunks }) => chunks.includes('heard'))
-    },
-  )
-})
-
-describe('`maxSessions`', () => {
-  it('refuses a client one more session with 409, and with nothing worse', async () => {
-    const { get, post } = await scene({ limits: { maxSessions: 2 } }).initialize()
-    for (const id of ['a', 'b']) expect((await get(id)).status).toBe(200)
-    expect((await get('c')).status).toBe(409)
-    expect((await get('a')).status).toBe(200)
-    expect(await post(prompt('c'))).toBe(409)
+async function overWebSocket(server: Scene): Promise<RawClient> {
+  const { socket, read, write } = await rawSocket(server)
+  let closed: string | undefined
+  socket.addEventListener('close', ({ code }: Message) => {
+    closed = `closed ${code}`
   })
-
-  it('replaces the answer that names one more session by an error, and cancels its questions', async () => {
-    const { agent, newSession, post } = await scene({ limits: { maxSessions: 1 } }).initialize()
-    const { own } = await newSession()
-    await post({ id: 'second', method: 'session/new', params: {} })
-    await own.until(({ messages }) => messages.some(({ id }) => id === 'second'))
-    const error = { message: 'no stream is available to deliver the message' }
-    expect(own.messages.at(-1)).toMatchObject({ id: 'second', error })
-    expect(agent.of('session/new')).toHaveLength(2)
-    agent.requestPermission('one too many', 'p1')
-    expect((await agent.receives('p1')).result).toEqual(CANCELLED)
-  })
-})
-
-describe('`maxReplies`', () => {
-  it('ends the stream that would have to keep more answers, and no other', async () => {
-    const { diagnostics, initialize, bridge } = scene({ limits: { maxReplies: 4 } })
-    const { agent, newSession, post, get } = await initialize()
-    const { session, stream } = await newSession()
-    const other = await get('other')
-    stream.disconnect()
-    await settle()
-    for (let id = 1; id <= 5; id++) {
-      await post(prompt(session, id))
-      agent.respond({ id }, {})
-    }
-    await until(() => diagnostics.some(({ type }) => type === 'session_closed'))
-    expect((await get(session, 0)).status).toBe(409)
-    expect(bridge.stats()).toMatchObject({ connections: 1, sessions: 1 })
-    agent.chunk('other', 'unharmed')
-    await other.until(({ chunks }) => chunks.length > 0)
-  })
-})
-
-describe('`maxPendingRequests`', () => {
-  it('refuses one more request with 429 until the agent has answered one', async () => {
-    const { agent, newSession, post } = await scene({ limits: { maxPendingRequests: 1 } }).initialize()
-    const { session, stream } = await newSession()
-    expect(await post(prompt(session, 1))).toBe(202)
-    expect(await post(prompt(session, 2))).toBe(429)
-    expect(await post({ method: 'session/cancel', params: { sessionId: session } })).toBe(202)
-    agent.respond({ id: 1 }, {})
-    await stream.until(({ log }) => log.includes('answer 1'))
-    expect(await post(prompt(session, 2))).toBe(202)
-    expect(agent.of('session/prompt').map(({ id }) => id)).toEqual([1, 2])
-  })
-
-  it('refuses one more message of any kind with 429 until the agent has read one', async () => {
-    let read = () => {}
-    const write = () =>
-      new Promise<void>((resolve) => {
-        read = resolve
-      })
-    const { initialize } = scene({ limits: { maxPendingRequests: 4 } }, () => new MockAgent({ write }))
-    const { agent, post } = await initialize()
-    agent.send({ id: 'asked', method: '_ask' })
-    const statuses: number[] = []
-    const note = (message: Message) => post(message).then((status) => statuses.push(status))
-    for (let n = 0; n < 20; n++) void note({ method: '_note', params: { n } })
-    await until(() => statuses.length === 16)
-    await note({ id: 1, method: '_ask' })
-    await note({ id: 'asked', result: {} })
-    expect(new Set(statuses)).toEqual(new Set([429]))
-    for (let times = 0; times < 4; times++) {
-      read()
+  return {
+    async send(message) {
+      const count = read.length
+      write(JSON.stringify({ jsonrpc: '2.0', ...message }))
       await settle()
-    }
-    // The answer that was refused did not count as one.
-    void note({ id: 'asked', result: {} })
-    await agent.receives('asked')
-    expect(agent.of('_note').map(({ params }) => params.n)).toEqual([0, 1, 2, 3])
-  })
-})
+      const rejection = read.slice(count).find(({ id, error }) => id === message.id && error)
+      return closed ?? rejection?.error.data.code ?? 'accepted'
+    },
+    received: () => read.slice(1),
+    follow: async () => {},
+    close: async () => socket.close(1000),
+  }
+}
 
-describe('a client that floods', () => {
-  it('gets its statuses and leaves nothing behind', async () => {
-    const { bridge, initialize, request } = scene({ limits: { maxSessions: 4, maxPendingRequests: 8 } })
-    const { id, post, get, agent } = await initialize()
-    const statuses = new Set<number>()
-    for (let n = 0; n < 300; n++) {
-      statuses.add((await get(`s${n}`)).status)
-      statuses.add(await post(prompt(`s${n}`, n)))
-      statuses.add(await post(prompt('s0', `more ${n}`)))
-      statuses.add(await post({ id: `q${n}`, result: {} }, `s${n}`))
-      const headers = { ...JSON_HEADERS, 'acp-connection-id': id }
-      statuses.add((await request('POST', headers, '{"jsonrpc": garbage')).status)
-      statuses.add((await request('POST', headers, `[${n}]`)).status)
-      statuses.add(
-        (await request('GET', { accept: 'text/event-stream', 'acp-connection-id': `${id}${n}` })).status,
-      )
+const FAILURE = { error: { code: -32002, message: 'not found' } }
+const call = (id: unknown, method: string, sessionId?: string) => ({ id, method, params: { sessionId } })
+
+describe.each([
+  ['HTTP', overHttp],
+  ['WebSocket', overWebSocket],
+] as const)('over %s', (transport, connect) => {
+  const rejected = (reason: keyof typeof REJECTIONS) => REJECTIONS[reason][transport]
+
+  /** The agent responds only to `initialize` by itself. */
+  async function start(limits: AcpLimits, write: () => unknown = () => {}) {
+    const server = scene({ limits }, () => new MockAgent({ write }))
+    const client = await connect(server)
+    const agent = server.agents[0] as MockAgent
+    const responseTo = async (id: unknown) => {
+      const find = () => client.received().find((message) => message.id === id && !message.method)
+      await until(() => find() !== undefined, `the response to ${id}`)
+      return find()
     }
-    expect([...statuses].sort()).toEqual([200, 202, 400, 404, 409, 429])
-    expect(bridge.stats()).toEqual({ connections: 1, sessions: 4, streams: 4, pending: 8 })
-    expect(agent.of('session/prompt')).toHaveLength(8)
+    let nextId = 100
+    /** Sends a request, has the agent respond, and resolves with what the client reads. */
+    async function exchange(method: string, sessionId?: string, response: object = { result: {} }) {
+      const id = nextId++
+      expect(await client.send(call(id, method, sessionId))).toBe('accepted')
+      if (sessionId !== undefined) await client.follow(sessionId)
+      agent.send({ id, ...response })
+      return responseTo(id)
+    }
+    return { ...server, ...client, agent, exchange, responseTo }
+  }
+
+  describe('`maxIdLength`', () => {
+    it('applies to the request IDs and session IDs of a client', async () => {
+      const { send, agent } = await start({ maxIdLength: 4 })
+      expect(await send(call('12345', '_x'))).toBe(rejected('idTooLong'))
+      expect(await send(call(1, '_x', '12345'))).toBe(rejected('idTooLong'))
+      await send({ method: '_x', params: { sessionId: '12345' } })
+      expect(await send(call('1234', '_x', '1234'))).toBe('accepted')
+      expect(agent.of('_x')).toMatchObject([{ id: '1234' }])
+    })
+
+    it('applies to the session IDs of an agent', async () => {
+      const { exchange, agent, received, diagnostics } = await start({ maxIdLength: 4 })
+      agent.chunk('12345', 'unreachable')
+      const response = await exchange('session/new', undefined, { result: { sessionId: '12345' } })
+      expect(response.error).toMatchObject({ code: -32603, data: { code: 'invalid_message' } })
+      expect(received()).toEqual([response])
+      expect(diagnostics.map(({ type }) => type)).toContain('message_dropped')
+    })
+
+    it('does not apply to the request IDs of an agent', async () => {
+      const { send, agent, received } = await start({ maxIdLength: 4 })
+      agent.send({ id: '12345', method: '_ask' })
+      await until(() => received().length > 0)
+      expect(await send({ id: '12345', result: {} })).toBe('accepted')
+      await agent.receives('12345')
+    })
+  })
+
+  describe('`maxPendingRequests`', () => {
+    it('rejects a further request until the agent has responded to one', async () => {
+      const { send, agent, responseTo, bridge } = await start({ maxPendingRequests: 1 })
+      expect(await send(call(1, '_x'))).toBe('accepted')
+      expect(await send(call(2, '_x'))).toBe(rejected('tooManyRequests'))
+      expect(await send({ method: '_note' })).toBe('accepted')
+      expect(bridge.stats().pending).toBe(1)
+      agent.respond({ id: 1 })
+      await responseTo(1)
+      expect(await send(call(2, '_x'))).toBe('accepted')
+      expect(agent.of('_x').map(({ id }) => id)).toEqual([1, 2])
+    })
+
+    it('rejects a further message of any kind while the agent does not read', async () => {
+      const { send } = await start({ maxPendingRequests: 2 }, () => new Promise(() => {}))
+      for (let n = 0; n < 2; n++) expect(await send({ method: '_note' })).toBe('accepted')
+      expect(await send({ method: '_note' })).toBe(rejected('backlogFull'))
+    })
+
+    it.each([1, 2])('of %d cannot be bypassed by reusing an ID', async (maxPendingRequests) => {
+      const { send, agent } = await start({ maxPendingRequests })
+      await send(call(1, '_x'))
+      expect(await send(call(1, '_x'))).toBe(rejected('duplicateId'))
+      expect(agent.of('_x')).toHaveLength(1)
+    })
+  })
+
+  describe('`maxSessions`', () => {
+    const CREATED = { result: { sessionId: 'a' } }
+
+    it.each([
+      ['created', 'session/new', undefined, CREATED],
+      ['loaded', 'session/load', 'a', undefined],
+      ['resumed', 'session/resume', 'a', undefined],
+      ['prompted', 'session/prompt', 'a', undefined],
+    ])('counts a session that was %s', async (_, method, sessionId, response) => {
+      const { exchange, send, bridge } = await start({ maxSessions: 1 })
+      await exchange(method, sessionId, response)
+      expect(await send(call(1, 'session/load', 'b'))).toBe(rejected('tooManySessions'))
+      expect(await send(call(2, '_x', 'a'))).toBe('accepted')
+      expect(bridge.stats().sessions).toBe(1)
+    })
+
+    it('counts a session while any request for it is pending', async () => {
+      const { exchange, send } = await start({ maxSessions: 1 })
+      await send(call(1, 'session/load', 'a'))
+      await exchange('session/status', 'a')
+      expect(await send(call(2, 'session/load', 'b'))).toBe(rejected('tooManySessions'))
+    })
+
+    it.each([
+      ['a failed load', 'session/load', FAILURE],
+      ['a failed resume', 'session/resume', FAILURE],
+      ['a failed prompt', 'session/prompt', FAILURE],
+      ['an inspection', 'session/status', undefined],
+      ['an inspection whose result names it', 'session/status', CREATED],
+    ])('does not count a session after %s', async (_, method, response) => {
+      const { exchange, bridge } = await start({ maxSessions: 1 })
+      await exchange(method, 'a', response)
+      expect(await exchange('session/load', 'b')).toHaveProperty('result')
+      expect(bridge.stats().sessions).toBe(1)
+    })
+
+    it('does not count the source of a fork', async () => {
+      const { exchange } = await start({ maxSessions: 2 })
+      await exchange('session/fork', 'source', CREATED)
+      expect(await exchange('session/load', 'b')).toHaveProperty('result')
+    })
+
+    it.each([
+      ['session/status', undefined],
+      ['session/prompt', FAILURE],
+      ['session/close', FAILURE],
+    ])('still counts an open session after %s responds with %j', async (method, response) => {
+      const { exchange, send } = await start({ maxSessions: 1 })
+      await exchange('session/new', undefined, CREATED)
+      await exchange(method, 'a', response)
+      expect(await send(call(1, 'session/load', 'b'))).toBe(rejected('tooManySessions'))
+    })
+
+    it('does not count a closed session, even if its prompt ends later', async () => {
+      const { exchange, send, agent, responseTo } = await start({ maxSessions: 1 })
+      await exchange('session/new', undefined, CREATED)
+      await send(call(1, 'session/prompt', 'a'))
+      await exchange('session/close', 'a')
+      agent.respond({ id: 1 }, { stopReason: 'cancelled' })
+      await responseTo(1)
+      expect(await exchange('session/load', 'b')).toHaveProperty('result')
+    })
+
+    it('allows an inspection at the limit', async () => {
+      const { exchange } = await start({ maxSessions: 1 })
+      await exchange('session/new', undefined, CREATED)
+      expect(await exchange('session/status', 'b')).toHaveProperty('result')
+    })
+
+    it('replaces a response that creates one session too many with an error', async () => {
+      const { exchange } = await start({ maxSessions: 1 })
+      await exchange('session/new', undefined, CREATED)
+      const { error } = await exchange('session/new', undefined, { result: { sessionId: 'b' } })
+      expect(error).toMatchObject({ code: -32603, data: { code: 'session_limit_exceeded' } })
+    })
+  })
+
+  it('`maxBodyBytes` counts bytes, not characters', async () => {
+    const message = (text: string) => ({ jsonrpc: '2.0', method: '_x', params: { text } })
+    const fitting = message('€'.repeat(50))
+    const { send, agent } = await start({ maxBodyBytes: Buffer.byteLength(JSON.stringify(fitting)) })
+    expect(await send(fitting)).toBe('accepted')
+    expect(await send(message(`${fitting.params.text}x`))).toBe(rejected('tooLarge'))
+    expect(agent.of('_x')).toEqual([fitting])
+  })
+
+  it('a second `initialize` never reaches the agent, whatever its form', async () => {
+    const { send, agent } = await start({})
+    expect(await send({ ...INITIALIZE, id: 1 })).toBe(rejected('alreadyInitialized'))
+    for (const form of [{ id: undefined }, { id: {} }, { jsonrpc: undefined }])
+      await send({ ...INITIALIZE, ...form })
+    expect(agent.of('initialize')).toHaveLength(1)
+  })
+
+  it('a connection reports its start and its end once, and leaves nothing in the stats', async () => {
+    const { send, exchange, close, bridge, diagnostics, agent } = await start({})
+    await exchange('session/new', undefined, { result: { sessionId: 'a' } })
+    await send(call(1, 'session/prompt', 'a'))
+    expect(bridge.stats()).toEqual({ connections: 1, sessions: 1, streams: 1, pending: 1 })
+    await close()
+    await until(() => agent.closed)
+    expect(bridge.stats()).toEqual({ connections: 0, sessions: 0, streams: 0, pending: 0 })
+    expect(diagnostics.filter(({ type }) => type.startsWith('connection_'))).toMatchObject([
+      { type: 'connection_opened' },
+      { type: 'connection_closed', reason: 'deleted' },
+    ])
   })
 })

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { client } from '@agentclientprotocol/sdk'
 import { createWebSocketStream } from '@agentclientprotocol/sdk/experimental/ws-client'
 import { describe, expect, it } from 'vitest'
@@ -115,6 +116,37 @@ describe('a resumable connection', () => {
     expect((await talk('bob', again(resume))).error.message).toBe('Unknown connection')
     expect((await talk('ada', again(resume.slice(0, -1)))).error.message).toBe('Unknown connection')
     expect((await talk('ada', again(resume))).result).toEqual({ received: 0 })
+  })
+})
+
+describe('the 101 response', () => {
+  async function open(url: string, first: object) {
+    const socket = new WebSocket(url)
+    const [[{ headers }]] = await Promise.all([once(socket, 'upgrade'), once(socket, 'open')])
+    socket.send(JSON.stringify(first))
+    const [frame] = await once(socket, 'message')
+    return { id: headers['acp-connection-id'], response: JSON.parse(`${frame}`) }
+  }
+
+  it('has the ID of the connection that the socket initializes', async () => {
+    const { url, diagnostics } = await socketScene()
+    const ids = [(await open(url, INITIALIZE)).id, (await open(url, INITIALIZE)).id]
+    expect(new Set(ids).size).toBe(2)
+    expect(diagnostics).toEqual(ids.map((connectionId) => ({ type: 'connection_opened', connectionId })))
+  })
+
+  it('has an ID that grants nothing if the socket resumes a connection, which keeps its own', async () => {
+    const { url, bridge } = await socketScene()
+    const params = { protocolVersion: 1, _meta: { 'resumable-bus': { resume: 1 } } }
+    const first = await open(url, { ...INITIALIZE, params })
+    const { cursor } = first.response
+    const resume = (id: string) =>
+      open(url, { jsonrpc: '2.0', id: 1, method: '_resumable_bus/resume', params: { resume: id, cursor } })
+    const second = await resume(first.id)
+    expect(second.response.result).toEqual({ received: 0 })
+    expect((await resume(second.id)).response.error.data).toEqual({ code: 'connection_lost' })
+    expect((await resume(first.id)).response.result).toEqual({ received: 0 })
+    expect(bridge.stats().connections).toBe(1)
   })
 })
 

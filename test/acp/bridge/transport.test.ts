@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { openAcpTransport, streamError } from '../../../src/acp/bridge/sse-transport.ts'
+import { streamError } from '../../../src/acp/bridge/errors.ts'
+import { openAcpTransport } from '../../../src/acp/bridge/sse-transport.ts'
 import { settle, within } from '../../support/until.ts'
 
 const request = () => new Request('http://host/')

@@ -1,14 +1,14 @@
 /*
- * Who may start an agent without being known.
+ * The Host and Origin checks on requests that can start an agent.
  *
- * A page of any site can send requests to a server on its user's machine, and under a name of its own that leads there. The
- * `Host` and the `Origin` of such a request are the page's. So without `authorize`, both must be of this machine.
+ * A page of any site can send requests to a server on its user's machine, and with DNS rebinding it can do so under its own host
+ * name. Without `authorize`, both headers must therefore be local.
  */
 
 import type { BridgeSettings } from './options.ts'
 
-/** Returns why the request may start no agent. A request that came over no network has no `Host`. */
-export function objectionTo({ headers }: Request, settings: BridgeSettings): string | undefined {
+/** Returns why the request is forbidden, if it is. An in-process request has no `Host`. */
+export function checkHostAndOrigin({ headers }: Request, settings: BridgeSettings): string | undefined {
   const { authorize, allowedHosts, allowedOrigins } = settings
   const host = headers.get('host')
   const origin = headers.get('origin')
@@ -17,7 +17,7 @@ export function objectionTo({ headers }: Request, settings: BridgeSettings): str
     return `allowedHosts does not include ${host}`
   }
   if (origin === null || (allowedOrigins === undefined && authorize)) return undefined
-  // A page of the bridge's own server, whose name was checked.
+  // A same-origin page, whose host has passed the check above.
   if (checksHost && /^https?:\/\/(.*)$/.exec(origin)?.[1] === host) return undefined
   return isAllowed(origin, origin, allowedOrigins) ? undefined : `allowedOrigins does not include ${origin}`
 }

@@ -1,0 +1,25 @@
+import type { BridgeContext } from './connection.ts'
+import { textResponse } from './http.ts'
+
+/** An authorized request. */
+export interface Caller {
+  readonly request: Request
+  /** The user ID that `authorize` returned, if any. */
+  readonly owner: string | undefined
+}
+
+/** Calls the `authorize` option. Returns the caller, or the response that rejects the request. */
+export async function authorize(request: Request, context: BridgeContext): Promise<Caller | Response> {
+  const { authorize: callback } = context.settings
+  if (!callback) return { request, owner: undefined }
+  try {
+    const result = await callback(request)
+    if (result === true) return { request, owner: undefined }
+    if (result && typeof result === 'string') return { request, owner: result }
+    // Not `instanceof`: some frameworks have their own `Response` class.
+    if (typeof result === 'object' && typeof result?.headers?.get === 'function') return result
+  } catch (error) {
+    context.report({ type: 'callback_error', error })
+  }
+  return textResponse(401, 'Unauthorized')
+}
