@@ -1,41 +1,45 @@
-/** Time per notification from an agent to HTTP clients. Each client has its own connection, agent and session, and all prompt at once. */
+/**
+ * The server's CPU time per notification from an agent to its client, including the agent, which runs in the server's process.
+ * Each client has its own connection, agent and session, and all prompt at once.
+ */
 
 import { once } from 'node:events'
 import { Agent, createServer, request } from 'node:http'
-import { agent as sdkAgent } from '@agentclientprotocol/sdk'
+import * as v1 from '@agentclientprotocol/sdk'
+import * as v2 from '@agentclientprotocol/sdk/experimental/v2'
+import { WebSocket, WebSocketServer } from 'ws'
 import { createAcpBridge } from '../dist/acp.js'
-import { toNodeHandler } from '../dist/node.js'
+import { toNodeHandler, toNodeUpgradeHandler } from '../dist/node.js'
 import { fail, forkCompanion } from './harness/tools.mjs'
 
 const bridge = { name: 'Bridge', create: createBridge }
 const sdk = { name: 'SDK `AcpServer`', create: createSdkServer }
 
-export default [
-  {
-    section: 'ACP',
-    sampling: { rounds: 3, warmups: 6, samples: 6 },
-    options: { clients: 1, count: 5000 },
-    prepare,
-    rows: [
-      {
-        title: 'Bridge over HTTP, 1 client, per notification',
-        unit: 'µs',
-        subject: bridge,
-        baselines: [sdk],
-      },
-    ],
-  },
-  {
-    section: 'ACP',
-    sampling: { rounds: 2, warmups: 3, samples: 6 },
-    options: { clients: 100, count: 200 },
-    prepare,
-    rows: [{ title: '… 100 clients', unit: 'µs', subject: bridge, baselines: [sdk] }],
-  },
-]
+export default ['HTTP', 'WebSocket'].flatMap((transport) =>
+  [1, 2].flatMap((version) => [
+    variant(`Bridge over ${transport}, version ${version}, 1 client, CPU per notification`, {
+      transport,
+      version,
+      clients: 1,
+      count: 5000,
+    }),
+    variant('… 100 clients', { transport, version, clients: 100, count: 100 }),
+  ]),
+)
 
-async function prepare({ create, clients, count }) {
-  const server = createServer(await create()).listen(0, '127.0.0.1')
+function variant(title, options) {
+  return {
+    section: 'ACP',
+    sampling: { rounds: 2, warmups: 5, samples: 5 },
+    options,
+    prepare,
+    rows: [{ title, unit: 'µs', subject: bridge, baselines: [sdk] }],
+  }
+}
+
+async function prepare({ create, transport, version, clients, count }) {
+  const { onRequest, onUpgrade } = await create(version === 1 ? createV1Agent : createV2Agent)
+  const server = createServer(onRequest).on('upgrade', onUpgrade).listen(0, '127.0.0.1')
   // While another contender is sampled these clients are idle, and a socket that closes as a prompt is sent ends the run.
   server.keepAliveTimeout = 0
   await once(server, 'listening')
@@ -43,41 +47,68 @@ async function prepare({ create, clients, count }) {
   const readers = forkCompanion({
     file: import.meta.url,
     main: runClients,
-    options: { clients, count, port: server.address().port },
+    options: { transport, version, clients, count, port: server.address().port },
   })
   await once(readers, 'message')
 
   return {
     async sample() {
-      const start = performance.now()
+      const start = process.cpuUsage()
       readers.send('go')
       await once(readers, 'message')
-      return ((performance.now() - start) * 1000) / (clients * count)
+      const { user, system } = process.cpuUsage(start)
+      return (user + system) / (clients * count)
     },
   }
 }
 
-/** One `~` each, which the clients count: nothing else on the wire has one. About what a model says at a time. */
+/** About what a model emits at a time. Clients count the `~`, which nothing else contains. */
 const TEXT = '~ a few words, '
+const INFO = { name: 'bench', version: '1' }
 
-function createAgent() {
-  let sessions = 0
-  return sdkAgent()
+/** Sends as many chunks as the prompt says. */
+async function sendChunks({ client, params: { sessionId, prompt } }, messageId) {
+  const count = Number(prompt[0].text)
+  for (let n = 1; n <= count; n++) {
+    const content = { type: 'text', text: TEXT + n }
+    const update = { sessionUpdate: 'agent_message_chunk', messageId, content }
+    await client.notify('session/update', { sessionId, update })
+  }
+}
+
+function createV1Agent() {
+  return v1
+    .agent()
     .onRequest('initialize', () => ({ protocolVersion: 1 }))
-    .onRequest('session/new', () => ({ sessionId: `session-${++sessions}` }))
-    .onRequest('session/prompt', async ({ client, params: { sessionId, prompt } }) => {
-      const count = Number(prompt[0].text)
-      for (let n = 1; n <= count; n++) {
-        const content = { type: 'text', text: TEXT + n }
-        const update = { sessionUpdate: 'agent_message_chunk', content }
-        await client.notify('session/update', { sessionId, update })
-      }
+    .onRequest('session/new', () => ({ sessionId: 'session-1' }))
+    .onRequest('session/prompt', async (context) => {
+      await sendChunks(context)
       return { stopReason: 'end_turn' }
     })
 }
 
+function createV2Agent() {
+  let turns = 0
+  async function work(context, turn) {
+    const { client, params } = context
+    const send = (update) => client.notify('session/update', { sessionId: params.sessionId, update })
+    await send({ sessionUpdate: 'user_message', messageId: `user-${turn}`, content: params.prompt })
+    await send({ sessionUpdate: 'state_update', state: 'running' })
+    await sendChunks(context, `agent-${turn}`)
+    await send({ sessionUpdate: 'state_update', state: 'idle', stopReason: 'end_turn' })
+  }
+  return v2
+    .agent()
+    .onRequest('initialize', () => ({ protocolVersion: 2, info: INFO, capabilities: { session: {} } }))
+    .onRequest('session/new', () => ({ sessionId: 'session-1' }))
+    .onRequest('session/prompt', (context) => {
+      work(context, ++turns).catch(fail)
+      return { messageId: `user-${turns}` }
+    })
+}
+
 /** Default limits. Connections have no owner, so `maxAgentsPerOwner` does not apply. */
-function createBridge() {
+function createBridge(createAgent) {
   const bridge = createAcpBridge({
     connectAgent() {
       const toAgent = channel()
@@ -86,7 +117,10 @@ function createBridge() {
       return { readable: fromAgent.readable, writable: toAgent.writable }
     },
   })
-  return toNodeHandler(bridge.handleRequest)
+  return {
+    onRequest: toNodeHandler(bridge.handleRequest),
+    onUpgrade: toNodeUpgradeHandler(bridge.handleUpgrade, new WebSocketServer({ noServer: true })),
+  }
 }
 
 /** As cheap as the channel inside `AcpServer`. A `TransformStream` would add a cost to the bridge alone. */
@@ -119,107 +153,116 @@ function channel() {
   }
 }
 
-async function createSdkServer() {
-  const { createNodeHttpHandler } = await import('@agentclientprotocol/sdk/experimental/node')
+async function createSdkServer(createAgent) {
+  const node = await import('@agentclientprotocol/sdk/experimental/node')
   const { AcpServer } = await import('@agentclientprotocol/sdk/experimental/server')
-  return createNodeHttpHandler(new AcpServer({ createAgent }))
+  const server = new AcpServer({ createAgent })
+  return {
+    onRequest: node.createNodeHttpHandler(server),
+    onUpgrade: node.createNodeWebSocketUpgradeHandler(server, new WebSocketServer({ noServer: true })),
+  }
 }
 
+const encode = (message) => JSON.stringify({ jsonrpc: '2.0', ...message })
+const NEW_SESSION = { id: 1, method: 'session/new', params: { cwd: '/', mcpServers: [] } }
+
 /** Prompts on request and counts notifications. */
-export async function runClients({ clients, count, port }) {
+export async function runClients({ transport, version, clients, count, port }) {
   const MARK = '~'.charCodeAt(0)
-  const JSON_RPC = { jsonrpc: '2.0' }
-  const agent = new Agent({ keepAlive: true, maxSockets: Infinity })
+  const connect = transport === 'HTTP' ? connectOverHttp : connectOverWebSocket
+  // Like this package's client, it offers to resume a WebSocket, so the bridge adds a cursor to each frame.
+  const params = { protocolVersion: version, info: INFO, _meta: { 'resumable-bus': { resume: 1 } } }
+  let remaining = clients
+  let isFirstTurn = true
 
-  /** Resolves with the response headers. */
-  function send(method, headers, body) {
-    return new Promise((resolve, reject) => {
-      const req = request({ port, host: '127.0.0.1', path: '/acp', method, headers, agent }, (response) => {
-        if (response.statusCode >= 300) fail(`${method} returned ${response.statusCode}`)
-        resolve(response)
-      })
-      req.on('error', reject)
-      req.end(body)
-    })
-  }
-
-  async function post(headers, message) {
-    const body = JSON.stringify({ ...JSON_RPC, ...message })
-    const response = await send('POST', { ...headers, 'content-type': 'application/json' }, body)
-    response.resume()
-    return response
-  }
-
-  async function open(headers) {
-    const response = await send('GET', { ...headers, accept: 'text/event-stream' })
-    response.on('close', () => setTimeout(() => fail('a stream disconnected'), 1000))
-    return response
-  }
-
-  const textIn = (stream, pattern) =>
-    new Promise((resolve) => {
-      let text = ''
-      stream.on('data', (bytes) => {
-        text += bytes
-        const found = pattern.exec(text)
-        if (found) resolve(found[1])
-      })
-    })
-
-  let left = clients
-  let turns = 0
-
-  /** A whole turn has come. */
-  function turnOver() {
-    if (--left > 0) return
-    left = clients
-    turns++
+  function onTurnEnd() {
+    if (--remaining > 0) return
+    remaining = clients
+    isFirstTurn = false
     process.send('done')
   }
 
-  async function begin() {
-    const initialize = { id: 0, method: 'initialize', params: { protocolVersion: 1 } }
-    const connection = { 'acp-connection-id': (await post({}, initialize)).headers['acp-connection-id'] }
-    const own = await open(connection)
-    const named = textIn(own, /"sessionId":"([^"]+)"/)
-    await post(connection, { id: 1, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
-    const sessionId = await named
-    const headers = { ...connection, 'acp-session-id': sessionId }
-
+  async function startClient() {
     let seen = 0
     let text = ''
-    const stream = await open(headers)
-    stream.on('data', (bytes) => {
-      if (turns === 0) text += bytes
+    const { sessionId, send } = await connect(port, { id: 0, method: 'initialize', params }, (bytes) => {
+      if (isFirstTurn) text += bytes
       for (let at = bytes.indexOf(MARK); at !== -1; at = bytes.indexOf(MARK, at + 1)) seen++
       if (seen > count) fail(`${seen - count} notifications too many`)
       if (seen < count) return
-      if (turns === 0) check(text)
+      if (isFirstTurn) checkOrder(text)
       seen = 0
-      turnOver()
+      onTurnEnd()
     })
-
     let id = 1
-    return () =>
-      post(headers, {
-        id: ++id,
-        method: 'session/prompt',
-        params: { sessionId, prompt: [{ type: 'text', text: `${count}` }] },
-      })
+    const prompt = [{ type: 'text', text: `${count}` }]
+    return async () => send({ id: ++id, method: 'session/prompt', params: { sessionId, prompt } })
   }
 
-  /** The first turn: each notification once and in order. */
-  function check(text) {
-    const numbers = [...text.matchAll(/^data: .*~ a few words, (\d+)"/gm)].map(([, n]) => Number(n))
+  function checkOrder(text) {
+    const numbers = [...text.matchAll(/~ a few words, (\d+)"/g)].map(([, n]) => Number(n))
     const wrong = numbers.findIndex((n, index) => n !== index + 1)
     if (wrong !== -1 || numbers.length !== count)
       fail(`${numbers.length} notifications, the first wrong at ${wrong}`)
   }
 
   const prompts = []
-  while (prompts.length < clients) prompts.push(await begin())
+  while (prompts.length < clients) prompts.push(await startClient())
   process.on('message', () => {
     for (const prompt of prompts) prompt().catch(({ message }) => fail(message))
   })
   process.send('ready')
+}
+
+/** Resolves with the first session ID in the events of this name. */
+function sessionIdIn(emitter, event) {
+  return new Promise((resolve) => {
+    let text = ''
+    emitter.on(event, function search(bytes) {
+      text += bytes
+      const found = /"sessionId":"([^"]+)"/.exec(text)
+      if (!found) return
+      emitter.off(event, search)
+      resolve(found[1])
+    })
+  })
+}
+
+/** The delay lets a run that has finished exit first. */
+const failOnClose = (emitter) =>
+  emitter.on('close', () => setTimeout(() => fail('a client disconnected'), 1000))
+
+async function connectOverWebSocket(port, initialize, onBytes) {
+  const socket = failOnClose(new WebSocket(`ws://127.0.0.1:${port}/acp`))
+  const send = (message) => socket.send(encode(message))
+  await once(socket, 'open')
+  send(initialize)
+  await once(socket, 'message')
+  send(NEW_SESSION)
+  const sessionId = await sessionIdIn(socket, 'message')
+  socket.on('message', onBytes)
+  return { sessionId, send }
+}
+
+const httpAgent = new Agent({ keepAlive: true, maxSockets: Infinity })
+
+async function connectOverHttp(port, initialize, onBytes) {
+  async function send(method, headers, body) {
+    const req = request({ port, host: '127.0.0.1', path: '/acp', method, headers, agent: httpAgent })
+    const [response] = await once(req.end(body), 'response')
+    if (response.statusCode >= 300) fail(`${method} returned ${response.statusCode}`)
+    return response
+  }
+  const post = async (headers, message) =>
+    (await send('POST', { ...headers, 'content-type': 'application/json' }, encode(message))).resume()
+  const open = async (headers) => failOnClose(await send('GET', { ...headers, accept: 'text/event-stream' }))
+
+  const connection = { 'acp-connection-id': (await post({}, initialize)).headers['acp-connection-id'] }
+  const created = sessionIdIn(await open(connection), 'data')
+  await post(connection, NEW_SESSION)
+  const sessionId = await created
+  const headers = { ...connection, 'acp-session-id': sessionId }
+  const stream = await open(headers)
+  stream.on('data', onBytes)
+  return { sessionId, send: (message) => post(headers, message) }
 }
