@@ -23,7 +23,7 @@ export default ['HTTP', 'WebSocket'].flatMap((transport) =>
       clients: 1,
       count: 5000,
     }),
-    variant('… 100 clients', { transport, version, clients: 100, count: 100 }),
+    variant('… 100 clients', { transport, version, clients: 100, count: 200 }),
   ]),
 )
 

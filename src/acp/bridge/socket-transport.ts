@@ -16,6 +16,7 @@ import { HEARTBEAT_METHOD } from '../socket-wire.ts'
 import { streamError } from './errors.ts'
 import { CLOSE, type ServerWebSocket } from './socket.ts'
 import { REPLAY_COMPLETE } from './stream.ts'
+import { WriteBatch } from './write-batch.ts'
 
 /** Below this many buffered bytes, `send` does not wait for the socket. Awaiting each message takes longer than sending it. */
 const MAX_UNSENT_BYTES = 16_384
@@ -26,6 +27,7 @@ export class SocketTransport implements TransportStream {
   readonly closed: Promise<void>
   readonly #socket: ServerWebSocket
   readonly #transport: WebSocketTransport
+  readonly #batch: WriteBatch
   /** Counts the client's messages. Undefined if the client cannot resume. */
   readonly #received: (() => number) | undefined
   readonly #epoch: string
@@ -41,6 +43,7 @@ export class SocketTransport implements TransportStream {
   ) {
     this.#socket = socket
     this.#transport = new WebSocketTransport(socket)
+    this.#batch = new WriteBatch(socket)
     this.closed = this.#transport.closed.then(() => this.#stopHeartbeat())
     this.#epoch = position.epoch
     this.#cursorId = position.id
@@ -72,13 +75,21 @@ export class SocketTransport implements TransportStream {
     if (reason !== undefined) void this.#write(JSON.stringify(streamError(reason)))
     const mayReconnect = reason === undefined && this.#received !== undefined
     this.#socket.close(mayReconnect ? CLOSE.interrupted : CLOSE.done)
+    // The process may exit right after `bridge.close()`.
+    this.#batch.flush()
   }
 
   #write(json: string): void | Promise<void> {
     const frame = this.#received ? this.#withPosition(json, this.#received()) : json
-    if ((this.#socket.bufferedAmount ?? 0) > MAX_UNSENT_BYTES) return this.#transport.sendText(frame)
+    if (this.#isFull) this.#batch.flush()
+    if (this.#isFull) return this.#transport.sendText(frame)
     if (this.isClosed) throw transportClosedError()
+    this.#batch.begin()
     this.#socket.send(frame)
+  }
+
+  get #isFull(): boolean {
+    return (this.#socket.bufferedAmount ?? 0) > MAX_UNSENT_BYTES
   }
 
   /** Appends `cursor` and `received`. They come last, so that they override fields of the same name. */

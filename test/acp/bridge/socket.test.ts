@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { client } from '@agentclientprotocol/sdk'
 import { createWebSocketStream } from '@agentclientprotocol/sdk/experimental/ws-client'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { WebSocket } from 'ws'
 import { connected, type Message, scriptedAgent } from '../../support/acp-agent.ts'
 import { INITIALIZE, prompt } from '../../support/acp-bridge.ts'
@@ -117,6 +117,20 @@ describe('a resumable connection', () => {
     expect((await talk('ada', again(resume.slice(0, -1)))).error.message).toBe('Unknown connection')
     expect((await talk('ada', again(resume))).result).toEqual({ received: 0 })
   })
+})
+
+it('writes a burst of frames to a socket of `ws` in a few batches', async () => {
+  const { url, agents, sockets } = await socketScene()
+  const client = new SocketClient(url)
+  await client.initialize()
+  const [{ _socket: tcpSocket }] = sockets as Message
+  const writes = vi.spyOn(tcpSocket, '_writev')
+  const texts = Array.from({ length: 300 }, (_, n) => `${n}`)
+  for (const text of texts) agents[0]?.chunk('s1', text)
+  await until(() => client.texts.length === texts.length)
+  expect(client.texts).toEqual(texts)
+  expect(writes).toHaveBeenCalled()
+  expect(writes.mock.calls.length).toBeLessThan(30)
 })
 
 describe('the 101 response', () => {
