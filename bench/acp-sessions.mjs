@@ -71,12 +71,12 @@ async function prepare({ stalled }) {
   const reading = readers.filter(({ seen }) => seen)
 
   let round = 0
-  const say = async () => {
+  const emitRound = async () => {
     round++
-    for (const agent of agents) for (let s = 0; s < PER_CONNECTION; s++) agent.say(`s${s}`, round)
+    for (const agent of agents) for (let s = 0; s < PER_CONNECTION; s++) agent.emit(`s${s}`, round)
     for (const reader of reading) if (reader.count < round) await reader.seen(round)
   }
-  while (round < ROUNDS) await say()
+  while (round < ROUNDS) await emitRound()
   const bytes = (usedBytes() - before) / SESSIONS
 
   return {
@@ -85,7 +85,7 @@ async function prepare({ stalled }) {
       if (sessions !== SESSIONS || streams !== SESSIONS)
         throw new Error(`${sessions} sessions, ${streams} streams`)
       const start = realNow()
-      for (let n = 0; n < 10; n++) await say()
+      for (let n = 0; n < 10; n++) await emitRound()
       return { us: ((realNow() - start) * 1000) / (10 * reading.length), bytes }
     },
   }
@@ -106,7 +106,7 @@ function createAgent() {
           controller.enqueue({ jsonrpc: '2.0', id, result: { protocolVersion: 1 } })
       },
     }),
-    say(sessionId, n) {
+    emit(sessionId, n) {
       const update = {
         sessionUpdate: 'agent_message_chunk',
         content: { type: 'text', text: `~${n} ${WORDS}` },
