@@ -11,23 +11,23 @@ import {
 import { type Message, MockAgent } from './acp-agent.ts'
 import { until } from './until.ts'
 
-/** The response to one GET, read as it comes. */
+/** The response to one GET, read as it arrives. */
 export class Reader {
   readonly messages: Message[] = []
-  /** Everything in order: `3 session/update` with its id, `answer 7`, `cursor 4`, `: replay_complete`. */
+  /** Everything in order: `3 session/update` with its id, `response 7`, `cursor 4`, `: replay_complete`. */
   readonly log: string[] = []
   readonly response: Response
   cursor: string | undefined
   ended = false
   #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   #abort: AbortController
-  #rest: (() => Promise<unknown>) | undefined
+  #pause: (() => Promise<unknown>) | undefined
 
-  /** `rest` is awaited before each read but the first, for clients that read slowly. */
-  constructor(response: Response, abort = new AbortController(), rest?: () => Promise<unknown>) {
+  /** `pause` is awaited before each read but the first, for clients that read slowly. */
+  constructor(response: Response, abort = new AbortController(), pause?: () => Promise<unknown>) {
     this.response = response
     this.#abort = abort
-    this.#rest = rest
+    this.#pause = pause
     this.#reader = response.body?.getReader()
     void this.#read()
   }
@@ -60,7 +60,7 @@ export class Reader {
         }
         const message = JSON.parse(data)
         this.messages.push(message)
-        const what = message.method ?? `answer ${message.id}`
+        const what = message.method ?? `response ${message.id}`
         this.log.push(id === undefined ? what : `${short(id)} ${what}`)
       },
     })
@@ -70,15 +70,15 @@ export class Reader {
         if (done) break
         parser.feed(decoder.decode(value, { stream: true }))
         flush()
-        await this.#rest?.()
+        await this.#pause?.()
       }
     } catch {
-      // Cut.
+      // Disconnected.
     }
     this.ended = true
   }
 
-  /** Breaks the connection off. */
+  /** Aborts the request. */
   disconnect(): void {
     this.#abort.abort()
     this.#reader?.cancel().catch(() => {})
@@ -89,12 +89,12 @@ export class Reader {
     return this
   }
 
-  /** Resolves once the client has got what it had missed. */
+  /** Resolves once the client has received what it had missed. */
   untilReplayed(): Promise<this> {
     return this.until(({ log }) => log.includes(': replay_complete'))
   }
 
-  /** `said` without the cursor blocks, which no client shows to anybody. */
+  /** `log` without the cursor blocks. */
   get logWithoutCursors(): string[] {
     return this.log.filter((one) => !one.startsWith('cursor'))
   }
@@ -117,13 +117,13 @@ export interface Scene {
     body?: BodyInit,
     signal?: AbortSignal,
   ): Promise<Response>
-  /** POSTs `initialize`, whatever comes of it. */
+  /** POSTs `initialize`, and resolves with any response. */
   postInitialize(signal?: AbortSignal): Promise<Response>
   /** A connection with these headers on every request, and these `params` beside the usual ones. */
   initialize(headers?: Record<string, string>, params?: object): Promise<RawConnection>
 }
 
-/** A connection, as a client has it that uses nothing but `fetch`. */
+/** The connection of a client that uses only `fetch`. */
 export interface RawConnection {
   readonly id: string
   readonly agent: MockAgent
@@ -184,11 +184,11 @@ export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () 
     async initialize(extra = {}, params = {}) {
       const body = JSON.stringify({ ...INITIALIZE, params: { ...INITIALIZE.params, ...params } })
       const response = await send('POST', { ...JSON_HEADERS, ...extra }, body)
-      if (response.status !== 200) throw new Error(`initialize was answered ${response.status}`)
+      if (response.status !== 200) throw new Error(`initialize returned ${response.status}`)
       const id = response.headers.get('acp-connection-id') as string
       const agent = agents.at(-1) as MockAgent
       let calls = 0
-      const line: RawConnection = {
+      const connection: RawConnection = {
         id,
         agent,
         async post(message, session = message.params?.sessionId ?? null) {
@@ -198,8 +198,8 @@ export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () 
             'acp-connection-id': id,
             ...(session !== null && { 'acp-session-id': session }),
           }
-          const answer = await send('POST', headers, JSON.stringify({ jsonrpc: '2.0', ...message }))
-          return answer.status
+          const response = await send('POST', headers, JSON.stringify({ jsonrpc: '2.0', ...message }))
+          return response.status
         },
         async get(session, cursor, more = {}) {
           const abort = new AbortController()
@@ -215,15 +215,15 @@ export function scene(options: Partial<AcpBridgeOptions> = {}, createAgent = () 
         },
         close: async () => (await send('DELETE', { ...extra, 'acp-connection-id': id })).status,
         async newSession() {
-          const own = await line.get()
+          const own = await connection.get()
           const id = `new ${++calls}`
-          await line.post({ id, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
+          await connection.post({ id, method: 'session/new', params: { cwd: '/', mcpServers: [] } })
           await own.until(({ messages }) => messages.some((message) => message.id === id))
           const session = own.messages.find((message) => message.id === id).result.sessionId
-          return { session, own, stream: await line.get(session) }
+          return { session, own, stream: await connection.get(session) }
         },
       }
-      return line
+      return connection
     },
   }
 }

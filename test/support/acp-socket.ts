@@ -56,7 +56,7 @@ export async function socketScene(
   return { bridge, agents, diagnostics, port, url: `http://127.0.0.1:${port}/acp`, sockets: sockets.clients }
 }
 
-/** Our client of the WebSocket, with what it has read. */
+/** This package's WebSocket client, with what it has read. */
 export class SocketClient {
   readonly received: Message[] = []
   /** Settles with the readable end. */
@@ -69,7 +69,7 @@ export class SocketClient {
     this.#writer = stream.writable.getWriter()
     this.#writer.closed.catch(() => {})
     this.ended = this.#read(stream.readable).catch((error) => error)
-    // Else it looks for its bridge after the test, too.
+    // Otherwise it keeps reconnecting after the test.
     onTestFinished(() => this.close().catch(() => {}))
   }
 
@@ -81,13 +81,13 @@ export class SocketClient {
     return this.#writer.write({ jsonrpc: '2.0', ...message })
   }
 
-  /** Sends a request, and resolves with its answer. */
+  /** Sends a request, and resolves with its response. */
   async request(method: string, params: Message = {}): Promise<Message> {
     const id = this.#nextId++
     await this.send({ id, method, params })
-    const isAnswer = (message: Message) => message.id === id && message.method === undefined
-    await until(() => this.received.some(isAnswer), `the answer to ${method}`)
-    return this.received.find(isAnswer)
+    const isResponse = (message: Message) => message.id === id && message.method === undefined
+    await until(() => this.received.some(isResponse), `the response to ${method}`)
+    return this.received.find(isResponse)
   }
 
   initialize(): Promise<Message> {

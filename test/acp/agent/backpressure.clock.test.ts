@@ -176,7 +176,7 @@ describe('a client that stops reading and resets its connection', () => {
     const isResponse = ({ method, id }: Message) => method === undefined && id === 1
     const again = await line.get(session, client.transcript.cursor)
     await again.until(({ messages }) => messages.some(isResponse))
-    expect(again.logWithoutCursors).toEqual(['2 session/update', ': replay_complete', 'answer 1'])
+    expect(again.logWithoutCursors).toEqual(['2 session/update', ': replay_complete', 'response 1'])
   })
 })
 

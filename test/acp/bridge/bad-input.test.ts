@@ -17,7 +17,7 @@ describe.each([513, 100_000])('a message nested %d levels deep', (depth) => {
   const frame = (method: string) =>
     `{"jsonrpc":"2.0","id":1,"method":"${method}","params":${nestedJson(depth - 1)}}`
 
-  it('is refused by the bridge before it starts or reaches an agent', async () => {
+  it('is rejected by the bridge before it starts or reaches an agent', async () => {
     const server = scene()
     const response = await server.request('POST', JSON_HEADERS, frame('initialize'))
     expect([response.status, await response.json()]).toMatchObject([400, TOO_DEEP])
@@ -180,9 +180,9 @@ describe('arbitrary frames', () => {
     fc.assert(
       fc.asyncProperty(frames, async (texts) => {
         const { server } = deploy(overWebSocket)
-        const line = await server.initialize()
-        const { own } = await line.newSession()
-        const connection = { 'acp-connection-id': line.id }
+        const client = await server.initialize()
+        const { own } = await client.newSession()
+        const connection = { 'acp-connection-id': client.id }
         for (const text of texts) {
           for (const headers of [{}, connection, { ...connection, 'acp-session-id': 's' }]) {
             expect([200, 202, 400]).toContain(
@@ -190,7 +190,7 @@ describe('arbitrary frames', () => {
             )
           }
         }
-        await line.post(LAST)
+        await client.post(LAST)
         await own.until(({ messages }) => messages.some(({ id, result }) => id === 'last' && result))
       }),
       RUNS,
@@ -227,7 +227,7 @@ describe('arbitrary frames', () => {
   it('from a server do not keep either client from reading the next message', () =>
     fc.assert(
       fc.asyncProperty(frames, async (texts) => {
-        const greeting = JSON.stringify({ id: 0, result: { _meta: { 'resumable-bus': { resume: 'c' } } } })
+        const initialized = JSON.stringify({ id: 0, result: { _meta: { 'resumable-bus': { resume: 'c' } } } })
         const all = [...texts, JSON.stringify(LAST)]
         class Socket extends SocketEnd {
           constructor() {
@@ -236,12 +236,12 @@ describe('arbitrary frames', () => {
           }
           override send(text: string): void {
             if (JSON.parse(text).method === 'initialize')
-              for (const data of [greeting, ...all]) this.tell('message', { data })
+              for (const data of [initialized, ...all]) this.tell('message', { data })
           }
         }
         async function fetch(_: string, { method = 'GET' }: RequestInit): Promise<Response> {
           if (method !== 'GET')
-            return new Response(greeting, { status: 202, headers: { 'acp-connection-id': 'c' } })
+            return new Response(initialized, { status: 202, headers: { 'acp-connection-id': 'c' } })
           const events = new TextEncoder().encode(all.map((text) => `data: ${text}\n\n`).join(''))
           return new Response(new ReadableStream({ start: (body) => body.enqueue(events) }), {
             headers: { 'content-type': 'text/event-stream' },
@@ -260,7 +260,7 @@ describe('arbitrary frames', () => {
     ))
 })
 
-it.each([createAcpHttpStream, createAcpWebSocketStream])('%o refuses null for its options', (create) => {
+it.each([createAcpHttpStream, createAcpWebSocketStream])('%o rejects null for its options', (create) => {
   expect(() => create('http://127.0.0.1/', null as never)).toThrow(
     expect.objectContaining({ code: 'invalid_argument' }),
   )

@@ -5,8 +5,8 @@ import { SocketClient, socketScene } from '../../support/acp-socket.ts'
 
 type Headers = Record<string, string>
 
-/** The status of `initialize`, and the text of a refusal. */
-async function knock(headers: Headers, options: Partial<AcpBridgeOptions> = {}): Promise<string> {
+/** The status of `initialize`, and the body of an error response. */
+async function tryInitialize(headers: Headers, options: Partial<AcpBridgeOptions> = {}): Promise<string> {
   const { request, agents } = scene(options)
   const response = await request('POST', { ...JSON_HEADERS, ...headers }, JSON.stringify(INITIALIZE))
   const isOpen = response.status === 200
@@ -14,7 +14,7 @@ async function knock(headers: Headers, options: Partial<AcpBridgeOptions> = {}):
   return isOpen ? 'open' : `${response.status} ${await response.text()}`
 }
 
-const named = { authorize: () => 'ada' }
+const authorized = { authorize: () => 'ada' }
 
 describe('an agent', () => {
   it.each<[string, Headers, Partial<AcpBridgeOptions>?]>([
@@ -26,7 +26,7 @@ describe('an agent', () => {
     [
       'from anywhere, for a user that `authorize` knows',
       { host: 'a.example', origin: 'https://b.example' },
-      named,
+      authorized,
     ],
     ['under a host of the list', { host: 'a.example:3000' }, { allowedHosts: ['A.example:3000'] }],
     [
@@ -40,11 +40,15 @@ describe('an agent', () => {
       { allowedOrigins: ['https://b.example'] },
     ],
   ])('starts %s', async (_, headers, options) => {
-    expect(await knock(headers, options)).toBe('open')
+    expect(await tryInitialize(headers, options)).toBe('open')
   })
 
   it.each<[string, Headers, string, Partial<AcpBridgeOptions>?]>([
-    ['a name that leads here', { host: 'evil.example' }, 'allowedHosts does not include evil.example'],
+    [
+      'a name that resolves to this machine',
+      { host: 'evil.example' },
+      'allowedHosts does not include evil.example',
+    ],
     [
       'a name that looks local',
       { host: '127.0.0.1.evil.example' },
@@ -64,25 +68,25 @@ describe('an agent', () => {
       'a page of another site with cookies, where origins are named',
       { host: 'a.example', origin: 'https://evil.example' },
       'allowedOrigins does not include https://evil.example',
-      { ...named, allowedOrigins: ['https://b.example'] },
+      { ...authorized, allowedOrigins: ['https://b.example'] },
     ],
     [
       'a page that has the name of the bridge, where only origins are named',
       { host: 'evil.example', origin: 'http://evil.example' },
       'allowedOrigins does not include http://evil.example',
-      { ...named, allowedOrigins: ['https://b.example'] },
+      { ...authorized, allowedOrigins: ['https://b.example'] },
     ],
     [
       'a host that is not on the list, also for a known user',
       { host: 'localhost' },
       'allowedHosts does not include localhost',
-      { ...named, allowedHosts: ['a.example'] },
+      { ...authorized, allowedHosts: ['a.example'] },
     ],
-  ])('is refused to %s', async (_, headers, reason, options) => {
-    expect(await knock(headers, options)).toBe(`403 ${reason}`)
+  ])('does not start for %s', async (_, headers, reason, options) => {
+    expect(await tryInitialize(headers, options)).toBe(`403 ${reason}`)
   })
 
-  it('is refused before a WebSocket is open', async () => {
+  it('does not start for a forbidden upgrade, which opens no socket', async () => {
     const { url, agents, sockets } = await socketScene()
     const client = new SocketClient(url, { headers: { origin: 'https://evil.example' } })
     const reason = { status: 403, body: 'allowedOrigins does not include https://evil.example' }
@@ -90,7 +94,7 @@ describe('an agent', () => {
     expect([agents.length, sockets.size]).toEqual([0, 0])
   })
 
-  it.each(['allowedHosts', 'allowedOrigins'])('has a list in %s', (name) => {
+  it.each(['allowedHosts', 'allowedOrigins'])('requires an array in %s', (name) => {
     expect(() => scene({ [name]: 'a.example' })).toThrow(new RegExp(`^${name} must be an array of strings`))
   })
 })

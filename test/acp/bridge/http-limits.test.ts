@@ -5,8 +5,8 @@ import { settle, until } from '../../support/until.ts'
 
 const CANCELLED = { outcome: { outcome: 'cancelled' } }
 
-describe('what no stream can carry', () => {
-  it('is dropped and reported, if it is no message or names an impossible session', async () => {
+describe('an undeliverable agent message', () => {
+  it('is dropped and reported, if it is not a message or has an unusable session ID', async () => {
     const { diagnostics, initialize } = scene()
     const { agent, newSession } = await initialize()
     const { session, stream } = await newSession()
@@ -17,7 +17,7 @@ describe('what no stream can carry', () => {
     expect(diagnostics.filter(({ type }) => type === 'message_dropped')).toHaveLength(6)
   })
 
-  it('becomes an error if it is an answer with something that is no JSON', async () => {
+  it('is replaced by an error if it is a response that cannot be serialized', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { own, session, stream } = await newSession()
     await post(prompt(session))
@@ -34,9 +34,9 @@ describe('what no stream can carry', () => {
   })
 })
 
-describe('the id of a session', () => {
+describe('a session ID', () => {
   it.each(['', ' ', ' s', 's ', 'a\nb', 'a\0', 'naïve 日本', '\ud800', 's'.repeat(1025)])(
-    'cannot be %j, which no header can carry: the client gets an error, and questions are cancelled',
+    'cannot be %j, which no header can carry: the client gets an error, and agent requests are canceled',
     async (odd) => {
       const { agent, newSession, post, get } = await scene().initialize()
       const { own, stream, session } = await newSession()
@@ -62,14 +62,14 @@ describe('the id of a session', () => {
       agent.respond({ id: 2 }, { sessionId: odd })
       await own.until(({ messages }) => messages.some(({ id }) => id === 2))
       expect(own.messages.at(-1)).toMatchObject({ result: { sessionId: odd } })
-      agent.chunk(odd, 'heard')
-      await (await get(odd)).until(({ chunks }) => chunks.includes('heard'))
+      agent.chunk(odd, 'received')
+      await (await get(odd)).until(({ chunks }) => chunks.includes('received'))
     },
   )
 })
 
 describe('`maxSessions`', () => {
-  it('refuses a client one more session with 409, and with nothing worse', async () => {
+  it('rejects a GET or POST for a further session with 409', async () => {
     const { get, post } = await scene({ limits: { maxSessions: 2 } }).initialize()
     for (const id of ['a', 'b']) expect((await get(id)).status).toBe(200)
     expect((await get('c')).status).toBe(409)
@@ -77,7 +77,7 @@ describe('`maxSessions`', () => {
     expect(await post(prompt('c'))).toBe(409)
   })
 
-  it('replaces the answer that names one more session by an error, and cancels its questions', async () => {
+  it('replaces a response that names a further session with an error, and cancels its agent requests', async () => {
     const { agent, newSession, post } = await scene({ limits: { maxSessions: 1 } }).initialize()
     const { own } = await newSession()
     await post({ id: 'second', method: 'session/new', params: {} })
@@ -91,7 +91,7 @@ describe('`maxSessions`', () => {
 })
 
 describe('`maxReplies`', () => {
-  it('ends the stream that would have to keep more answers, and no other', async () => {
+  it('ends only the stream that has too many unacknowledged responses', async () => {
     const { diagnostics, initialize, bridge } = scene({ limits: { maxReplies: 4 } })
     const { agent, newSession, post, get } = await initialize()
     const { session, stream } = await newSession()
@@ -111,19 +111,19 @@ describe('`maxReplies`', () => {
 })
 
 describe('`maxPendingRequests`', () => {
-  it('refuses one more request with 429 until the agent has answered one', async () => {
+  it('rejects a further request with 429 until the agent has responded to one', async () => {
     const { agent, newSession, post } = await scene({ limits: { maxPendingRequests: 1 } }).initialize()
     const { session, stream } = await newSession()
     expect(await post(prompt(session, 1))).toBe(202)
     expect(await post(prompt(session, 2))).toBe(429)
     expect(await post({ method: 'session/cancel', params: { sessionId: session } })).toBe(202)
     agent.respond({ id: 1 }, {})
-    await stream.until(({ log }) => log.includes('answer 1'))
+    await stream.until(({ log }) => log.includes('response 1'))
     expect(await post(prompt(session, 2))).toBe(202)
     expect(agent.of('session/prompt').map(({ id }) => id)).toEqual([1, 2])
   })
 
-  it('refuses one more message of any kind with 429 until the agent has read one', async () => {
+  it('rejects a further message of any kind with 429 until the agent has read one', async () => {
     let read = () => {}
     const write = () =>
       new Promise<void>((resolve) => {
@@ -143,7 +143,7 @@ describe('`maxPendingRequests`', () => {
       read()
       await settle()
     }
-    // The answer that was refused did not count as one.
+    // The rejected response left the agent's request pending.
     void note({ id: 'asked', result: {} })
     await agent.receives('asked')
     expect(agent.of('_note').map(({ params }) => params.n)).toEqual([0, 1, 2, 3])

@@ -12,7 +12,7 @@ interface OddRequest {
   readonly method: string
   readonly headers?: Record<string, string>
   readonly body?: string
-  /** With the id of a connection. */
+  /** Sent with a connection ID. */
   readonly connected?: boolean
 }
 
@@ -31,7 +31,7 @@ const ODD_REQUESTS: OddRequest[] = [
     headers: { 'content-type': 'Application/JSON; charset=utf-8' },
     body: '[',
   },
-  { name: 'no JSON', method: 'POST', headers: json, body: '{"jsonrpc"' },
+  { name: 'invalid JSON', method: 'POST', headers: json, body: '{"jsonrpc"' },
   { name: 'an empty body', method: 'POST', headers: json, body: '' },
   {
     name: 'a batch',
@@ -43,7 +43,7 @@ const ODD_REQUESTS: OddRequest[] = [
   { name: 'an empty batch', method: 'POST', headers: json, body: '[]' },
   { name: 'a number', method: 'POST', headers: json, body: '7' },
   { name: 'null', method: 'POST', headers: json, body: 'null' },
-  { name: 'a call without a connection', method: 'POST', headers: json, body: prompt({ sessionId: 's' }) },
+  { name: 'a request without a connection', method: 'POST', headers: json, body: prompt({ sessionId: 's' }) },
   {
     name: 'a second initialize',
     method: 'POST',
@@ -64,14 +64,14 @@ const ODD_REQUESTS: OddRequest[] = [
     body: prompt({}),
   },
   {
-    name: 'a call of a session without its header',
+    name: "a session's request without its header",
     method: 'POST',
     headers: json,
     body: prompt({ sessionId: 's' }),
     connected: true,
   },
   {
-    name: 'the same call without params',
+    name: 'the same request without params',
     method: 'POST',
     headers: json,
     body: prompt(undefined),
@@ -99,14 +99,14 @@ const ODD_REQUESTS: OddRequest[] = [
     connected: true,
   },
   {
-    name: 'an object that is no message',
+    name: 'an object that is not a message',
     method: 'POST',
     headers: json,
     body: '{"hello":1}',
     connected: true,
   },
   {
-    name: 'an answer to nothing',
+    name: 'a response to no request',
     method: 'POST',
     headers: json,
     body: '{"jsonrpc":"2.0","id":77,"result":{}}',
@@ -149,8 +149,8 @@ const ODD_REQUESTS: OddRequest[] = [
   { name: 'a DELETE', method: 'DELETE', connected: true },
 ]
 
-/** The status of the answer, and its body if that is JSON. */
-async function answerTo(handle: (request: Request) => Promise<Response>, odd: OddRequest) {
+/** The status of the response, and its body if that is JSON. */
+async function responseTo(handle: (request: Request) => Promise<Response>, odd: OddRequest) {
   const url = 'http://host/acp'
   const first = await handle(new Request(url, { method: 'POST', headers: json, body: INITIALIZE_JSON }))
   const id = first.headers.get('acp-connection-id') as string
@@ -162,7 +162,7 @@ async function answerTo(handle: (request: Request) => Promise<Response>, odd: Od
 }
 
 describe('a request', () => {
-  it.each(ODD_REQUESTS)('is answered as by the official server: $name', async (odd) => {
+  it.each(ODD_REQUESTS)('gets the same status as from the official server: $name', async (odd) => {
     const official = new AcpServer({ agent: scriptedAgent() })
     onTestFinished(() => official.close())
     // It logs some of these requests.
@@ -171,18 +171,18 @@ describe('a request', () => {
       vi.restoreAllMocks()
     })
     const { bridge } = scene()
-    const expected = await answerTo((request) => official.handleRequest(request), odd)
-    const actual = await answerTo((request) => bridge.handleRequest(request), odd)
+    const expected = await responseTo((request) => official.handleRequest(request), odd)
+    const actual = await responseTo((request) => bridge.handleRequest(request), odd)
     expect(actual.status).toBe(expected.status)
     if (expected.json) expect(actual.json).toMatchObject({ id: null, error: { code: -32600 } })
   })
 
-  it('of another method is told which ones there are', async () => {
+  it('with another method gets the allowed ones', async () => {
     const response = await scene().request('PATCH', {}, '{}')
     expect([response.status, response.headers.get('allow')]).toEqual([405, 'GET, POST, DELETE'])
   })
 
-  it('with a body above `maxBodyBytes` is refused, with and without a `Content-Length`', async () => {
+  it('with a body above `maxBodyBytes` is rejected, with and without a `Content-Length`', async () => {
     const { request, bridge, agents } = scene({ limits: { maxBodyBytes: 100 } })
     const body = JSON.stringify({ ...INITIALIZE, params: { filler: 'x'.repeat(100) } })
     expect((await request('POST', { ...json, 'content-length': `${body.length}` }, body)).status).toBe(413)
@@ -191,7 +191,7 @@ describe('a request', () => {
     expect(agents).toEqual([])
   })
 
-  it('with broken UTF-8 is refused', async () => {
+  it('with invalid UTF-8 is rejected', async () => {
     const body = Uint8Array.from([...Buffer.from('{"jsonrpc":"2.0","id":"'), 0xff, ...Buffer.from('"}')])
     expect((await scene().request('POST', json, body)).status).toBe(400)
   })
@@ -199,7 +199,7 @@ describe('a request', () => {
   it.each([
     ['reads', (request: Request) => request.text()],
     ['locks', (request: Request) => request.body?.getReader()],
-  ])('whose body `authorize` %s has no JSON for the bridge', async (_, take) => {
+  ])('whose body `authorize` %s is rejected as invalid JSON', async (_, take) => {
     const { postInitialize } = scene({
       async authorize(request) {
         await take(request)
@@ -211,7 +211,7 @@ describe('a request', () => {
 })
 
 describe('initialize', () => {
-  it('is answered by the agent, with a connection id that nobody can guess', async () => {
+  it("returns the agent's response, with an unguessable connection ID", async () => {
     const response = await scene().postInitialize()
     expect(await response.json()).toEqual({ jsonrpc: '2.0', id: 0, result: { protocolVersion: 1 } })
     expect(response.headers.get('acp-connection-id')).toMatch(/^[0-9a-f]{32}$/)
@@ -221,14 +221,14 @@ describe('initialize', () => {
     ['throws', () => Promise.reject(new Error('secret path'))],
     ['returns no streams', () => ({}) as never],
     [
-      'returns an agent that ends without a word',
+      'returns an agent that exits without output',
       () => {
         const agent = new MockAgent({ responds: false })
         agent.exit()
         return agent.stream
       },
     ],
-  ])('fails alone, without a word of why, if `connectAgent` %s', async (_, connectAgent) => {
+  ])('fails without revealing the cause if `connectAgent` %s', async (_, connectAgent) => {
     const { postInitialize, bridge } = scene({ connectAgent })
     const response = await postInitialize()
     expect(response.status).toBe(500)
@@ -237,7 +237,7 @@ describe('initialize', () => {
     expect(bridge.stats().connections).toBe(0)
   })
 
-  it('closes an agent that has not answered when its client leaves', async () => {
+  it('closes an agent that has not responded when its client disconnects', async () => {
     const agent = new MockAgent({ responds: false })
     let signal: AbortSignal | undefined
     const { bridge, postInitialize } = scene({
@@ -247,14 +247,14 @@ describe('initialize', () => {
       },
     })
     const client = new AbortController()
-    const answered = postInitialize(client.signal)
+    const responded = postInitialize(client.signal)
     await agent.receives('initialize')
     client.abort()
-    await within(answered, 'the answer')
+    await within(responded, 'the response')
     expect([bridge.stats().connections, agent.closed, signal?.aborted]).toEqual([0, true, true])
   })
 
-  it('starts no agent for a client that left while `authorize` ran', async () => {
+  it('starts no agent for a client that disconnected while `authorize` ran', async () => {
     const client = new AbortController()
     const { postInitialize, agents } = scene({
       authorize() {
@@ -266,7 +266,7 @@ describe('initialize', () => {
     expect(agents).toEqual([])
   })
 
-  it('counts as one connection while the agent has not answered', async () => {
+  it('counts as one connection while the agent has not responded', async () => {
     const silent = new MockAgent({ responds: false })
     const agents = [silent, new MockAgent()]
     const { postInitialize } = scene({
@@ -278,13 +278,13 @@ describe('initialize', () => {
     expect((await postInitialize()).status).toBe(200)
   })
 
-  it('is refused above `maxConnections`, until a connection has ended', async () => {
+  it('is rejected above `maxConnections`, until a connection has ended', async () => {
     const { initialize, postInitialize } = scene({ limits: { maxConnections: 2 } })
-    const line = await initialize()
+    const connection = await initialize()
     await initialize()
-    const refused = await postInitialize()
-    expect([refused.status, refused.headers.get('retry-after')]).toEqual([503, '15'])
-    expect(await line.close()).toBe(202)
+    const rejected = await postInitialize()
+    expect([rejected.status, rejected.headers.get('retry-after')]).toEqual([503, '15'])
+    expect(await connection.close()).toBe(202)
     await initialize()
   })
 })
@@ -305,19 +305,19 @@ describe('initialize, while `connectAgent` is pending', () => {
       limits,
     })
     const client = new AbortController()
-    const answered = postInitialize(client.signal)
+    const responded = postInitialize(client.signal)
     await until(() => context !== undefined)
-    return { agent, bridge, client, postInitialize, answered, signal: context?.signal, finish }
+    return { agent, bridge, client, postInitialize, responded, signal: context?.signal, finish }
   }
   type Pending = Awaited<ReturnType<typeof pending>>
 
   it.each([
     ['the bridge closes', ({ bridge }: Pending) => bridge.close()],
-    ['its client leaves', ({ client }: Pending) => client.abort()],
-  ])('fails when %s: the signal aborts, and an agent that comes later is closed', async (_, happens) => {
+    ['its client disconnects', ({ client }: Pending) => client.abort()],
+  ])('fails when %s: the signal aborts, and an agent that starts later is closed', async (_, happens) => {
     const found = await pending()
     await happens(found)
-    expect((await within(found.answered, 'the answer')).status).toBe(500)
+    expect((await within(found.responded, 'the response')).status).toBe(500)
     expect(found.signal?.aborted).toBe(true)
     found.finish()
     await until(() => found.agent.closed)
@@ -325,15 +325,15 @@ describe('initialize, while `connectAgent` is pending', () => {
     expect(found.bridge.stats().connections).toBe(0)
   })
 
-  it('counts as a connection until its client leaves', async () => {
-    const { bridge, client, postInitialize, answered } = await pending({ maxConnections: 1 })
+  it('counts as a connection until its client disconnects', async () => {
+    const { bridge, client, postInitialize, responded } = await pending({ maxConnections: 1 })
     expect((await postInitialize()).status).toBe(503)
     client.abort()
-    await within(answered, 'the answer')
+    await within(responded, 'the response')
     const next = postInitialize()
     await settle()
     await bridge.close()
-    expect((await within(next, 'the answer')).status).toBe(500)
+    expect((await within(next, 'the response')).status).toBe(500)
   })
 })
 
@@ -365,7 +365,7 @@ describe('authorize', () => {
     expect((await scene({ authorize }).postInitialize()).status).toBe(status)
   })
 
-  it('keeps a connection from everybody but its owner', async () => {
+  it('hides a connection from everybody but its owner', async () => {
     const { initialize, request } = scene({ authorize: (request) => request.headers.get('who') ?? false })
     const { id } = await initialize({ who: 'ada' })
     const headers = { ...json, ...stream, 'acp-connection-id': id, who: 'eve' }
@@ -403,7 +403,7 @@ describe('createAcpBridge', () => {
     ['heartbeatMs', null],
     ['permissionTimeoutMs', {}],
     ['onDiagnostic', 1],
-  ])('refuses a %s of a wrong type', (name, value) => {
+  ])('rejects a %s of the wrong type', (name, value) => {
     const options = { connectAgent, [name]: value } as never
     expect(() => createAcpBridge(options)).toThrow(new RegExp(`^${name} must be`))
     expect(() => createAcpBridge(options)).toThrow(TypeError)
@@ -415,12 +415,12 @@ describe('createAcpBridge', () => {
     ['ringSize', 1.5],
     ['heartbeatMs', -5],
     ['permissionTimeoutMs', -1],
-  ])('refuses a %s out of its range', (name, value) => {
+  ])('rejects a %s that is out of range', (name, value) => {
     expect(() => createAcpBridge({ connectAgent, [name]: value })).toThrow(RangeError)
   })
 
   it.each(['maxConnections', 'maxSessions', 'maxPendingRequests', 'maxBodyBytes', 'maxReplyBytes'])(
-    'refuses a %s below 1',
+    'rejects a %s below 1',
     (name) => {
       expect(() => createAcpBridge({ connectAgent, limits: { [name]: 0 } })).toThrow(
         new RegExp(`^${name} must`),

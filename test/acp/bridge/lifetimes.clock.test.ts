@@ -7,14 +7,14 @@ import { settle, until, within } from '../../support/until.ts'
 /** A session with a running turn. */
 async function turn(options = {}, createAgent?: () => MockAgent) {
   const found = scene(options, createAgent)
-  const line = await found.initialize()
-  const begun = await line.newSession()
-  await line.post(prompt(begun.session))
-  return { ...found, ...line, ...begun }
+  const connection = await found.initialize()
+  const started = await connection.newSession()
+  await connection.post(prompt(started.session))
+  return { ...found, ...connection, ...started }
 }
 
 describe('a turn', () => {
-  it('goes on while its client is away', async () => {
+  it('continues while its client is disconnected', async () => {
     const { agent, session, stream, get } = await turn()
     stream.disconnect()
     await settle()
@@ -25,7 +25,7 @@ describe('a turn', () => {
     expect(agent.of('session/cancel')).toEqual([])
   })
 
-  it('is cancelled, once, when the grace of its session is over', async () => {
+  it("is canceled once when its session's grace period ends", async () => {
     const clock = fakeClock()
     const { agent, session, stream, diagnostics, bridge, get } = await turn({ sessionGraceMs: 1000 })
     stream.disconnect()
@@ -37,12 +37,12 @@ describe('a turn', () => {
     expect(bridge.stats().sessions).toBe(0)
     await clock.pass(10_000)
     expect(agent.of('session/cancel')).toHaveLength(1)
-    const told = diagnostics.map(({ type }) => type).filter((type) => type.startsWith('session_'))
-    expect(told).toEqual(['session_expired', 'session_closed'])
+    const reported = diagnostics.map(({ type }) => type).filter((type) => type.startsWith('session_'))
+    expect(reported).toEqual(['session_expired', 'session_closed'])
     expect((await get(session, 1)).status).toBe(409)
   })
 
-  it('has the whole grace again after each cut', async () => {
+  it('has the whole grace period again after each disconnect', async () => {
     const clock = fakeClock()
     const { agent, session, stream, get } = await turn({ sessionGraceMs: 1000 })
     stream.disconnect()
@@ -58,15 +58,15 @@ describe('a turn', () => {
     expect(agent.of('session/cancel')).toHaveLength(1)
   })
 
-  it('is cancelled by `session/cancel`, which ends no stream', async () => {
+  it('is canceled by `session/cancel`, which ends no stream', async () => {
     const { agent, session, stream, post } = await turn()
     expect(await post({ method: 'session/cancel', params: { sessionId: session } })).toBe(202)
     agent.respond({ id: 1 }, { stopReason: 'cancelled' })
-    await stream.until(({ log }) => log.includes('answer 1'))
+    await stream.until(({ log }) => log.includes('response 1'))
     expect([agent.of('session/cancel').length, stream.ended]).toEqual([1, false])
   })
 
-  it('is cancelled when its connection is deleted, and the agent is closed', async () => {
+  it('is canceled when its connection is deleted, and the agent is closed', async () => {
     const { agent, stream, own, close, bridge } = await turn()
     expect(await close()).toBe(202)
     expect(await close()).toBe(404)
@@ -77,10 +77,10 @@ describe('a turn', () => {
     expect(bridge.stats()).toEqual({ connections: 0, sessions: 0, streams: 0, pending: 0 })
   })
 
-  it('is not cancelled when it is over: its prompt was answered', async () => {
+  it('is not canceled once its prompt has a response', async () => {
     const { agent, stream, close } = await turn()
     agent.respond({ id: 1 }, { stopReason: 'end_turn' })
-    await stream.until(({ log }) => log.includes('answer 1'))
+    await stream.until(({ log }) => log.includes('response 1'))
     await close()
     await until(() => agent.closed)
     expect(agent.of('session/cancel')).toEqual([])
@@ -88,9 +88,9 @@ describe('a turn', () => {
 })
 
 describe('a turn of protocol version 2', () => {
-  type Said = 'accepts' | 'refuses' | 'running' | 'requires_action' | 'idle'
+  type Step = 'accepts' | 'rejects' | 'running' | 'requires_action' | 'idle'
 
-  it.each<[boolean, Said[]]>([
+  it.each<[boolean, Step[]]>([
     [true, []],
     [true, ['accepts']],
     [true, ['accepts', 'running']],
@@ -99,26 +99,26 @@ describe('a turn of protocol version 2', () => {
     [true, ['accepts', 'idle', 'running']],
     [false, ['accepts', 'running', 'idle']],
     [false, ['running', 'idle', 'accepts']],
-    [false, ['refuses']],
-  ])('is cancelled with its session: %s, if the agent said %j', async (isCancelled, said) => {
+    [false, ['rejects']],
+  ])('is canceled with its session: %s, after the steps %j', async (isCanceled, steps) => {
     const { agent, stream, session, close } = await turn({}, () => new MockAgent({ protocolVersion: 2 }))
-    for (const one of said) {
+    for (const one of steps) {
       if (one === 'accepts') agent.respond({ id: 1 }, { messageId: 'm1' })
-      else if (one === 'refuses') agent.send({ id: 1, error: { code: -32000, message: 'no' } })
+      else if (one === 'rejects') agent.send({ id: 1, error: { code: -32000, message: 'no' } })
       else {
         const update = { sessionUpdate: 'state_update', state: one }
         agent.send({ method: 'session/update', params: { sessionId: session, update } })
       }
     }
-    await stream.until(({ messages }) => messages.length === said.length)
+    await stream.until(({ messages }) => messages.length === steps.length)
     await close()
     await until(() => agent.closed)
-    expect(agent.of('session/cancel')).toHaveLength(isCancelled ? 1 : 0)
+    expect(agent.of('session/cancel')).toHaveLength(isCanceled ? 1 : 0)
   })
 })
 
 describe('a session that has expired', () => {
-  it('does not come back because the agent still speaks of it', async () => {
+  it('is not revived by late messages from the agent', async () => {
     const clock = fakeClock()
     const { agent, session, stream, get, bridge } = await turn({ sessionGraceMs: 1000 })
     stream.disconnect()
@@ -132,7 +132,7 @@ describe('a session that has expired', () => {
     expect((await get(session, 0)).status).toBe(409)
   })
 
-  it('begins anew when a client loads it', async () => {
+  it('restarts when a client loads it', async () => {
     const clock = fakeClock()
     const { agent, session, stream, get, post } = await turn({ sessionGraceMs: 1000 })
     stream.disconnect()
@@ -147,14 +147,14 @@ describe('a session that has expired', () => {
 })
 
 describe('a session that its client has closed', () => {
-  /** The agent has answered `session/close`. */
+  /** The agent has responded to `session/close`. */
   async function closed(options = {}) {
     const found = await turn(options)
     const { agent, session, stream, post } = found
     await post({ id: 2, method: 'session/close', params: { sessionId: session } })
-    agent.chunk(session, 'last words')
+    agent.chunk(session, 'last output')
     agent.respond({ id: 2 }, {})
-    await stream.until(({ log }) => log.includes('answer 2'))
+    await stream.until(({ log }) => log.includes('response 2'))
     return found
   }
 
@@ -162,8 +162,8 @@ describe('a session that its client has closed', () => {
     const { agent, session, stream, post, get } = await turn({ limits: { maxSessions: 1 } })
     await post({ id: 2, method, params: { sessionId: session } })
     agent.respond({ id: 2 }, {})
-    await stream.until(({ log }) => log.includes('answer 2'))
-    // A client that loads it again uses the same stream, which then gives its place to no other.
+    await stream.until(({ log }) => log.includes('response 2'))
+    // A client that loads it again uses the same stream, whose slot is then taken again.
     await post({ id: 3, method: 'session/load', params: { sessionId: session } })
     expect((await get('another')).status).toBe(409)
     agent.chunk(session, 'loaded')
@@ -171,23 +171,23 @@ describe('a session that its client has closed', () => {
     expect(stream.ended).toBe(false)
   })
 
-  it('has the answer for a client that missed it', async () => {
+  it('retains the response for a client that missed it', async () => {
     const { session, stream, get } = await closed()
-    expect(stream.logWithoutCursors).toEqual(['1 session/update', 'answer 2'])
+    expect(stream.logWithoutCursors).toEqual(['1 session/update', 'response 2'])
     stream.disconnect()
     const again = await get(session, 0)
-    await again.until(({ log }) => log.includes('answer 2'))
+    await again.until(({ log }) => log.includes('response 2'))
   })
 
-  it('ends after its grace, without a word of a lost client or a cancelled turn', async () => {
+  it('ends after its grace period, without reporting an expiry or canceling a turn', async () => {
     const clock = fakeClock()
     const { agent, stream, bridge, diagnostics } = await closed({ sessionGraceMs: 1000 })
     stream.disconnect()
     await settle()
     await clock.pass(1000)
     expect(bridge.stats().sessions).toBe(0)
-    const told = diagnostics.filter(({ type }) => type.startsWith('session_'))
-    expect(told).toEqual([{ type: 'session_closed', connectionId: expect.any(String), sessionId: 's1' }])
+    const reported = diagnostics.filter(({ type }) => type.startsWith('session_'))
+    expect(reported).toEqual([{ type: 'session_closed', connectionId: expect.any(String), sessionId: 's1' }])
     expect(agent.of('session/cancel')).toEqual([])
   })
 
@@ -200,7 +200,7 @@ describe('a session that its client has closed', () => {
     expect(bridge.stats().sessions).toBe(1)
   })
 
-  it('makes room for another one without ending a connection that lives for its sessions alone', async () => {
+  it('makes room for another one without ending a connection that only its sessions keep open', async () => {
     const clock = fakeClock()
     const { own, get, bridge } = await closed({ limits: { maxSessions: 1 }, connectionGraceMs: 1000 })
     own.disconnect()
@@ -210,11 +210,11 @@ describe('a session that its client has closed', () => {
     expect(bridge.stats()).toMatchObject({ connections: 1, sessions: 1 })
   })
 
-  it('is as it was if the agent refuses to close it', async () => {
+  it('stays open if the agent fails to close it', async () => {
     const { agent, session, stream, post, get } = await turn({ limits: { maxSessions: 1 } })
     await post({ id: 2, method: 'session/close', params: { sessionId: session } })
     agent.send({ id: 2, error: { code: -32000, message: 'no' } })
-    await stream.until(({ log }) => log.includes('answer 2'))
+    await stream.until(({ log }) => log.includes('response 2'))
     expect((await get('another')).status).toBe(409)
     agent.chunk(session, 'still here')
     await stream.until(({ chunks }) => chunks.length > 0)
@@ -222,7 +222,7 @@ describe('a session that its client has closed', () => {
 })
 
 describe('a session whose stream no client has opened yet', () => {
-  it('ends after its grace, and goes on if a client comes in time', async () => {
+  it('ends after its grace period, unless a client opens it in time', async () => {
     const clock = fakeClock()
     const { initialize, bridge } = scene({ sessionGraceMs: 1000 })
     const { agent, get } = await initialize()
@@ -238,7 +238,7 @@ describe('a session whose stream no client has opened yet', () => {
     expect((await get('left', 0)).status).toBe(409)
   })
 
-  it('has the grace of its connection if its own is 0', async () => {
+  it("has its connection's grace period if its own is 0", async () => {
     const clock = fakeClock()
     const { initialize, bridge } = scene({ sessionGraceMs: 0, connectionGraceMs: 1000 })
     const { agent, get } = await initialize()
@@ -254,7 +254,7 @@ describe('a session whose stream no client has opened yet', () => {
 })
 
 describe('a connection', () => {
-  it('ends after its grace if its GET never comes', async () => {
+  it('ends after its grace period if its GET never arrives', async () => {
     const clock = fakeClock()
     const { initialize, bridge, diagnostics } = scene({ connectionGraceMs: 1000 })
     const { agent, post } = await initialize()
@@ -267,7 +267,7 @@ describe('a connection', () => {
     expect(await post({ method: '_x' })).toBe(404)
   })
 
-  it('ends after the grace of its sessions if its client leaves before it opens their streams', async () => {
+  it("ends after its sessions' grace period if its client disconnects before it opens their streams", async () => {
     const clock = fakeClock()
     const found = scene({ connectionGraceMs: 1000, sessionGraceMs: 2000 })
     const { agent, get, post } = await found.initialize()
@@ -291,22 +291,22 @@ describe('a connection', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('has its grace from the answer to `initialize` on, however long the agent takes', async () => {
+  it('starts its grace period with the response to `initialize`, however long the agent takes', async () => {
     const clock = fakeClock()
     const agent = new MockAgent({ responds: false })
     const { initialize, bridge } = scene({ connectionGraceMs: 1000 }, () => agent)
-    const answered = initialize()
-    const asked = await agent.receives('initialize')
+    const responded = initialize()
+    const request = await agent.receives('initialize')
     await clock.pass(60_000)
-    agent.respond(asked, { protocolVersion: 1 })
-    await answered
+    agent.respond(request, { protocolVersion: 1 })
+    await responded
     await clock.pass(999)
     expect(bridge.stats().connections).toBe(1)
     await clock.pass(1)
     expect(bridge.stats().connections).toBe(0)
   })
 
-  it('lives on if its stream comes back in time', async () => {
+  it('stays open if its stream reconnects in time', async () => {
     const clock = fakeClock()
     const { initialize, bridge } = scene({ connectionGraceMs: 1000 })
     const { get } = await initialize()
@@ -319,7 +319,7 @@ describe('a connection', () => {
     expect(bridge.stats()).toMatchObject({ connections: 1, streams: 1 })
   })
 
-  it('lives on if its stream comes back after the grace, because a session had kept it alive', async () => {
+  it('stays open if its stream reconnects after the grace period, while a session has kept it open', async () => {
     const clock = fakeClock()
     const { own, stream, get, bridge } = await turn({ connectionGraceMs: 1000, sessionGraceMs: 1000 })
     own.disconnect()
@@ -332,7 +332,7 @@ describe('a connection', () => {
     expect(bridge.stats()).toMatchObject({ connections: 1, sessions: 0, streams: 1 })
   })
 
-  it('takes no session with it that is in its own grace', async () => {
+  it('does not shorten the grace period of a session', async () => {
     const clock = fakeClock()
     const { own, stream, session, get, bridge, agent } = await turn({
       connectionGraceMs: 50,
@@ -356,7 +356,7 @@ describe('a connection', () => {
     expect(agent.of('session/cancel')).toHaveLength(1)
   })
 
-  it('keeps its own stream, whatever becomes of its sessions', async () => {
+  it('keeps its own stream, even if its sessions expire', async () => {
     const clock = fakeClock()
     const { own, stream } = await turn({ connectionGraceMs: 10, sessionGraceMs: 10 })
     stream.disconnect()
@@ -365,7 +365,7 @@ describe('a connection', () => {
     expect(own.ended).toBe(false)
   })
 
-  it('answers the GET of a session with 200 or 409, whatever became of the session', async () => {
+  it("responds to a session's GET with 200 or 409, in any state of the session", async () => {
     const clock = fakeClock()
     const { session, stream, post, agent, get } = await turn({
       sessionGraceMs: 1000,
@@ -399,7 +399,7 @@ describe('a connection whose agent is gone', () => {
     })
     stream.disconnect()
     await settle()
-    agent.chunk(session, 'last words')
+    agent.chunk(session, 'last output')
     agent.exit()
     await own.until(({ ended }) => ended)
     expect(own.messages.at(-1)).toMatchObject({ params: { code: 'gone' } })
@@ -412,7 +412,7 @@ describe('a connection whose agent is gone', () => {
     expect(again.logWithoutCursors).toEqual([
       '1 session/update',
       ': replay_complete',
-      'answer 1',
+      'response 1',
       '_resumable_bus/stream_error',
     ])
     expect(again.messages[1]).toMatchObject({ id: 1, error: { message: 'the agent is no longer running' } })
@@ -420,7 +420,7 @@ describe('a connection whose agent is gone', () => {
     expect(bridge.stats().connections).toBe(0)
   })
 
-  describe('because it takes no input any more', () => {
+  describe('because it no longer accepts input', () => {
     const broken = () =>
       new MockAgent({
         write({ method }: Message) {
@@ -448,7 +448,7 @@ describe('a connection whose agent is gone', () => {
       expect(diagnostics.at(-1)).toMatchObject({ type: 'connection_closed', reason: 'agent_gone' })
     })
 
-    it('brings what the agent still says, until that falls silent', async () => {
+    it("delivers the agent's remaining output, until it falls silent", async () => {
       const clock = fakeClock()
       const { agent, get, post } = await scene({}, broken).initialize()
       const own = await get()
@@ -467,7 +467,7 @@ describe('a connection whose agent is gone', () => {
 })
 
 describe('the bridge', () => {
-  it('ends every stream cleanly when it is closed, and opens no connection any more', async () => {
+  it('ends every stream cleanly when it is closed, and accepts no more connections', async () => {
     const { agent, own, stream, bridge, request } = await turn()
     await bridge.close()
     await until(() => own.ended && stream.ended && agent.closed)
@@ -479,13 +479,13 @@ describe('the bridge', () => {
     expect((await request('POST', JSON_HEADERS, body)).status).toBe(503)
   })
 
-  it('closes though an agent does not read, and answers the POSTs that wait for it', async () => {
+  it('closes even if an agent does not read, and responds to the POSTs that wait for it', async () => {
     const { bridge, initialize } = scene({}, () => new MockAgent({ write: () => new Promise(() => {}) }))
     const { agent, post } = await initialize()
     const posted = post({ id: 1, method: '_x' })
     await agent.receives('_x')
     await bridge.close()
-    expect(await within(posted, 'the POST to be answered')).toBe(404)
+    expect(await within(posted, 'the response to the POST')).toBe(404)
   })
 
   it('ignores what `onDiagnostic` throws', async () => {

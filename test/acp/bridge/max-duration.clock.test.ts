@@ -11,8 +11,8 @@ test('a turn continues across handovers, which its client does not notice', asyn
   const client = clientOf(found, { onRetry })
   const session = await client.start()
   await client.send(prompt(session, 'turn'))
-  const said = Array.from({ length: 10 }, (_, n) => `${n}`)
-  for (const text of said) {
+  const chunks = Array.from({ length: 10 }, (_, n) => `${n}`)
+  for (const text of chunks) {
     found.agents[0]?.chunk(session, text)
     await vi.advanceTimersByTimeAsync(450)
     await settle()
@@ -21,7 +21,7 @@ test('a turn continues across handovers, which its client does not notice', asyn
   await client.receives(isResponseTo('turn'))
   await vi.advanceTimersByTimeAsync(2000)
   await settle()
-  expect(texts(client.received)).toEqual(said)
+  expect(texts(client.received)).toEqual(chunks)
   expect(client.received.filter((message) => !isChunk(message)).map(({ id }) => id)).toHaveLength(3)
   expect(client.sent.filter((line) => line.startsWith(`GET ${session}`)).length).toBeGreaterThan(4)
   expect(onRetry).not.toHaveBeenCalled()
@@ -29,8 +29,8 @@ test('a turn continues across handovers, which its client does not notice', asyn
 
 test('a stream without a cursor is not limited', async () => {
   fakeClock()
-  const line = await scene({ maxDurationMs: 1000 }).initialize()
-  const reader = await line.get()
+  const connection = await scene({ maxDurationMs: 1000 }).initialize()
+  const reader = await connection.get()
   await vi.advanceTimersByTimeAsync(5000)
   await settle()
   expect(reader.ended).toBe(false)

@@ -33,13 +33,13 @@ async function theirs(): Promise<string> {
   return server.url('/acp')
 }
 
-interface Heard {
+interface Recorder {
   readonly app: ClientApp
   readonly log: Message[]
 }
 
-/** A client app that notes what reaches it, in order. */
-function listening(): Heard {
+/** A client app that records what it receives, in order. */
+function recording(): Recorder {
   const log: Message[] = []
   const app = client()
     .onNotification('session/update', ({ params }) => {
@@ -58,9 +58,9 @@ const prompt = (sessionId: string, text: string) => ({
   prompt: [{ type: 'text' as const, text }],
 })
 
-/** One of everything that clients do. Returns what the client heard. */
+/** One of everything that clients do. Returns what the client received. */
 async function script(stream: Message): Promise<Message[]> {
-  const { app, log } = listening()
+  const { app, log } = recording()
   const connection = app.connect(stream)
   const { agent } = connection
   log.push(await agent.request('initialize', { protocolVersion: 1, clientCapabilities: {} }))
@@ -69,7 +69,7 @@ async function script(stream: Message): Promise<Message[]> {
   log.push(await agent.request('session/prompt', prompt(sessionId, '0')))
   const load = { sessionId: 'earlier', cwd: '/', mcpServers: [] }
   const loaded = agent.request('session/load', load)
-  // The answer comes on another stream than the updates.
+  // The response and the updates arrive on different streams.
   await Promise.all([loaded, until(() => log.includes('earlier old 2'), 'what was loaded')])
   const waiting = agent.request('session/prompt', prompt('earlier', 'wait'))
   await until(() => log.includes('earlier waiting'), 'the turn to begin')
@@ -82,7 +82,7 @@ async function script(stream: Message): Promise<Message[]> {
 }
 
 describe('the official client', () => {
-  it('hears from the bridge what it hears from the official server, in the same order', async () => {
+  it('receives the same from the bridge as from the official server, in the same order', async () => {
     const expected = await script(createHttpStream(await theirs()))
     expect(expected).toContain('session-1 chunk 20')
     expect(await script(createHttpStream(await ours()))).toEqual(expected)
@@ -90,14 +90,14 @@ describe('the official client', () => {
 })
 
 describe('the client stream', () => {
-  it('hears the same from either', async () => {
+  it('receives the same from either server', async () => {
     const expected = await script(createHttpStream(await theirs()))
     expect(await script(createAcpHttpStream(await ours()))).toEqual(expected)
     expect(await script(createAcpHttpStream(await theirs()))).toEqual(expected)
   })
 })
 
-/** The official client. `ends` has, for each stream of a session, what ends it cleanly, as some proxies end idle streams. */
+/** The official client. Each function in `ends` cleanly ends one session stream, as some proxies do with idle streams. */
 async function endable() {
   const found = scene()
   const ends: (() => void)[] = []
@@ -126,16 +126,16 @@ async function endable() {
   void (async () => {
     for (let one = await reader.read(); !one.done; one = await reader.read()) read.push(one.value)
   })()
-  const say = (message: Message) => writer.write({ jsonrpc: '2.0', ...message })
-  await say({ id: 0, method: 'initialize', params: { protocolVersion: 1 } })
-  await say({ id: 1, method: 'session/new', params: {} })
+  const send = (message: Message) => writer.write({ jsonrpc: '2.0', ...message })
+  await send({ id: 0, method: 'initialize', params: { protocolVersion: 1 } })
+  await send({ id: 1, method: 'session/new', params: {} })
   await until(() => ends.length === 1)
-  return { found, read, say, ends, agent: found.agents[0], close: () => writer.close() }
+  return { found, read, send, ends, agent: found.agents[0], close: () => writer.close() }
 }
 
 describe('the official client, when a proxy ends the stream of its session', () => {
-  it('loses nothing: its next GET goes on after what it was sent', async () => {
-    const { found, read, say, ends, agent, close } = await endable()
+  it('loses nothing: its next GET resumes after the last message sent', async () => {
+    const { found, read, send, ends, agent, close } = await endable()
     const texts = () => read.flatMap(({ params }) => params?.update?.content?.text ?? [])
     const expected: string[] = []
     for (let round = 1; round <= 5; round++) {
@@ -148,7 +148,7 @@ describe('the official client, when a proxy ends the stream of its session', () 
         await until(() => found.bridge.stats().streams === 1)
       }
       // It opens the stream again when it sends something.
-      await say({ method: 'session/cancel', params: { sessionId: 's1' } })
+      await send({ method: 'session/cancel', params: { sessionId: 's1' } })
       await until(() => texts().length === expected.length)
     }
     expect(texts()).toEqual(expected)

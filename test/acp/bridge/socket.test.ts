@@ -23,11 +23,11 @@ describe('the WebSocket client of the official SDK', () => {
     await app.connectWith(stream, async (agent) => {
       await agent.request('initialize', { protocolVersion: 1, clientCapabilities: {} })
       const { sessionId } = await agent.request('session/new', { cwd: '/', mcpServers: [] })
-      const answer = await agent.request('session/prompt', {
+      const response = await agent.request('session/prompt', {
         sessionId,
         prompt: [{ type: 'text', text: '3' }],
       })
-      expect(answer).toEqual({ stopReason: 'end_turn' })
+      expect(response).toEqual({ stopReason: 'end_turn' })
     })
     expect(texts).toEqual(['chunk 1', 'permission selected', 'chunk 2', 'chunk 3'])
     await until(() => bridge.stats().connections === 0)
@@ -50,7 +50,7 @@ describe('the WebSocket client of the official SDK', () => {
 })
 
 describe('our client', () => {
-  it('goes on after a cut, and neither end misses anything', async () => {
+  it('resumes after a disconnect, and neither end misses anything', async () => {
     const { url, agents, sockets } = await socketScene()
     const client = new SocketClient(url, { retryMs: 1 })
     expect(await client.initialize()).toEqual({ jsonrpc: '2.0', id: 0, result: { protocolVersion: 1 } })
@@ -75,8 +75,8 @@ describe('our client', () => {
   })
 })
 
-describe('a question of the agent', () => {
-  it('is answered, whatever its id is', async () => {
+describe('an agent request', () => {
+  it('gets its response, whatever its ID', async () => {
     const { url, agents } = await socketScene()
     const client = new SocketClient(url)
     await client.initialize()
@@ -91,31 +91,31 @@ describe('a question of the agent', () => {
 })
 
 describe('a resumable connection', () => {
-  it('cannot be resumed by another owner, nor without its whole id', async () => {
+  it('cannot be resumed by another owner, nor without its whole ID', async () => {
     const authorize = (request: Request) => request.headers.get('user') ?? false
     const { url } = await socketScene({ authorize })
-    const answers: Message[] = []
-    const talk = async (user: string, message: object) => {
+    const responses: Message[] = []
+    const exchange = async (user: string, message: object) => {
       const socket = new WebSocket(url, { headers: { user } })
       await new Promise((resolve) => socket.on('open', resolve))
-      const count = answers.length
-      socket.on('message', (data) => answers.push(JSON.parse(`${data}`)))
+      const count = responses.length
+      socket.on('message', (data) => responses.push(JSON.parse(`${data}`)))
       socket.send(JSON.stringify(message))
-      await until(() => answers.length > count)
-      return answers.at(-1)
+      await until(() => responses.length > count)
+      return responses.at(-1)
     }
     const params = { protocolVersion: 1, _meta: { 'resumable-bus': { resume: 1 } } }
-    const first = await talk('ada', { ...INITIALIZE, params })
+    const first = await exchange('ada', { ...INITIALIZE, params })
     const { resume } = first.result._meta['resumable-bus']
-    const again = (secret: string) => ({
+    const resumeWith = (secret: string) => ({
       jsonrpc: '2.0',
       id: 1,
       method: '_resumable_bus/resume',
       params: { resume: secret, cursor: first.cursor },
     })
-    expect((await talk('bob', again(resume))).error.message).toBe('Unknown connection')
-    expect((await talk('ada', again(resume.slice(0, -1)))).error.message).toBe('Unknown connection')
-    expect((await talk('ada', again(resume))).result).toEqual({ received: 0 })
+    expect((await exchange('bob', resumeWith(resume))).error.message).toBe('Unknown connection')
+    expect((await exchange('ada', resumeWith(resume.slice(0, -1)))).error.message).toBe('Unknown connection')
+    expect((await exchange('ada', resumeWith(resume))).result).toEqual({ received: 0 })
   })
 })
 
@@ -165,7 +165,7 @@ describe('the 101 response', () => {
 })
 
 describe('a client', () => {
-  it('that closes its socket ends the connection, and with it the agent of its own', async () => {
+  it('that closes its socket ends the connection, and with it its private agent', async () => {
     const { url, agents, diagnostics } = await socketScene()
     const client = new SocketClient(url)
     await client.initialize()
@@ -174,11 +174,11 @@ describe('a client', () => {
     expect(diagnostics.at(-1)).toMatchObject({ type: 'connection_closed', reason: 'deleted' })
   })
 
-  it('reads what the agent said last, then the end', async () => {
+  it("reads the agent's last output, then the end", async () => {
     const { url, agents } = await socketScene()
     const client = new SocketClient(url)
     await client.initialize()
-    agents[0]?.chunk('s1', 'last words')
+    agents[0]?.chunk('s1', 'last output')
     agents[0]?.exit()
     expect(await client.ended).toBe(undefined)
     expect(client.received.map(({ method }) => method).slice(1)).toEqual([
@@ -188,7 +188,7 @@ describe('a client', () => {
   })
 
   it.each([
-    ['something else than `initialize` first', { jsonrpc: '2.0', id: 1, method: 'session/new' }, 1002],
+    ['something other than `initialize` first', { jsonrpc: '2.0', id: 1, method: 'session/new' }, 1002],
     [
       'an object for its secret',
       { method: '_resumable_bus/resume', params: { resume: { toString: 0 } } },
@@ -197,7 +197,7 @@ describe('a client', () => {
     ['more than `maxBodyBytes`', { ...INITIALIZE, params: { text: 'x'.repeat(2000) } }, 1009],
     ['as much in binary', { ...INITIALIZE, params: { text: 'x'.repeat(2000) } }, 1009, Buffer.from],
   ])(
-    'that sends %s is sent away',
+    'that sends %s is disconnected',
     async (_, message, code, encode: (json: string) => string | Buffer = String) => {
       const { url, agents } = await socketScene({ limits: { maxBodyBytes: 1000 } })
       const socket = new WebSocket(url)
@@ -208,7 +208,7 @@ describe('a client', () => {
     },
   )
 
-  it('that has said nothing yet is sent away when the bridge is closed, or has no room any more', async () => {
+  it('that has not initialized is disconnected when the bridge closes or becomes full', async () => {
     const { url, bridge, agents } = await socketScene({ limits: { maxConnections: 1 } })
     const sockets = [new WebSocket(url), new WebSocket(url), new WebSocket(url)]
     const codes = sockets.map((socket) => new Promise((resolve) => socket.on('close', resolve)))
@@ -223,7 +223,7 @@ describe('a client', () => {
     expect(agents).toHaveLength(1)
   })
 
-  it('gets a message that takes longer than the silence after which it gives a socket up', {
+  it('receives a message that takes longer than its idle timeout', {
     timeout: 20_000,
   }, async () => {
     const { port, agents } = await socketScene({ heartbeatMs: 20 })
@@ -247,13 +247,13 @@ describe('a client', () => {
     await client.close()
   })
 
-  it('whose connection goes silent comes back', async () => {
+  it('whose connection goes silent reconnects', async () => {
     const { port, agents } = await socketScene({ heartbeatMs: 20 })
     const proxy = await chaosProxy(port)
     const client = new SocketClient(proxy.url, { retryMs: 1, idleTimeoutMs: 100 })
     await client.initialize()
     proxy.silence()
-    agents[0]?.chunk('s1', 'said into the silence')
+    agents[0]?.chunk('s1', 'sent during the outage')
     await until(() => client.texts.length === 1)
     await client.close()
   })

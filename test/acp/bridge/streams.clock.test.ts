@@ -5,7 +5,7 @@ import { fakeClock } from '../../support/http-surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 describe('the stream of a session', () => {
-  it('has an id on notifications and on questions of the agent, and none on answers', async () => {
+  it('has event IDs on notifications and agent requests, and none on responses', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session, stream } = await newSession()
     expect(await post(prompt(session))).toBe(202)
@@ -13,11 +13,15 @@ describe('the stream of a session', () => {
     agent.requestPermission(session, 'p1')
     agent.respond({ id: 1 }, { stopReason: 'end_turn' })
     await stream.until(({ log }) => log.includes('cursor 3'))
-    expect(stream.logWithoutCursors).toEqual(['1 session/update', '2 session/request_permission', 'answer 1'])
+    expect(stream.logWithoutCursors).toEqual([
+      '1 session/update',
+      '2 session/request_permission',
+      'response 1',
+    ])
     expect(stream.cursor).toMatch(/^[\w-]+:3$/)
   })
 
-  it('brings messages as the agent has sent them', async () => {
+  it('delivers messages unchanged', async () => {
     const { agent, newSession } = await scene().initialize()
     const { session, stream } = await newSession()
     const odd = { method: '_x/y', params: { sessionId: session, text: 'ä\u2028€', deep: [null, { id: 7 }] } }
@@ -26,7 +30,7 @@ describe('the stream of a session', () => {
     expect(stream.messages).toEqual([{ jsonrpc: '2.0', ...odd }])
   })
 
-  it('brings what the agent has said before any client came for it', async () => {
+  it('delivers what the agent sent before any client opened it', async () => {
     const { agent, get } = await scene().initialize()
     agent.chunk('early', 'first')
     await settle()
@@ -35,7 +39,7 @@ describe('the stream of a session', () => {
     expect(stream.logWithoutCursors).toEqual(['1 session/update'])
   })
 
-  it('ends cleanly, and says why, when a newer GET takes its place', async () => {
+  it('ends cleanly, with a reason, when a newer GET replaces it', async () => {
     const { agent, newSession, get } = await scene().initialize()
     const { session, stream } = await newSession()
     const newer = await get(session)
@@ -51,7 +55,7 @@ describe('the stream of a session', () => {
     await newer.until(({ chunks }) => chunks.length > 0)
   })
 
-  it('starts for a session that nobody knows, unless the client comes with a cursor: 409', async () => {
+  it('starts for an unknown session, unless the GET has a cursor: 409', async () => {
     const { agent, get } = await scene().initialize()
     const stream = await get('mine')
     expect(stream.status).toBe(200)
@@ -60,7 +64,7 @@ describe('the stream of a session', () => {
     expect((await get('another', 'abc:7')).status).toBe(409)
   })
 
-  it('gets a comment every `heartbeatMs` while the agent says nothing', async () => {
+  it('gets a comment every `heartbeatMs` while the agent is silent', async () => {
     const clock = fakeClock()
     const { newSession } = await scene({ heartbeatMs: 1000 }).initialize()
     const { stream } = await newSession()
@@ -70,7 +74,7 @@ describe('the stream of a session', () => {
   })
 })
 
-describe('a client that comes back', () => {
+describe('a client that reconnects', () => {
   it('gets each message after its cursor once, then a comment, then live messages', async () => {
     const { agent, newSession, get } = await scene().initialize()
     const { session, stream } = await newSession()
@@ -101,7 +105,7 @@ describe('a client that comes back', () => {
     expect(again.chunks).toEqual(['2'])
   })
 
-  it('without a cursor goes on after what was sent before', async () => {
+  it('without a cursor resumes after the last message sent', async () => {
     const { agent, newSession, get } = await scene().initialize()
     const { session, stream } = await newSession()
     agent.chunk(session, '1')
@@ -115,7 +119,7 @@ describe('a client that comes back', () => {
     expect(again.logWithoutCursors).toEqual(['2 session/update', '3 session/update'])
   })
 
-  it('is told once, by a notification that names the session, what has left the ring', async () => {
+  it('is told once, by a notification that names the session, what the ring has evicted', async () => {
     const { agent, newSession, get } = await scene({ ringSize: 2 }).initialize()
     const { session, stream } = await newSession()
     stream.disconnect()
@@ -151,7 +155,7 @@ describe('a client that comes back', () => {
     )
   })
 
-  it('gets an answer after all that was said before it, and again until its cursor confirms it', async () => {
+  it('gets a response after all earlier messages, and again until its cursor acknowledges it', async () => {
     const { agent, newSession, get, post } = await scene().initialize()
     const { session, stream } = await newSession()
     await post(prompt(session))
@@ -162,26 +166,26 @@ describe('a client that comes back', () => {
     agent.chunk(session, '2')
     agent.respond({ id: 1 }, { stopReason: 'end_turn' })
     const second = await get(session, 0)
-    await second.until(({ log }) => log.includes('answer 1'))
+    await second.until(({ log }) => log.includes('response 1'))
     expect(second.logWithoutCursors.slice(0, 4)).toEqual([
       '1 session/update',
       '2 session/update',
       ': replay_complete',
-      'answer 1',
+      'response 1',
     ])
-    // This client had not read the answer when it came back.
+    // This client had not read the response when it reconnected.
     const third = await get(session, 1)
     await third.until(({ log }) => log.at(-1) !== 'cursor 0' && log.at(-1)?.startsWith('cursor') === true)
-    expect(third.log.filter((one) => one === 'answer 1')).toHaveLength(1)
-    // The last cursor is after the answer, and so confirms it.
+    expect(third.log.filter((one) => one === 'response 1')).toHaveLength(1)
+    // The last cursor is after the response, and so acknowledges it.
     third.disconnect()
     const fourth = await (await get(session, third.cursor)).untilReplayed()
     agent.chunk(session, '3')
     await fourth.until(({ chunks }) => chunks.length > 0)
-    expect(fourth.log).not.toContain('answer 1')
+    expect(fourth.log).not.toContain('response 1')
   })
 
-  it('has everything in the end, though each of its GETs is cut before it is read', async () => {
+  it('eventually gets everything, even if each GET is interrupted before it is read', async () => {
     const { agent, newSession, get } = await scene().initialize()
     const { session, stream } = await newSession()
     stream.disconnect()
@@ -199,7 +203,7 @@ describe('a client that comes back', () => {
 describe.each([4096, Infinity])('a replay with `maxRingBytes: %d`', (maxRingBytes) => {
   const limits = { maxRingBytes }
 
-  it('brings messages as they were, however often', async () => {
+  it('delivers messages unchanged, however often', async () => {
     const { agent, newSession, get } = await scene({ limits }).initialize()
     const { session, stream } = await newSession()
     agent.chunk(session, 'één')
@@ -218,7 +222,7 @@ describe.each([4096, Infinity])('a replay with `maxRingBytes: %d`', (maxRingByte
     }
   })
 
-  it('leaves out the one message that JSON cannot carry, as does the live stream', async () => {
+  it('leaves out the one message that cannot be serialized, as does the live stream', async () => {
     const { agent, newSession, get } = await scene({ limits }).initialize()
     const { session, stream } = await newSession()
     const big = { sessionId: session, update: { ...update(session, '').update, n: 1n } }
@@ -234,19 +238,19 @@ describe.each([4096, Infinity])('a replay with `maxRingBytes: %d`', (maxRingByte
   })
 })
 
-describe('the own stream of a connection', () => {
-  it('brings the answers to requests without a session, and to `session/load`', async () => {
+describe("a connection's own stream", () => {
+  it('carries the responses to requests without a session, and to `session/load`', async () => {
     const { agent, get, post } = await scene().initialize()
     const own = await get()
     await post({ id: 1, method: 'session/list', params: {} })
     await post({ id: 2, method: 'session/load', params: { sessionId: 'old' } })
     agent.respond({ id: 1 }, {})
     agent.respond({ id: 2 }, {})
-    await own.until(({ log }) => log.includes('answer 2'))
-    expect(own.log.filter((one) => one.startsWith('answer'))).toEqual(['answer 1', 'answer 2'])
+    await own.until(({ log }) => log.includes('response 2'))
+    expect(own.log.filter((one) => one.startsWith('response'))).toEqual(['response 1', 'response 2'])
   })
 
-  it('brings what the agent says without a session, and resumes', async () => {
+  it('carries agent messages without a session, and resumes', async () => {
     const { agent, get } = await scene().initialize()
     const own = await get(undefined, 0)
     agent.send({ method: '_hello', params: {} })
@@ -257,7 +261,7 @@ describe('the own stream of a connection', () => {
     expect(again.logWithoutCursors).toEqual(['2 _again', ': replay_complete'])
   })
 
-  it('keeps what the agent says before the first GET', async () => {
+  it('retains what the agent sends before the first GET', async () => {
     const { agent, get } = await scene().initialize()
     agent.send({ method: '_hello', params: {} })
     await settle()
@@ -266,7 +270,7 @@ describe('the own stream of a connection', () => {
     expect(own.logWithoutCursors).toEqual(['1 _hello'])
   })
 
-  it('brings no answer to a request that nobody has sent, but errors about a message that the agent could not read', async () => {
+  it('drops a response to no request, but carries an error about a message that the agent could not parse', async () => {
     const { agent, get } = await scene().initialize()
     const own = await get()
     agent.respond({ id: 'nobody' }, {})
@@ -276,8 +280,8 @@ describe('the own stream of a connection', () => {
   })
 })
 
-describe('an answer', () => {
-  it('comes on the stream that its request was for', async () => {
+describe('a response', () => {
+  it('arrives on the stream of its request', async () => {
     const { agent, newSession, post, get } = await scene().initialize()
     const { session, stream } = await newSession()
     const other = await get('other')
@@ -302,8 +306,8 @@ describe('an answer', () => {
   })
 })
 
-describe('a request that is sent again', () => {
-  it('is accepted and runs once. `7` and `"7"` are two ids', async () => {
+describe('a retried request', () => {
+  it('is accepted and runs once. `7` and `"7"` are different IDs', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session } = await newSession()
     for (const id of [7, 7, '7', 7]) expect(await post(prompt(session, id))).toBe(202)
@@ -311,7 +315,7 @@ describe('a request that is sent again', () => {
     expect(agent.of('session/prompt').map(({ id }) => id)).toEqual([7, '7'])
   })
 
-  it('is known after its answer, until 256 others have followed', async () => {
+  it('is recognized after its response, until 256 others have followed', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session } = await newSession()
     const call = async (id: number) => {
@@ -327,7 +331,7 @@ describe('a request that is sent again', () => {
     expect(agent.of('session/prompt').filter(({ id }) => id === 1000)).toHaveLength(2)
   })
 
-  it('is known for as long as it waits for its answer', async () => {
+  it('is recognized for as long as it is pending', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session } = await newSession()
     await post(prompt(session, 'long'))
@@ -338,21 +342,21 @@ describe('a request that is sent again', () => {
 })
 
 describe('two connections', () => {
-  it('have nothing in common, though ids of sessions, requests and questions are the same', async () => {
+  it('are independent, even with the same session IDs and request IDs', async () => {
     const { initialize } = scene()
-    const lines = [await initialize(), await initialize()] as const
-    const streams = [(await lines[0].newSession()).stream, (await lines[1].newSession()).stream]
-    for (const [n, { agent, post }] of lines.entries()) {
+    const connections = [await initialize(), await initialize()] as const
+    const streams = [(await connections[0].newSession()).stream, (await connections[1].newSession()).stream]
+    for (const [n, { agent, post }] of connections.entries()) {
       agent.chunk('s1', `of ${n}`)
       agent.requestPermission('s1', 'same')
       expect(await post(prompt('s1', 1))).toBe(202)
     }
     await until(() => streams.every(({ messages }) => messages.length === 2))
     expect(streams.map(({ chunks }) => chunks)).toEqual([['of 0'], ['of 1']])
-    expect(lines.map(({ agent }) => agent.of('session/prompt').length)).toEqual([1, 1])
-    await lines[1].post({ id: 'same', result: { outcome: { outcome: 'cancelled' } } }, 's1')
-    await lines[1].agent.receives('same')
+    expect(connections.map(({ agent }) => agent.of('session/prompt').length)).toEqual([1, 1])
+    await connections[1].post({ id: 'same', result: { outcome: { outcome: 'cancelled' } } }, 's1')
+    await connections[1].agent.receives('same')
     await settle()
-    expect(lines[0].agent.of('same')).toEqual([])
+    expect(connections[0].agent.of('same')).toEqual([])
   })
 })

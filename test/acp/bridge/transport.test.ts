@@ -34,7 +34,7 @@ describe('the transport of a GET', () => {
     expect(numbers).toEqual(sent.map((n) => n + 1))
   })
 
-  it('says why it closes in a JSON-RPC message, after what was sent', async () => {
+  it('sends its close reason as a last JSON-RPC message', async () => {
     const { transport, response } = openAcpTransport(request(), 'e', 0)
     for (let n = 1; n <= 3; n++) transport.send({ n })
     transport.cursor?.(7)
@@ -52,14 +52,14 @@ describe('the transport of a GET', () => {
     expect(transport.isClosed).toBe(true)
   })
 
-  it('refuses messages when it has ended', async () => {
+  it('rejects messages when it has ended', async () => {
     const { transport, response } = openAcpTransport(request(), 'e', 0)
     await response.body?.cancel()
     await transport.closed
     await expect(transport.send({})).rejects.toMatchObject({ code: 'transport_closed' })
   })
 
-  it('rejects a pending `send` when its client leaves', async () => {
+  it('rejects a pending `send` when its client disconnects', async () => {
     const { transport, response } = openAcpTransport(request(), 'e', 0)
     let pending: Promise<void> | undefined
     while (pending === undefined) pending = transport.send({ text: text(1) }) ?? undefined
