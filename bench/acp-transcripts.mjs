@@ -67,8 +67,8 @@ export default Object.entries(WORKLOADS).flatMap(([workload, { versions = [1, 2]
     return {
       section: 'ACP',
       sampling: { rounds: 1, warmups: 0, samples: 1 },
-      // Bytecode that is flushed between two measurements would count as released memory.
-      execArgv: ['--expose-gc', '--no-flush-bytecode'],
+      // Compiled code that is discarded between two measurements would count as released memory.
+      execArgv: ['--expose-gc', '--no-flush-bytecode', '--no-opt'],
       options: { workload, version },
       prepare,
       rows: [
