@@ -6,12 +6,11 @@
 import type { ServerWebSocket } from './socket.ts'
 
 interface Corkable {
+  readonly writable: boolean
+  readonly writableLength: number
+  write(data: string, callback: () => void): unknown
   cork(): void
   uncork(): void
-}
-
-interface Runtime {
-  readonly process?: { nextTick?(callback: () => void): void }
 }
 
 export class WriteBatch {
@@ -27,12 +26,13 @@ export class WriteBatch {
 
   /** Holds back the following frames until `flush`, or until all pending microtasks have run. */
   begin(): void {
-    if (this.#isCorked || !this.#tcpSocket) return
-    const { process } = globalThis as Runtime
-    if (!process?.nextTick) return
+    const socket = this.#tcpSocket
+    // A socket with a backlog batches by itself, and corking it would hold back the write below forever.
+    if (this.#isCorked || !socket?.writable || socket.writableLength > 0) return
+    // An empty write calls back at the end of the tick, which this entry point has no other way to await.
+    socket.write('', () => this.flush())
+    socket.cork()
     this.#isCorked = true
-    this.#tcpSocket.cork()
-    process.nextTick(() => this.flush())
   }
 
   flush(): void {
