@@ -67,6 +67,8 @@ export class StoredChunk {
   /** Without the text, if it has one. */
   readonly json: string
   readonly #codec: ChunkText | undefined
+  /** The parsed `json`, while chunks are being joined. Comparing each with it is faster than serializing each. */
+  #fields: unknown
   #pieces: string[]
   #length: number
 
@@ -85,16 +87,20 @@ export class StoredChunk {
   }
 
   /** Appends the text of the next chunk. False if that has to stay separate. */
-  join(next: StoredChunk): boolean {
-    const fits = this.#length + next.#length <= MAX_JOINED_LENGTH
-    if (!this.#codec || !next.#codec || next.json !== this.json || !fits) return false
-    this.#pieces.push(...next.#pieces)
-    this.#length += next.#length
+  join(next: Fields, codec: ChunkText | undefined): boolean {
+    const text = codec === this.#codec ? codec?.read(next) : undefined
+    if (!codec || text === undefined || this.#length + text.length > MAX_JOINED_LENGTH) return false
+    const fields = this.#fields ?? JSON.parse(this.json)
+    if (!hasJson(codec.write(next, ''), fields)) return false
+    this.#fields = fields
+    this.#pieces.push(text)
+    this.#length += text.length
     return true
   }
 
   /** Word-sized pieces take six times the memory of one string, and so does a string that is built with `+=`. */
   compact(): void {
+    this.#fields = undefined
     if (this.#pieces.length > 1) this.#pieces = [this.#pieces.join('')]
   }
 
@@ -102,4 +108,19 @@ export class StoredChunk {
     const update = JSON.parse(this.json)
     return this.#codec?.write(update, this.#pieces.join('')) ?? update
   }
+}
+
+/** Whether `value` serializes like the parsed JSON, in any order of keys. May be false for a value that is not plain data. */
+function hasJson(value: unknown, parsed: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return value === parsed
+  if (!isMessage(value) || !isMessage(parsed)) return JSON.stringify(value) === JSON.stringify(parsed)
+  if ('toJSON' in value) return false
+  let count = 0
+  for (const key in value) {
+    const field = (value as Fields)[key]
+    if (field === undefined) continue
+    if (!Object.hasOwn(parsed, key) || !hasJson(field, (parsed as Fields)[key])) return false
+    count++
+  }
+  return count === Object.keys(parsed).length
 }

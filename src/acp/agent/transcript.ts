@@ -93,7 +93,9 @@ export class Transcript {
   /** The current fields of the entity that an upsert names, without content that was streamed in chunks. */
   find({ update, childId }: SessionUpdate): SessionUpdate | undefined {
     const { entity: type } = updateRuleOf(update, this.#version.updates)
-    const entity = type && this.#entities.get(entityKey(childId, type, update[type.id]))
+    const id = type && update[type.id]
+    const entity =
+      type && typeof id === 'string' ? this.#entities.get(entityKey(childId, type, id)) : undefined
     const fields = entity?.read()
     if (!entity || !fields) return undefined
     const streamed = entity.chunks.length > 0 ? entity.type.chunked?.[0] : undefined
@@ -169,11 +171,10 @@ export class Transcript {
 
   /** Joins the chunk to the one at `position`, or appends it. */
   #addChunk(added: SessionUpdate, { text }: UpdateRule, position = -1): Fold | undefined {
-    const chunk = new StoredChunk(added, text)
     const previous = this.#records.get(position)
     const before = previous?.bytes ?? 0
-    if (!(previous instanceof StoredChunk && previous.join(chunk))) {
-      this.#append(chunk)
+    if (!(previous instanceof StoredChunk && previous.join(added.update, text))) {
+      this.#append(new StoredChunk(added, text))
       return undefined
     }
     this.#bytes += previous.bytes - before
@@ -223,6 +224,6 @@ export class Transcript {
   }
 }
 
-function entityKey(childId: string | undefined, { upsert }: EntityType, id: unknown): string {
-  return JSON.stringify([childId, upsert, id])
+function entityKey(childId: string | undefined, { upsert }: EntityType, id: string): string {
+  return childId === undefined ? `${upsert} ${id}` : JSON.stringify([childId, upsert, id])
 }
