@@ -35,7 +35,8 @@ interface OfStream {
  * - `stream_detached`, `stream_reclaimed`, `stream_replaced`: a client disconnected from a stream, reconnected in time,
  *   or opened it again while it was still connected.
  * - `session_expired`: a client did not reconnect in time. Its turn is canceled if no other client can return to it.
- * - `session_closed`: a session's stream ended. `reason` is omitted if the client had closed the session.
+ * - `session_closed`: a session's stream ended. `reason` is omitted if the client had closed the session, or never
+ *   opened it.
  * - `invalid_last_event_id`: a client sent an invalid cursor. `value` is truncated and has no control characters.
  * - `permission_timeout`: no client responded within `permissionTimeoutMs`.
  * - `open_timeout`: an agent did not open a session within `openTimeoutMs`.

@@ -44,30 +44,21 @@ export interface AcpBridge {
  * the last message sent. Responses have no event ID. They follow all earlier messages and are resent until the client
  * acknowledges them.
  *
- * Connections with the same owner, as returned by `authorize`, share an agent and its sessions. A turn continues with
- * no client connected and is canceled after `agentGraceMs`. Without an owner, each connection has its own agent and
- * `sessionGraceMs` applies.
+ * Connections with the same owner, as returned by `authorize`, share an agent and its sessions, in protocol versions 1
+ * and 2. With no client connected, it keeps working for up to `maxUnattendedMs`, and is closed `agentGraceMs` after its
+ * work ends. Without an owner, each connection has its own agent and `sessionGraceMs` applies.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example
  * ```ts
- * import { spawn } from 'node:child_process'
  * import { createServer } from 'node:http'
- * import { Readable, Writable } from 'node:stream'
- * import { ndJsonStream } from '@agentclientprotocol/sdk'
  * import { createAcpBridge } from 'resumable-bus/acp'
- * import { toNodeHandler } from 'resumable-bus/node'
+ * import { spawnAgent, toNodeHandler } from 'resumable-bus/node'
  *
  * // Without `authorize`, only requests with a local Host and Origin can start an agent.
  * const bridge = createAcpBridge({
- *   connectAgent({ signal }) {
- *     const agent = spawn('my-acp-agent', { stdio: ['pipe', 'pipe', 'inherit'], signal })
- *     agent.on('error', (error) => signal.aborted || console.error(error))
- *     return ndJsonStream(
- *       Writable.toWeb(agent.stdin) as WritableStream<Uint8Array>,
- *       Readable.toWeb(agent.stdout) as ReadableStream<Uint8Array>,
- *     )
- *   },
+ *   connectAgent: ({ signal }) => spawnAgent('my-acp-agent', [], { signal }),
+ *   onDiagnostic: console.warn,
  * })
  * createServer(toNodeHandler(bridge.handleRequest)).listen(3000, '127.0.0.1')
  * ```

@@ -22,6 +22,7 @@ import type { TransportStream } from '../../stream/transport.ts'
 import { after } from '../../util/timer.ts'
 import { isRequest, type Message, ownNotification } from '../messages.ts'
 import { undeliverable } from './errors.ts'
+import { EssentialMessages } from './essential-messages.ts'
 import type { BridgeSettings } from './options.ts'
 import { ReaderProgress } from './reader-progress.ts'
 
@@ -75,8 +76,9 @@ export class AcpStream {
   readonly #delivery: ResumableSession
   readonly #progress: ReaderProgress
   readonly #stopWaiting: () => void
-  /** Agent requests that may still be pending, with their event IDs. */
-  readonly #requests = new Map<Message, number>()
+  readonly #essentials: EssentialMessages
+  /** The last event that the client has, or was sent since it attached. */
+  #position = 0
   #wasOpened = false
 
   constructor(options: AcpStreamOptions) {
@@ -85,6 +87,7 @@ export class AcpStream {
     this.#options = options
     this.#bus = new EventBus({ ringSize, maxRingBytes: limits.maxRingBytes })
     this.#progress = new ReaderProgress(settings, () => this.isAttached)
+    this.#essentials = new EssentialMessages(options.isPending)
     this.#delivery = registry.create({
       id,
       bus: this.#bus,
@@ -129,9 +132,9 @@ export class AcpStream {
     if (!event) return false
     const hasByteLimit = this.#options.settings.limits.maxRingBytes < Infinity
     data.totalBytes = this.#progress.published(event.id, hasByteLimit ? sizeOf(event) : 0)
+    this.#essentials.track(message, event.id)
     // A request is retained, to check later whether it is still pending.
-    if (isRequest(message)) this.#trackRequest(message, event.id)
-    else if (hasByteLimit) data.message = undefined
+    if (hasByteLimit && !isRequest(message)) data.message = undefined
     return true
   }
 
@@ -147,6 +150,7 @@ export class AcpStream {
   /** Switches to this transport. Without a cursor, it starts after the last message that the previous one accepted. */
   attach(transport: TransportStream, cursor: Cursor | undefined): void {
     this.#stopWaiting()
+    if (cursor) this.#position = cursor.id
     this.#delivery.attach(transport, cursor && { lastEventId: cursor.id, epoch: cursor.epoch })
     this.#wasOpened = true
     this.#progress.update()
@@ -186,26 +190,18 @@ export class AcpStream {
       if (frame.type === 'replay_complete') return REPLAY_COMPLETE
       // Backpressure makes the warning unnecessary.
       if (frame.type === 'slow_client_warning') return undefined
-      if (frame.type === 'state_resync_required') this.#republishRequests(frame.data.earliestAvailableId)
+      if (frame.type === 'state_resync_required') this.#republishEssentials(frame.data.earliestAvailableId)
       return this.#notification(frame.type, frame.data as object)
     }
     const { message, totalBytes } = frame.data as PublishedMessage
+    this.#position = frame.id
     this.#progress.sent(frame.id, totalBytes)
     return message && isRequest(message) && !this.#options.isPending(message) ? undefined : frame
   }
 
-  #trackRequest(request: Message, id: number): void {
-    for (const [other] of this.#requests) {
-      if (!this.#options.isPending(other)) this.#requests.delete(other)
-    }
-    this.#requests.set(request, id)
-  }
-
-  /** The agent would wait forever for a request that the ring has evicted. Clients recognize a duplicate by its ID. */
-  #republishRequests(earliestAvailableId: number): void {
-    for (const [request, id] of [...this.#requests]) {
-      if (id < earliestAvailableId && this.#options.isPending(request)) this.publish(request)
-    }
+  #republishEssentials(earliestAvailableId: number): void {
+    for (const message of this.#essentials.lostBetween(this.#position, earliestAvailableId))
+      this.publish(message)
   }
 
   #notification(type: string, data: object): Message {
