@@ -5,8 +5,9 @@ import type { Transcript, TranscriptBudget } from './transcript.ts'
 export class SharedTranscriptBudget implements TranscriptBudget {
   readonly maxBytes: number
   readonly #maxTotalBytes: number
-  /** The transcripts that are not empty, least recently changed first. */
-  readonly #transcripts = new Set<Transcript>()
+  /** The transcripts that are not empty, with the number of their last change. Reordering a set for each update is slower. */
+  readonly #lastChanges = new Map<Transcript, number>()
+  #changeCount = 0
   #totalBytes = 0
 
   constructor({ maxTranscriptBytes, maxTotalTranscriptBytes }: AgentSettings['limits']) {
@@ -16,11 +17,17 @@ export class SharedTranscriptBudget implements TranscriptBudget {
 
   resized(transcript: Transcript, bytes: number): void {
     this.#totalBytes += bytes
-    this.#transcripts.delete(transcript)
-    if (transcript.bytes > 0) this.#transcripts.add(transcript)
-    for (const oldest of this.#transcripts) {
-      if (this.#totalBytes <= this.#maxTotalBytes) break
-      oldest.clear()
+    if (transcript.bytes > 0) this.#lastChanges.set(transcript, ++this.#changeCount)
+    else this.#lastChanges.delete(transcript)
+    // Clearing calls this method with a negative size.
+    while (bytes > 0 && this.#totalBytes > this.#maxTotalBytes) this.#silentForLongest(transcript).clear()
+  }
+
+  #silentForLongest(newest: Transcript): Transcript {
+    let [oldest, oldestChange] = [newest, this.#changeCount]
+    for (const [transcript, change] of this.#lastChanges) {
+      if (change < oldestChange) [oldest, oldestChange] = [transcript, change]
     }
+    return oldest
   }
 }

@@ -55,6 +55,8 @@ export class Transcript {
   readonly #lastPositions = new Map<string | undefined, number>()
   /** The chunk that was joined to last. All others are compacted. */
   #growing: StoredChunk | undefined
+  /** The entity of the last update. Most updates continue it, which saves building its key. */
+  #recent: Entity | undefined
   #bytes = 0
   #start = 0
   #end = 0
@@ -94,8 +96,7 @@ export class Transcript {
   find({ update, childId }: SessionUpdate): SessionUpdate | undefined {
     const { entity: type } = updateRuleOf(update, this.#version.updates)
     const id = type && update[type.id]
-    const entity =
-      type && typeof id === 'string' ? this.#entities.get(entityKey(childId, type, id)) : undefined
+    const entity = type && typeof id === 'string' ? this.#entityOf(childId, type, id) : undefined
     const fields = entity?.read()
     if (!entity || !fields) return undefined
     const streamed = entity.chunks.length > 0 ? entity.type.chunked?.[0] : undefined
@@ -125,7 +126,7 @@ export class Transcript {
     this.#records.clear()
     this.#entities.clear()
     this.#lastPositions.clear()
-    this.#growing = undefined
+    this.#growing = this.#recent = undefined
     this.#bytes = 0
     this.#start = this.#end = Math.max(this.#end, 1)
     this.#budget.resized(this, -bytes)
@@ -136,13 +137,14 @@ export class Transcript {
     const { entity: type, operation, within } = rule
     const id = type && (within === undefined ? update : fieldsOf(update[within]))[type.id]
     if (!type || typeof id !== 'string') return this.#addChunk(added, rule, this.#lastPositions.get(childId))
-    const known = operation === 'create' ? undefined : this.#entities.get(entityKey(childId, type, id))
+    const known = operation === 'create' ? undefined : this.#entityOf(childId, type, id)
     if (operation === 'remove') {
       if (!known) return this.#addChunk(added, rule, undefined)
       this.#delete(known.position)
       return { position: known.position, change: added }
     }
     const entity = known ?? this.#addEntity(childId, type, id)
+    this.#recent = entity
     if (operation === 'append') {
       const fold = this.#addChunk(added, rule, entity.chunks.at(-1))
       if (!fold) entity.chunks.push(this.#end - 1)
@@ -151,6 +153,12 @@ export class Transcript {
     const change = known && rule.meta === 'retain-each' ? this.#splitOffMeta(known, update) : update
     this.#upsert(entity, change, rule)
     return known && { position: known.position, change: { update: change, childId } }
+  }
+
+  #entityOf(childId: string | undefined, type: EntityType, id: string): Entity | undefined {
+    const recent = this.#recent
+    if (recent?.id === id && recent.type === type && recent.childId === childId) return recent
+    return this.#entities.get(entityKey(childId, type, id))
   }
 
   #addEntity(childId: string | undefined, type: EntityType, id: string): Entity {
@@ -219,11 +227,12 @@ export class Transcript {
     this.#bytes -= record.bytes
     if (this.#lastPositions.get(record.childId) === position) this.#lastPositions.delete(record.childId)
     if (!(record instanceof Entity)) return
+    if (this.#recent === record) this.#recent = undefined
     const key = entityKey(record.childId, record.type, record.id)
     if (this.#entities.get(key) === record) this.#entities.delete(key)
   }
 }
 
 function entityKey(childId: string | undefined, { upsert }: EntityType, id: string): string {
-  return childId === undefined ? `${upsert} ${id}` : JSON.stringify([childId, upsert, id])
+  return JSON.stringify([childId, upsert, id])
 }
