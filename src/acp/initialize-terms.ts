@@ -18,6 +18,8 @@ export interface InitializeTerms {
   readonly resume?: unknown
   /** WebSocket only, from the bridge: the heartbeat interval, or 0 for none. */
   readonly heartbeatMs?: unknown
+  /** WebSocket only, from the bridge: the size of the largest message that it accepts, or `null` for no limit. */
+  readonly maxBodyBytes?: unknown
 }
 
 /** The terms in the `params` of `initialize`, or in its result. */

@@ -4,7 +4,7 @@
  *
  * ```text
  * client   initialize, with _meta: { "resumable-bus": { "resume": 1 } }
- * bridge   its result, with _meta: { "resumable-bus": { "resume": "<id>", "heartbeatMs": 8000 } }
+ * bridge   its result, with _meta: { "resumable-bus": { "resume": "<id>", "heartbeatMs": 8000, "maxBodyBytes": 16777216 } }
  *          and from then on, at the top of every message: "cursor", and "received", the number of client messages so far
  *   x      the socket disconnects
  * client   on a new socket: _resumable_bus/resume { "resume": "<id>", "cursor": <the last one> }

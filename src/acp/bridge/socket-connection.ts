@@ -83,8 +83,9 @@ export class SocketConnection extends Connection {
   }
 
   #withTerms(response: Message): Message {
-    const { heartbeatMs } = this.context.settings
-    const result = withTerms(response.result, { ...termsIn(response.result), resume: this.id, heartbeatMs })
+    const { heartbeatMs, limits } = this.context.settings
+    const terms = { resume: this.id, heartbeatMs, maxBodyBytes: limits.maxBodyBytes }
+    const result = withTerms(response.result, { ...termsIn(response.result), ...terms })
     return { ...response, result, cursor: cursorText(0, this.ownStream.epoch), received: 0 } as Message
   }
 

@@ -20,9 +20,9 @@ export interface AcceptWebSocket {
   /**
    * The headers for the 101 response, which `toNodeUpgradeHandler` sends for you. `Acp-Connection-Id` is the ID of the
    * connection that this socket initializes. If the socket resumes a connection instead, that one keeps its ID, and
-   * the new ID is never used.
+   * the new ID is never used. Optional only so that your own wrapper may return a plain function.
    */
-  readonly headers: Readonly<Record<string, string>>
+  readonly headers?: Readonly<Record<string, string>>
 }
 
 const NO_INITIALIZE = 'First message must be initialize'

@@ -18,7 +18,7 @@ import type { AgentRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
-import { isSessionGone } from './open-errors.ts'
+import { hasInvalidParams, isSessionGone } from './open-errors.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
@@ -64,7 +64,7 @@ export class Inbox {
     }
     if ('result' in response) this.#succeeded(request, response)
     else this.#failed(request, response)
-    this.#closeStreamAfterInspection(request)
+    this.#closeUnusedStream(request)
     this.#context.deliver(response)
   }
 
@@ -92,14 +92,17 @@ export class Inbox {
     const { connector, sessions } = this.#parts
     const { session, method } = request
     if (session === undefined || ruleOf(request).effect !== 'open') return
+    // The session is open, so only this request was wrong.
+    if (sessions.has(session) && hasInvalidParams(error)) return
     if (isSessionGone(error, method, connector.reopenMethod !== undefined)) sessions.forget(session)
   }
 
-  /** Over HTTP/1.1, a list that checks the status of its sessions would use up the browser's six connections. */
-  #closeStreamAfterInspection(request: PendingRequest): void {
+  /** Over HTTP/1.1, sessions that were only inspected, or failed to open, would use up the browser's six connections. */
+  #closeUnusedStream(request: PendingRequest): void {
     const { connector, sessions, requests } = this.#parts
     const { session } = request
-    if (session === undefined || ruleOf(request).effect !== 'inspect') return
+    const { effect } = ruleOf(request)
+    if (session === undefined || (effect !== 'inspect' && effect !== 'open')) return
     if (!sessions.has(session) && requests.of(session).length === 0)
       connector.connection?.closeSession(session)
   }

@@ -33,6 +33,10 @@ export function isRetryable(error: unknown): boolean {
   return status === 409
 }
 
+export function hasInvalidParams(error: unknown): boolean {
+  return fieldsOf(error).code === INVALID_PARAMS
+}
+
 export function requiresAuthentication(error: unknown): boolean {
   return fieldsOf(error).code === AUTHENTICATION_REQUIRED
 }

@@ -171,9 +171,10 @@ export class Outbox {
     const connection = await connector.whenConnected()
     try {
       if (session !== undefined) await connection.openSession(session, delivery.maxHttpRetries)
+      request.lostStream = false
       await connection.send(message, session, delivery)
-      if (connection.isLost) {
-        // The acknowledgment arrived after the loss, so the response will not follow.
+      if (connection.isLost || (request.lostStream && delivery.mayHaveArrived)) {
+        // The acknowledgment arrived after the loss, so the response may not follow.
         delivery.mayHaveArrived = true
         return false
       }

@@ -14,6 +14,8 @@ export interface PendingRequest {
    * - `detached`: a prompt whose connection was lost. If the bridge still has it, it responds on the next connection.
    */
   state: 'sending' | 'accepted' | 'detached'
+  /** The stream for its response was lost during the current attempt to send it. */
+  lostStream?: boolean
 }
 
 /** The `data.code` of an error response that the client creates because no other response will arrive. */
@@ -88,6 +90,7 @@ export class PendingRequests {
   /** Fails the accepted requests of one session, or of all. Prompts become detached instead. */
   responsesLost(session?: string): void {
     for (const request of session === undefined ? [...this.#requests.values()] : this.of(session)) {
+      if (request.state === 'sending') request.lostStream = true
       if (request.state !== 'accepted') continue
       if (isPrompt(request) && request.session !== undefined) request.state = 'detached'
       else this.fail(request, 'connection_lost')

@@ -15,6 +15,7 @@ import {
   onBrowserWake,
   plainHeaders,
   RetryPolicy,
+  SseHttpError,
   throwIfAborted,
   type WakeReason,
 } from '../../client/internal.ts'
@@ -136,6 +137,7 @@ class SocketConnection implements Connection {
   readonly id: string | undefined
   readonly #transport: SocketTransport
   readonly #heartbeatMs: number
+  readonly #maxBodyBytes: number
   /** Aborts when the client ends. */
   readonly #signal: AbortSignal
   readonly #unacknowledged = new UnacknowledgedFrames()
@@ -152,9 +154,10 @@ class SocketConnection implements Connection {
   #silentSockets = 0
 
   constructor(transport: SocketTransport, { socket, response }: OpenedSocket, signal: AbortSignal) {
-    const { resume, heartbeatMs } = termsIn(response.result) ?? {}
+    const { resume, heartbeatMs, maxBodyBytes } = termsIn(response.result) ?? {}
     this.id = typeof resume === 'string' ? resume : undefined
     this.#heartbeatMs = Number(heartbeatMs) || Infinity
+    this.#maxBodyBytes = Number(maxBodyBytes) || Infinity
     this.#transport = transport
     this.#socket = socket
     this.#cursor = response.cursor
@@ -181,6 +184,13 @@ class SocketConnection implements Connection {
     await this.#resumption
     if (this.#state !== 'open') throw createError('connection_lost', 'the connection was lost')
     const frame = JSON.stringify(message)
+    // The bridge would close the socket. This way only the message fails, as it does over HTTP.
+    if (
+      3 * frame.length > this.#maxBodyBytes &&
+      new TextEncoder().encode(frame).length > this.#maxBodyBytes
+    ) {
+      throw new SseHttpError('the message exceeds maxBodyBytes', 413, this.#transport.settings.url, '')
+    }
     if (this.id !== undefined) this.#unacknowledged.add({ message, frame })
     this.#socket.send(frame)
   }
@@ -224,10 +234,10 @@ class SocketConnection implements Connection {
       socket.expectHeartbeats(this.#heartbeatMs, this.#transport.settings.idleTimeoutMs, timeoutFactor)
     }
     socket.listen((frame) => this.#receive(frame))
-    void socket.ended.then(({ isClean, error }) => {
+    void socket.ended.then(({ isClean, isTooLarge, error }) => {
       if (this.#state !== 'open') return
       if (socket.wentSilent) this.#silentSockets++
-      if (this.id === undefined) this.#end(isClean ? undefined : error)
+      if (this.id === undefined || isTooLarge) this.#end(isClean ? undefined : error)
       else this.#resumption = this.#resume(socket)
     })
   }

@@ -39,11 +39,15 @@ export interface SocketOptions {
 export interface SocketEnd {
   /** The socket was closed normally. */
   readonly isClean: boolean
+  /** The server refused a message for its size, so sending that again is pointless. */
+  readonly isTooLarge?: boolean
   readonly error: Error
 }
 
 /** The codes of a normal closure (RFC 6455, § 7.4.1): 1005 if the close frame had none. */
 const CLEAN_CODES = [1000, 1005]
+
+const MESSAGE_TOO_BIG = 1009
 
 const NORMAL_CLOSURE = 1000
 const CLOSE_TIMEOUT_MS = 1000
@@ -104,7 +108,7 @@ export class ClientSocket {
     socket.addEventListener('close', ({ code, reason }) => {
       const message = wasOpen ? `the WebSocket was closed: ${code} ${reason}` : OPEN_FAILED
       const error = createError('connection_lost', message.trim(), { cause })
-      this.#end({ isClean: CLEAN_CODES.includes(code), error })
+      this.#end({ isClean: CLEAN_CODES.includes(code), isTooLarge: code === MESSAGE_TOO_BIG, error })
     })
     onCookiesOf(socket, onCookies)
     onRejectedHandshake(socket, ({ statusCode: status, headers }, body) => {

@@ -12,12 +12,14 @@ const callbacks = /* @__PURE__ */ new Set<() => void>()
 /** `callback` must be synchronous and must not throw. The returned function removes it. */
 export function onProcessExit(callback: () => void): () => void {
   if (callbacks.size === 0) {
-    process.on('exit', runCallbacks)
+    process.off('exit', runCallbacks).on('exit', runCallbacks)
     for (const signal of fatalSignals()) listenTo(signal)
   }
   callbacks.add(callback)
   return () => {
-    if (callbacks.delete(callback) && callbacks.size === 0) stopListening()
+    if (!callbacks.delete(callback)) return
+    // A signal that is already queued would be lost with its last listener, so the event loop gets one turn to deliver it.
+    setImmediate(() => setImmediate(() => callbacks.size === 0 && stopListening()))
   }
 }
 
@@ -43,6 +45,8 @@ function runCallbacks(): void {
 }
 
 function onSignal(signal: NodeJS.Signals): void {
+  // `process.emit('SIGINT')` passes no argument, and does not end the process.
+  if (!fatalSignals().includes(signal)) return
   if (process.listenerCount(signal) > 1) {
     deferToOtherListeners(signal)
     return

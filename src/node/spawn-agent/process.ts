@@ -84,6 +84,7 @@ class RunningProcess implements AgentProcess {
   readonly #group: ProcessGroup
   readonly #exited: Promise<unknown>
   #isExitExpected = false
+  #pendingWrite: Promise<unknown> | undefined
   #stopped: Promise<void> | undefined
 
   constructor(command: string, child: ChildProcess) {
@@ -103,7 +104,9 @@ class RunningProcess implements AgentProcess {
   }
 
   async write(text: string): Promise<void> {
-    const error = await new Promise((resolve) => this.#stdin.write(text, resolve))
+    this.#pendingWrite = new Promise((resolve) => this.#stdin.write(text, resolve))
+    const error = await this.#pendingWrite
+    this.#pendingWrite = undefined
     if (error) throw await this.#explainClosed('stdin')
   }
 
@@ -123,12 +126,19 @@ class RunningProcess implements AgentProcess {
 
   async #stop(): Promise<void> {
     this.#stdout.discard()
-    // Messages that are queued in the `WritableStream` reach the pipe first.
-    setImmediate(() => this.#stdin.end())
+    this.#endStdinAfterWrites()
     await settlesWithin(TERMINATE_AFTER_MS, this.#exited)
     await this.#group.terminate()
     this.#stdin.destroy()
     this.#child.stdout?.destroy()
+  }
+
+  /** The `WritableStream` starts the write of its next message within a turn of the event loop. */
+  #endStdinAfterWrites(): void {
+    setImmediate(() => {
+      if (this.#pendingWrite) void this.#pendingWrite.then(() => this.#endStdinAfterWrites())
+      else this.#stdin.end()
+    })
   }
 
   async #explainClosed(pipe: 'stdin' | 'stdout'): Promise<Error> {

@@ -74,6 +74,7 @@ export function deployVersion(connect: Connect, version: number, options: Partia
       /** Only over HTTP. */
       http,
       request,
+      disconnect: () => network.disconnect(),
       create: () => request('session/new', { cwd: '/' }),
       load: () =>
         version === 1

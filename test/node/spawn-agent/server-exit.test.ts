@@ -12,6 +12,7 @@ test.each<[string, string, number | string]>([
   ['unhandled signal', 'SIGHUP', 'SIGHUP'],
   ['handled signal', 'SIGTERM', 3],
   ['twice handled signal', 'SIGTERM', 3],
+  ['emitted signal', 'SIGINT', 3],
   ['second signal', 'SIGINT', 'SIGINT'],
   ['signal that its last listener raises again', 'SIGINT', 'SIGINT'],
 ])(

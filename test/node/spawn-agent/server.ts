@@ -13,6 +13,7 @@ if (ending === 'twice handled signal') {
   let count = 0
   process.on(signal, () => (++count === 2 ? process.exit(3) : raise()))
 }
+if (ending === 'emitted signal') process.on(signal, () => setImmediate(() => process.exit(3)))
 if (ending === 'second signal') process.once(signal, raise)
 if (ending === 'signal that its last listener raises again') {
   process.on(signal, function listener() {
@@ -34,5 +35,6 @@ process.once('message', () => {
     throw new Error('planned')
   }
   if (ending === 'empty event loop') void reader.cancel()
+  else if (ending === 'emitted signal') process.emit(signal)
   else raise()
 })

@@ -31,7 +31,8 @@ test('the agent gets the messages written right before the abort, and can still 
   )
   const pid = await next()
   const pending = reader.read()
-  for (const n of [1, 2, 3]) void writer.write(notification(n))
+  // Each is larger than the pipe.
+  for (const n of [1, 2, 3]) void writer.write({ ...notification(n), padding: 'x'.repeat(500_000) })
   void writer.close()
   controller.abort()
   expect((await pending).done).toBe(true)
@@ -80,7 +81,7 @@ test('what an exited launcher leaves behind is killed without an abort', async (
   const clock = fakeClock()
   const pid = killAfterTest(await start(launcherOf(`${IGNORES_SIGTERM}; ${ENDS_LAUNCHER}`)).next())
   await untilAsync(() => clock.pass(1000).then(() => !isRunning(pid)), 'SIGKILL')
-  expect(isCleanedUp()).toBe(true)
+  await until(isCleanedUp)
 })
 
 test('all agents share one listener for each event of the process', async () => {
