@@ -9,8 +9,8 @@ export type RequestedHistory = 'none' | 'all' | 'custom'
 export interface ProtocolVersion {
   /** The agent implements the method, according to its `initialize` result. */
   supports(method: 'session/load' | 'session/resume', initializeResult: Fields): boolean
-  /** The method that can replay a session's history. */
-  readonly historyMethod: 'session/load' | 'session/resume'
+  /** The request that replays a session's whole history, without the session's own parameters. */
+  readonly historyRequest: { readonly method: 'session/load' | 'session/resume'; readonly params: Fields }
   /** To be called with a `session/load` or `session/resume` request. */
   historyRequestedBy(request: Pick<Message, 'method' | 'params'>): RequestedHistory
   /**
@@ -30,7 +30,7 @@ const VERSION_1: ProtocolVersion = {
     const { loadSession, sessionCapabilities } = fieldsOf(agentCapabilities)
     return method === 'session/load' ? loadSession === true : Boolean(fieldsOf(sessionCapabilities).resume)
   },
-  historyMethod: 'session/load',
+  historyRequest: { method: 'session/load', params: {} },
   historyRequestedBy: ({ method }) => (method === 'session/load' ? 'all' : 'none'),
   agentManagesTurns: false,
   delimitsReplay: false,
@@ -53,7 +53,7 @@ const VERSION_1: ProtocolVersion = {
 const VERSION_2: ProtocolVersion = {
   supports: (method, { capabilities }) =>
     method === 'session/resume' && Boolean(fieldsOf(capabilities).session),
-  historyMethod: 'session/resume',
+  historyRequest: { method: 'session/resume', params: { replayFrom: { type: 'start' } } },
   historyRequestedBy({ params }) {
     const { replayFrom } = fieldsOf(params)
     if (replayFrom === undefined || replayFrom === null) return 'none'

@@ -59,7 +59,7 @@ export async function connect(stream, { cwd, onHandled }) {
         return session
       } catch (error) {
         sessions.delete(id)
-        if (['session_in_use', 'open_timeout', 'connection_lost'].includes(error.data?.code)) throw error
+        if (stream.sessions.includes(id)) throw error
         return undefined
       }
     },

@@ -9,7 +9,7 @@
  */
 
 import { after } from '../../util/timer.ts'
-import { cancelledResponse, keyOf, type Message, notification } from '../messages.ts'
+import { cancelledResponse, keyOf, type Message, notification, sessionOf } from '../messages.ts'
 import { isExtension, ruleOf } from '../protocol.ts'
 import type { ClientConnection } from './client-connection.ts'
 
@@ -62,9 +62,11 @@ export class AgentRequests {
     return this.#about(sessionId).length > 0
   }
 
-  /** Whether the session's work waits for a client. Extensions do not count: agents give up on those without canceling them. */
-  blocks(sessionId: string): boolean {
-    return this.#about(sessionId).some(({ message }) => !isExtension(message))
+  /**
+   * Which of a session and its subagents wait for a client. Extensions do not count: agents give up on those without canceling them.
+   */
+  blockedIn(sessionId: string): unknown[] {
+    return this.#about(sessionId).flatMap(({ message }) => (isExtension(message) ? [] : [sessionOf(message)]))
   }
 
   /** Replaces a pending request with the same ID. No client receives it before `deliver`. */

@@ -1,4 +1,4 @@
-import { keyOf } from '../messages.ts'
+import { type Fields, keyOf } from '../messages.ts'
 import { SUBAGENT, type UpdateRule } from '../updates.ts'
 import { FoldedUpsert, type SessionUpdate } from './stored-updates.ts'
 
@@ -37,6 +37,21 @@ export class CurrentValues {
       ({ update }) => update.sessionUpdate !== SUBAGENT.upsert,
     )
     return [...ofSubagents, ...read(this.#own)]
+  }
+
+  /** Deletes the matching values of the top-level session. */
+  deleteOwn(matches: (update: Fields) => boolean): void {
+    for (const [key, value] of this.#own) if (matches(value.read() ?? {})) this.#own.delete(key)
+  }
+
+  /** Deletes fields from the `subagent_update` of each child of `parentId`. */
+  deleteSubagentFields(parentId: string | undefined, names: readonly string[]): void {
+    for (const value of this.#ofSubagents.values()) {
+      const update = value.childId === parentId ? value.read() : undefined
+      if (update?.sessionUpdate !== SUBAGENT.upsert) continue
+      const kept = Object.entries(update).filter(([name]) => !names.includes(name))
+      value.apply(Object.fromEntries(kept), { operation: 'replace' })
+    }
   }
 
   clear(): void {

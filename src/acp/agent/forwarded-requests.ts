@@ -18,7 +18,7 @@ export interface ForwardedRequestsHost {
   isBlocked(sessionId: string | undefined): boolean
   /** The request has failed with `open_timeout`, but the agent is still working on it. */
   onTimeout(agentId: unknown, sessionId: string | undefined): void
-  /** The agent has opened the session after the timeout, and its replay was taken for new updates. */
+  /** The agent has responded to a request to load or resume the session after its timeout. */
   onLateOpen(sessionId: string): void
 }
 
@@ -43,6 +43,10 @@ export class ForwardedRequests {
 
   constructor(host: ForwardedRequestsHost) {
     this.#host = host
+  }
+
+  get size(): number {
+    return this.#pending.size
   }
 
   /** The agent may send updates about a new session before its response. */
@@ -85,7 +89,7 @@ export class ForwardedRequests {
       return true
     }
     const sessionId = this.#timedOut.get(key)
-    if (sessionId !== undefined && 'result' in response) this.#host.onLateOpen(sessionId)
+    if (sessionId !== undefined) this.#host.onLateOpen(sessionId)
     return this.#timedOut.delete(key)
   }
 

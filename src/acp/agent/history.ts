@@ -2,7 +2,7 @@
 
 import { fieldsOf, ownNotification } from '../messages.ts'
 import { updateNotification } from '../protocol.ts'
-import type { UpdateRule } from '../updates.ts'
+import { type UpdateRule, updateRuleOf } from '../updates.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import { HISTORY } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
@@ -17,8 +17,9 @@ import { Transcript, type TranscriptBudget } from './transcript.ts'
  * - `transcript_truncated`: its replay lacks the beginning.
  * - `history_available`: the agent can now supply a history that the client may have only in part.
  * - `session_moved`: another agent of the same owner has taken the session over.
+ * - `session_closed`: it joined while the agent was closing the session for another client.
  */
-export type ResyncReason = 'transcript_truncated' | 'history_available' | 'session_moved'
+export type ResyncReason = 'transcript_truncated' | 'history_available' | 'session_moved' | 'session_closed'
 
 export class SessionHistory {
   readonly #sessionId: string
@@ -49,6 +50,12 @@ export class SessionHistory {
     return this.#transcript.isComplete
   }
 
+  get subagentIds(): string[] {
+    return this.#current
+      .subagents()
+      .flatMap(({ update: { sessionId } }) => (typeof sessionId === 'string' ? [sessionId] : []))
+  }
+
   record(recorded: SessionUpdate, rule: UpdateRule): void {
     this.#current.apply(recorded, rule)
     if (rule.retention === 'current') return
@@ -62,6 +69,16 @@ export class SessionHistory {
   /** Drops the transcript, so that only the agent has the history. */
   dropTranscript(): void {
     this.#transcript.clear()
+  }
+
+  /** Drops the current values that the result of opening the session contains too. */
+  dropResultValues(): void {
+    this.#current.deleteOwn((update) => updateRuleOf(update, this.#version.updates).patchResult !== undefined)
+  }
+
+  /** What an agent replays about the activity of a session's subagents is historical. It reports the current one afterwards. */
+  dropReplayedStates(parentId: string | undefined): void {
+    this.#current.deleteSubagentFields(parentId, ['state', 'capabilities'])
   }
 
   /** Releases everything, as if the session had never had an update. */
@@ -124,12 +141,10 @@ export class SessionHistory {
   /** Ends a replay. Replayed subagents are historical in version 2, so their current fields follow. */
   sendReplayEnd(client: ClientConnection): void {
     if (!this.#version.delimitsReplay) return
-    const subagents = this.#current.subagents()
-    const childIds = subagents.map(({ update }) => update.sessionId).filter((id) => typeof id === 'string')
-    for (const childId of [...childIds, undefined]) {
+    for (const childId of [...this.subagentIds, undefined]) {
       this.#send(client, { update: { sessionUpdate: 'replay_complete' }, childId })
     }
-    for (const subagent of subagents) this.#send(client, subagent)
+    for (const subagent of this.#current.subagents()) this.#send(client, subagent)
   }
 
   /** Sends a client that gets no replay the entities that current values refer to: subagents and background work. */

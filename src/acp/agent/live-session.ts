@@ -32,6 +32,9 @@ export class LiveSession implements OpenedSession {
   #queue: ClientRequest[] = []
   /** Queued requests that have already waited for an opening that timed out. */
   readonly #sawTimeout = new WeakSet<ClientRequest>()
+  #hasHistorySinceTimeout = false
+  /** Since the agent last opened the session in time. */
+  #hasReportedLateReplay = false
   #wasBusy = false
 
   constructor(id: string, host: SessionHost) {
@@ -59,13 +62,17 @@ export class LiveSession implements OpenedSession {
 
   /** It has unfinished work, even if that is waiting for a user. */
   get isBusy(): boolean {
-    return this.turns.isRunning || this.turns.hasBackgroundWork
+    return this.turns.isRunning || this.turns.background.length > 0
   }
 
   /** It has work that continues without a user. */
   get isWorking(): boolean {
-    const { isRunning, requiresAction, hasBackgroundWork } = this.turns
-    return hasBackgroundWork || (isRunning && !requiresAction && !this.#host.agentRequests.blocks(this.id))
+    const blocked = this.#host.agentRequests.blockedIn(this.id)
+    const { isProgressing, background } = this.turns
+    return (
+      (isProgressing && blocked.length === 0) ||
+      background.some(({ sessionId }) => !blocked.includes(sessionId))
+    )
   }
 
   // Opening
@@ -90,7 +97,9 @@ export class LiveSession implements OpenedSession {
 
   /** A queued request to open the session waits for two timeouts at most, however many others are ahead of it. */
   openingEnded(response: Message): void {
-    if (fieldsOf(fieldsOf(response.error).data).code === 'open_timeout') {
+    if ('result' in response) this.#hasReportedLateReplay = false
+    else if (fieldsOf(fieldsOf(response.error).data).code === 'open_timeout') {
+      this.#hasHistorySinceTimeout = false
       for (const request of this.dequeue((queued) => this.#sawTimeout.has(queued))) request.respond(response)
       for (const request of this.#queue) if (!request.isPrompt) this.#sawTimeout.add(request)
     }
@@ -131,6 +140,11 @@ export class LiveSession implements OpenedSession {
     return this.#host.forward(request, (response) => {
       this.participants.afterReplay(request.client, () => request.respond(response))
       this.turns.settle(request, response)
+      if (!('result' in response) && !this.isLive && !this.isOpening && !this.isBusy) {
+        // The session probably does not exist, so nothing else would release it.
+        this.participants.remove(request.client)
+        this.history.reset()
+      }
       this.#resumeQueue()
       this.#workChanged()
     })
@@ -139,7 +153,7 @@ export class LiveSession implements OpenedSession {
   #workChanged(): void {
     const hasEnded = this.#wasBusy && !this.isBusy
     this.#wasBusy = this.isBusy
-    if (hasEnded && this.#opener.agentCanReplay) this.history.offerWholeHistory()
+    if (hasEnded) this.#opener.workEnded()
   }
 
   // The queue
@@ -178,7 +192,7 @@ export class LiveSession implements OpenedSession {
     const update = updateIn(message)
     const rule = update && updateRuleOf(update, this.#host.version.updates)
     if (update?.sessionUpdate === 'replay_complete' && this.#host.version.delimitsReplay) {
-      if (childId === undefined) this.#opener.replayEnded()
+      this.#opener.replayCompleted(childId)
       return true
     }
     if (!update || !rule || rule.retention === 'live') {
@@ -189,9 +203,13 @@ export class LiveSession implements OpenedSession {
       this.turns.prompter?.send(message, this.id)
       return true
     }
-    if (rule.retention !== 'current') this.#opener.announceReplay()
+    if (rule.retention !== 'current') {
+      this.#hasHistorySinceTimeout = true
+      this.#opener.announceReplay()
+      this.history.record({ update, childId }, rule)
+      return this.participants.broadcast(message)
+    }
     this.history.record({ update, childId }, rule)
-    if (rule.retention !== 'current') return this.participants.broadcast(message)
     if (childId === undefined) this.#opener.patchResult(rule.patchResult, update)
     // A client that is opening the session gets the current values after the history.
     const wasSent = this.participants.broadcast(message, this.#opener.requester)
@@ -220,9 +238,13 @@ export class LiveSession implements OpenedSession {
     this.participants.broadcast(updateNotification(this.id, update), except)
   }
 
-  /** The agent has replayed the history outside of an opening, so the transcript and every view may have it twice. */
-  discardHistory(): void {
+  /** The agent has responded to a request to open the session that had timed out. Its replay was taken for new updates. */
+  openedLate(): void {
+    if (!this.#hasHistorySinceTimeout) return
     this.history.dropTranscript()
+    // Opening the session again may time out again, and must not loop.
+    if (this.#hasReportedLateReplay) return
+    this.#hasReportedLateReplay = true
     for (const client of this.participants.all) this.history.requireResync(client, 'history_available')
   }
 

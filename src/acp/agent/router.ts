@@ -92,14 +92,13 @@ export class Router {
     })
     this.#forwarded = new ForwardedRequests({
       openTimeoutMs: settings.openTimeoutMs,
-      isBlocked: (sessionId) =>
-        peer.isPaused || [sessionId, undefined].some((id) => this.agentRequests.hasAnyAbout(id)),
+      isBlocked: (sessionId) => peer.isPaused || this.#waitsForClient(sessionId),
       onTimeout: (requestId, sessionId) => {
         host.report('open_timeout', sessionId)
         peer.send(notification('$/cancel_request', { requestId }))
         this.#freezeWatch.probe()
       },
-      onLateOpen: (sessionId) => this.sessions.get(sessionId)?.discardHistory(),
+      onLateOpen: (sessionId) => this.sessions.get(sessionId)?.openedLate(),
     })
     this.sessions = new Sessions({
       get initializeResult() {
@@ -175,7 +174,7 @@ export class Router {
   async #receiveClientResponse(client: ClientConnection, response: Message): Promise<boolean> {
     const request = this.agentRequests.find(response.id)
     if (!this.agentRequests.settle(client, response)) return true
-    this.#forwarded.progressed(request?.sessionId)
+    this.#progressed(this.sessions.get(request?.sessionId))
     return this.#host.peer.deliver(response)
   }
 
@@ -192,11 +191,14 @@ export class Router {
 
   #watchCancellation(message: Message): void {
     const sessionId = sessionOf(message)
-    if (sessionId === undefined || !ruleOf(message).cancelsTurn) return
-    this.#freezeWatch.cancelled(
-      `turn ${sessionId}`,
-      () => this.sessions.get(sessionId)?.turns.isRunning ?? false,
-    )
+    const session = this.sessions.get(sessionId)
+    if (!session || !ruleOf(message).cancelsTurn) return
+    const { turns } = session
+    const { endedCount } = turns
+    // The next turn may start in the same tick in which the canceled one ends.
+    const isRunning = () =>
+      this.sessions.get(sessionId) === session && turns.isRunning && turns.endedCount === endedCount
+    this.#freezeWatch.cancelled(`turn ${sessionId}`, isRunning)
   }
 
   /** The request may be queued, or be with the agent under another ID. */
@@ -253,8 +255,14 @@ export class Router {
       for (const other of others) other.send(ownNotification(LOGGED_OUT, {}), undefined)
     }
     const session = this.sessions.get(named)
-    if (session && effect === 'end') this.sessions.end(session)
-    else session?.succeeded(request, response.result)
+    if (!session) return
+    if (message.method === 'session/close') {
+      // These clients have joined since the request was forwarded.
+      const others = session.participants.all.filter((other) => other !== client)
+      for (const other of others) session.history.requireResync(other, 'session_closed')
+    }
+    if (effect === 'end') this.sessions.end(session)
+    else session.succeeded(request, response.result)
   }
 
   #receiveCall(call: Message): Promise<void> | undefined {
@@ -265,16 +273,23 @@ export class Router {
     this.#subagents.observe(call)
     const session = this.sessions.getOrCreate(this.#carrierOf(named))
     const { id, participants } = session
-    this.#forwarded.progressed(id)
+    this.#progressed(session)
     // The agent may mention a session before any client does.
     if (!session.isLive && clients.size === 1) for (const client of clients) participants.add(client)
     const wasSent = isRequest(call)
       ? this.#sendRequest(call, session)
       : session.notify(call, named === id ? undefined : named)
-    if (wasSent) return this.#backpressure.waitFor(participants.live, id, clients)
-    const mayGetClients = session.isLive || session.isOpening || this.#forwarded.mayCreateSession
+    if (wasSent) return this.#backpressure.waitFor(participants.live, id, this.#clientsDelayedBy(session))
+    const mayGetClients = isKnown(session) || this.#forwarded.mayCreateSession
     if (participants.live.size > 0 || !mayGetClients) this.#drop(call, session)
     return undefined
+  }
+
+  /** While an agent does nothing but replay a history, a slow reader delays nobody. */
+  #clientsDelayedBy(session: LiveSession): ReadonlySet<ClientConnection> {
+    const onlyReplays =
+      session.isOpening && this.#forwarded.size === 1 && !this.sessions.all.some(({ isBusy }) => isBusy)
+    return onlyReplays ? session.participants.live : this.#host.clients
   }
 
   #sendRequest(request: Message, session: LiveSession): boolean {
@@ -324,7 +339,18 @@ export class Router {
     this.#host.report('message_dropped', session?.id)
     if (isRequest(call)) this.agentRequests.cancel(call.id)
     // Otherwise a session that no client will see could keep the agent busy.
-    if (session && !session.isLive && !session.isOpening) this.sessions.end(session)
+    if (session && !isKnown(session)) this.sessions.end(session)
+  }
+
+  // Deadlines. A session that the agent mentions but no client has opened may be the one that it is creating.
+
+  #progressed(session: LiveSession | undefined): void {
+    this.#forwarded.progressed(session && isKnown(session) ? session.id : undefined)
+  }
+
+  #waitsForClient(sessionId: string | undefined): boolean {
+    const unknown = this.sessions.all.filter((session) => !isKnown(session)).map(({ id }) => id)
+    return [sessionId, undefined, ...unknown].some((id) => this.agentRequests.hasAnyAbout(id))
   }
 
   #clientsIn(sessionId: string | undefined): ClientConnection[] {
@@ -332,4 +358,8 @@ export class Router {
       ? [...this.#host.clients]
       : (this.sessions.get(sessionId)?.participants.all ?? [])
   }
+}
+
+function isKnown({ isLive, isOpening }: LiveSession): boolean {
+  return isLive || isOpening
 }

@@ -33,6 +33,12 @@ export interface OpenedSession {
   openingEnded(response: Message): void
 }
 
+/**
+ * How often the agent replays for one client between two turns. A client that is too slow for the replay gets a gap and asks again,
+ * which must not go on forever.
+ */
+const MAX_AGENT_REPLAYS = 2
+
 /** A request that is with the agent. */
 interface Opening {
   readonly request: ClientRequest
@@ -41,6 +47,8 @@ interface Opening {
   readonly hadView: boolean
   /** The client was told that the replay begins, and has cleared its view. */
   isAnnounced: boolean
+  /** The subagents whose replay has ended, and `undefined` for the session's own. */
+  readonly completed: Set<unknown>
 }
 
 export class SessionOpener {
@@ -50,6 +58,7 @@ export class SessionOpener {
   /** The result for clients that open the session, with the current modes and options. Undefined unless the session is live. */
   #result: Fields | undefined
   #opening: Opening | undefined
+  #replayCounts = new WeakMap<ClientConnection, number>()
 
   constructor(session: OpenedSession, host: SessionHost) {
     this.#session = session
@@ -65,8 +74,11 @@ export class SessionOpener {
     return this.#opening?.request.client
   }
 
-  get agentCanReplay(): boolean {
-    return this.#agentSupports(this.#host.version.historyMethod)
+  /** The session's work has ended, so the agent can be asked for the history. */
+  workEnded(): void {
+    this.#replayCounts = new WeakMap()
+    if (this.#agentSupports(this.#host.version.historyRequest.method))
+      this.#session.history.offerWholeHistory()
   }
 
   /** The agent has created or opened the session. */
@@ -98,8 +110,17 @@ export class SessionOpener {
     this.#session.history.announceReplay(opening.request.client)
   }
 
-  /** The agent has sent `replay_complete` or its response, so the other clients receive its messages again. */
-  replayEnded(): void {
+  /** The agent has sent `replay_complete` for the session, or for its subagent `childId`. */
+  replayCompleted(childId: string | undefined): void {
+    const { history } = this.#session
+    const completed = this.#opening?.completed.add(childId)
+    if (!completed) return
+    history.dropReplayedStates(childId)
+    if ([undefined, ...history.subagentIds].every((id) => completed.has(id))) this.#replayEnded()
+  }
+
+  /** The other clients receive the agent's messages again. */
+  #replayEnded(): void {
     const session = this.#session
     for (const client of session.participants.resumeSuspended()) {
       session.history.sendCurrentValues(client)
@@ -117,7 +138,12 @@ export class SessionOpener {
   #needsAgent({ client, message }: ClientRequest, history: RequestedHistory): boolean {
     const session = this.#session
     if (session.isBusy || !this.#agentSupports(message.method)) return false
-    if (history === 'custom' || (history === 'all' && !session.history.isComplete)) return true
+    if (history === 'custom') return true
+    if (history === 'all' && !session.history.isComplete) {
+      const count = (this.#replayCounts.get(client) ?? 0) + 1
+      this.#replayCounts.set(client, count)
+      return count <= MAX_AGENT_REPLAYS
+    }
     // A second tab does not replace the settings of one that is connected.
     const isAlone = session.participants.all.every((other) => other === client || !other.isAttached)
     return isAlone && this.#settings.differFrom(message.params)
@@ -139,8 +165,11 @@ export class SessionOpener {
   #openInAgent(request: ClientRequest, history: RequestedHistory): Promise<boolean> {
     const { client } = request
     const session = this.#session
-    const opening = { request, history, hadView: session.participants.has(client), isAnnounced: false }
+    const hadView = session.participants.has(client)
+    const opening = { request, history, hadView, isAnnounced: false, completed: new Set() }
     this.#opening = opening
+    // The agent's result will replace them.
+    session.history.dropResultValues()
     if (!this.isLive) {
       session.history.reset()
       session.history.dropTranscript()
@@ -175,7 +204,7 @@ export class SessionOpener {
       this.becomeLive(request.message, response.result)
       this.#finish(request, history, response)
     } else this.#agentFailed(opening, response)
-    this.replayEnded()
+    this.#replayEnded()
     session.openingEnded(response)
   }
 

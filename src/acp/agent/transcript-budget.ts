@@ -19,15 +19,11 @@ export class SharedTranscriptBudget implements TranscriptBudget {
     this.#totalBytes += bytes
     if (transcript.bytes > 0) this.#lastChanges.set(transcript, ++this.#changeCount)
     else this.#lastChanges.delete(transcript)
-    // Clearing calls this method with a negative size.
-    while (bytes > 0 && this.#totalBytes > this.#maxTotalBytes) this.#silentForLongest(transcript).clear()
-  }
-
-  #silentForLongest(newest: Transcript): Transcript {
-    let [oldest, oldestChange] = [newest, this.#changeCount]
-    for (const [transcript, change] of this.#lastChanges) {
-      if (change < oldestChange) [oldest, oldestChange] = [transcript, change]
+    // Clearing calls this method again, with a negative size.
+    if (bytes <= 0 || this.#totalBytes <= this.#maxTotalBytes) return
+    for (const [oldest] of [...this.#lastChanges].sort(([, a], [, b]) => a - b)) {
+      if (this.#totalBytes <= this.#maxTotalBytes) break
+      oldest.clear()
     }
-    return oldest
   }
 }

@@ -1,11 +1,15 @@
 /* The work in one session. In version 2 the agent reports it; in version 1 the bridge derives it from prompts and their responses. */
 
+import { now } from '../../util/timer.ts'
 import { cancelledResponse, type Fields, fieldsOf, type Message, ownNotification } from '../messages.ts'
 import { updateNotification } from '../protocol.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
 import type { ClientRequest } from './client-request.ts'
 import { PromptEcho } from './prompt-echo.ts'
+
+/** How long a version 2 agent may take to report work for a prompt that it has accepted. A retried prompt starts none. */
+const MAX_START_MS = 10_000
 
 /** The session, as its turns see it. */
 export interface TurnsHost {
@@ -21,9 +25,12 @@ export interface Turns {
   readonly prompts: ReadonlySet<ClientRequest>
   /** There is work that `session/cancel` would stop. */
   readonly isRunning: boolean
-  /** The agent says that this work cannot continue without its user. */
-  readonly requiresAction: boolean
-  readonly hasBackgroundWork: boolean
+  /** That work has started, and the agent does not report that it needs its user. */
+  readonly isProgressing: boolean
+  /** How often such work has ended, which tells one turn from the next. */
+  readonly endedCount: number
+  /** The work that continues outside of turns. */
+  readonly background: readonly Fields[]
   /** The client that sent the running prompt, and displays it by itself. */
   readonly prompter: ClientConnection | undefined
   /** Whether a prompt has to wait in the bridge. Without a client: one that has already been waiting. */
@@ -48,8 +55,8 @@ export function createTurns(version: ProtocolVersion, host: TurnsHost): Turns {
 /** A turn lasts until the response to its prompt. The bridge runs one client's turn at a time, and tells the others about it. */
 class BridgeManagedTurns implements Turns {
   readonly prompts = new Set<ClientRequest>()
-  readonly requiresAction = false
-  readonly hasBackgroundWork = false
+  readonly background = []
+  endedCount = 0
   prompter: ClientConnection | undefined
   readonly #host: TurnsHost
   #echo = new PromptEcho()
@@ -60,6 +67,10 @@ class BridgeManagedTurns implements Turns {
 
   get isRunning(): boolean {
     return this.prompts.size > 0
+  }
+
+  get isProgressing(): boolean {
+    return this.isRunning
   }
 
   mustQueue(client?: ClientConnection): boolean {
@@ -84,6 +95,7 @@ class BridgeManagedTurns implements Turns {
   settle(request: ClientRequest, { result }: Message): void {
     this.prompts.delete(request)
     if (this.isRunning) return
+    this.endedCount++
     const { stopReason } = fieldsOf(result)
     this.#host.broadcast(turnNotification(this.#host.id, false, { stopReason }), this.prompter)
     this.prompter = undefined
@@ -107,30 +119,27 @@ class BridgeManagedTurns implements Turns {
 class AgentManagedTurns implements Turns {
   readonly prompts = new Set<ClientRequest>()
   readonly prompter = undefined
+  endedCount = 0
+  background: readonly Fields[] = []
   readonly #sessionId: string
-  /** The last `state_update`. */
-  #reported: Fields | undefined
+  /** The `state` of the last `state_update`. `unknown` and custom states count as running. */
+  #state: unknown
   /** Prompts that were forwarded since then. */
   readonly #unreportedPrompts = new Set<ClientRequest>()
-  /** The agent has accepted one of those, so it is about to report work. */
-  #isStarting = false
+  /** The agent has accepted one of those, so it is expected to report work until this time. */
+  #startsBy = -Infinity
 
   constructor(sessionId: string) {
     this.#sessionId = sessionId
   }
 
-  /** `unknown` and custom states count as running. */
   get isRunning(): boolean {
-    return this.prompts.size > 0 || this.#isStarting || (this.#reported?.state ?? 'idle') !== 'idle'
+    return this.isProgressing || this.#state === 'requires_action' || now() < this.#startsBy
   }
 
-  get requiresAction(): boolean {
-    return this.#reported?.state === 'requires_action'
-  }
-
-  get hasBackgroundWork(): boolean {
-    const background = this.#reported?.background
-    return Array.isArray(background) && background.length > 0
+  get isProgressing(): boolean {
+    const state = this.#state ?? 'idle'
+    return state !== 'requires_action' && (state !== 'idle' || this.prompts.size > 0)
   }
 
   mustQueue(): boolean {
@@ -148,15 +157,16 @@ class AgentManagedTurns implements Turns {
 
   settle(request: ClientRequest, response: Message): void {
     this.prompts.delete(request)
-    if (this.#unreportedPrompts.delete(request) && 'result' in response) this.#isStarting = true
+    if (this.#unreportedPrompts.delete(request) && 'result' in response) this.#startsBy = now() + MAX_START_MS
   }
 
-  observe(update: Fields): boolean {
-    if (update.sessionUpdate === 'state_update') {
-      this.#reported = update
-      this.#unreportedPrompts.clear()
-      this.#isStarting = false
-    }
+  observe({ sessionUpdate, state = 'unknown', background }: Fields): boolean {
+    if (sessionUpdate !== 'state_update') return true
+    this.#state = state
+    this.background = Array.isArray(background) ? background.map(fieldsOf) : []
+    if (state === 'idle') this.endedCount++
+    this.#unreportedPrompts.clear()
+    this.#startsBy = -Infinity
     return true
   }
 
@@ -166,7 +176,7 @@ class AgentManagedTurns implements Turns {
   snapshot(prompts: readonly unknown[]): Message[] {
     const idle = updateNotification(this.#sessionId, { sessionUpdate: 'state_update', state: 'idle' })
     return [
-      ...(this.#reported ? [] : [idle]),
+      ...(this.#state === undefined ? [idle] : []),
       ...(prompts.length > 0 ? [turnNotification(this.#sessionId, this.isRunning, { prompts })] : []),
     ]
   }

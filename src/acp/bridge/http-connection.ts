@@ -75,6 +75,8 @@ export class HttpConnection extends Connection {
     if (rejection) return this.#reject(message, rejection)
     if (isRequest(message)) this.#acceptedIds.add(keyOf(message.id))
     if (await this.agent.receive(this, message, sessionId)) return accepted()
+    // The agent may yet read the message. After a 404, a client would assume that it has not, and send it again.
+    if (this.state === 'closed') return textResponse(502, 'The connection closed while the agent was reading')
     this.dropRequest(message)
     return this.#reject(message, 'agent_gone')
   }

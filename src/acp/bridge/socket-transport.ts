@@ -72,7 +72,7 @@ export class SocketTransport implements TransportStream {
 
   close(reason?: string): void {
     if (this.isClosed) return
-    if (reason !== undefined) void this.#write(JSON.stringify(streamError(reason)))
+    if (reason !== undefined) this.#writeAndForget(JSON.stringify(streamError(reason)))
     const mayReconnect = reason === undefined && this.#received !== undefined
     this.#socket.close(mayReconnect ? CLOSE.interrupted : CLOSE.done)
     // The process may exit right after `bridge.close()`.
@@ -86,6 +86,11 @@ export class SocketTransport implements TransportStream {
     if (this.isClosed) throw transportClosedError()
     this.#batch.begin()
     this.#socket.send(frame)
+  }
+
+  /** The write fails if the socket closes first, which `closed` reports. */
+  #writeAndForget(json: string): void {
+    Promise.resolve(this.#write(json)).catch(() => {})
   }
 
   get #isFull(): boolean {
@@ -103,7 +108,7 @@ export class SocketTransport implements TransportStream {
     this.#stopHeartbeat = after(ms, () => {
       if (this.isClosed) return
       if (!this.#socket.bufferedAmount) {
-        if (this.#received) void this.#write(HEARTBEAT_FRAME)
+        if (this.#received) this.#writeAndForget(HEARTBEAT_FRAME)
         else (this.#socket as { ping?: () => void }).ping?.()
       }
       this.#scheduleHeartbeat(ms)

@@ -155,14 +155,14 @@ export class AcpClient {
     this.#agentRequests.cancelOrphans(openRequests ?? [], willReopen)
     this.#requests.failDetached((session) => !willReopen(session))
     this.#setup.reconnected(openRequests === undefined, (error) => this.#end(providersRejected(error)))
-    for (const session of this.#sessions.ids) this.#reopener.reopen(session)
+    for (const session of this.#sessions.ids) this.#reopener.reopen(session, openRequests !== undefined)
   }
 
   #sessionEnded(session: string, error: unknown): void {
     if (error === undefined) this.#requests.failSession(session, 'gone')
     else if (isHttpError(error) && error.status === 409) {
       this.#requests.responsesLost(session)
-      this.#reopener.reopen(session)
+      this.#reopener.reopen(session, true)
     } else void this.#end(explainHttpError(error))
   }
 }

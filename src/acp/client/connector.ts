@@ -62,6 +62,10 @@ export class Connector {
     )
   }
 
+  get agentCanReplay(): boolean {
+    return this.version.supports(this.version.historyRequest.method, this.#initializeResult ?? {})
+  }
+
   /** Opens the first connection with the user's first message, and delivers the response. */
   async initialize(message: Message): Promise<void> {
     if (message.method !== 'initialize' || !isRequest(message)) {

@@ -59,11 +59,11 @@ export class Reopener {
   }
 
   /** Replaces an earlier attempt for the same session. */
-  reopen(session: string): void {
+  reopen(session: string, isSameAgent: boolean): void {
     const { settings } = this.#context
     const maxRetries = Math.min(settings.maxRetries, MAX_RETRIES)
     const retries = new RetryPolicy({ ...settings, maxRetries, giveUpMs: GIVE_UP_MS })
-    const done = this.#open(session, retries).then((outcome) => {
+    const done = this.#open(session, isSameAgent, retries).then((outcome) => {
       if (!this.#isCurrent(session, retries)) return
       this.#reopenings.delete(session)
       if (outcome) this.#report(session, outcome)
@@ -77,10 +77,12 @@ export class Reopener {
   }
 
   /** Resolves with undefined if another attempt takes over, as after the loss of this connection. */
-  async #open(session: string, retries: RetryPolicy): Promise<Outcome | undefined> {
+  async #open(session: string, isSameAgent: boolean, retries: RetryPolicy): Promise<Outcome | undefined> {
     const { connector, sessions } = this.#parts
     const { signal } = this.#context
-    const { connection, reopenMethod: method } = connector
+    const { connection, reopenMethod } = connector
+    // The bridge can open a live session even if the agent cannot.
+    const method = reopenMethod ?? (isSameAgent ? connector.version.historyRequest.method : undefined)
     const params = sessions.paramsOf(session)
     if (!method) return { reason: SESSION_EXPIRED }
     // Only the user can load a session of the previous page, since its parameters are not saved.
@@ -88,9 +90,12 @@ export class Reopener {
     for (;;) {
       const response = await this.#request(method, { ...params, sessionId: session })
       if (!response) return undefined
-      if ('result' in response) return { reason: 'session_reopened' }
+      if ('result' in response) {
+        if (method === 'session/resume') await this.#replayBeforePrompt(session, params)
+        return connection?.isLost ? undefined : { reason: 'session_reopened' }
+      }
       const { error } = response
-      if (isSessionGone(error, method, true)) return { reason: SESSION_EXPIRED }
+      if (isSessionGone(error, method, reopenMethod !== undefined)) return { reason: SESSION_EXPIRED }
       const failure = {
         error: createError('reopen_failed', 'the session was not reopened', { cause: error }),
       }
@@ -98,6 +103,18 @@ export class Reopener {
       if (!mayRetry) return { reason: 'reopen_failed', error }
       if (signal.aborted || connection?.isLost || !this.#isCurrent(session, retries)) return undefined
     }
+  }
+
+  /**
+   * The bridge cannot ask an agent for the history during a turn. So before a waiting prompt starts one, the bridge needs to have the
+   * history that the user is about to request.
+   */
+  async #replayBeforePrompt(sessionId: string, params: object): Promise<void> {
+    const { connector, requests } = this.#parts
+    const isPromptWaiting = requests.promptsOf(sessionId).some(({ state }) => state === 'sending')
+    if (!isPromptWaiting || !connector.agentCanReplay) return
+    const { historyRequest } = connector.version
+    await this.#request(historyRequest.method, { ...params, ...historyRequest.params, sessionId })
   }
 
   async #request(method: string, params: object): Promise<Message | undefined> {

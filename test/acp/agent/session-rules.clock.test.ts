@@ -194,6 +194,136 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(agent.received.filter(isOpen)).toHaveLength(1)
   })
 
+  test('a cancel does not make the next turn count as frozen', async () => {
+    const { site, agent } = deploy(setup)
+    const [first, second] = [await site.create(), await site.join()]
+    void first.prompt('one')
+    await flush()
+    agent.intercept = () => true
+    second.send({ method: 'session/cancel', params: { sessionId: SESSION } })
+    await flush()
+    void second.prompt('two')
+    await flush()
+    agent.finish('cancelled')
+    await pass(60_000)
+    expect([agent.calls('session/prompt').length, agent.isRunning]).toEqual([2, true])
+  })
+
+  test('an agent that always exceeds openTimeoutMs causes no loop', async () => {
+    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
+    agent.update({ sessionUpdate: '_stored' })
+    agent.intercept = (message) => {
+      if (isOpen(message)) setTimeout(() => agent.handle(message), 1500)
+      return isOpen(message)
+    }
+    void (await site.connect()).open()
+    for (let seconds = 0; seconds < 20; seconds++) await pass(1000)
+    expect(agent.received.filter(isOpen).length).toBeLessThanOrEqual(2)
+  })
+
+  test('a late replay that ends in an error is not left in any view', async () => {
+    const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
+    agent.intercept = isOpen
+    void openWith(page, { cwd: '/other' })
+    await pass(1000)
+    agent.intercept = () => false
+    const update = { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') }
+    agent.send({ method: 'session/update', params: { sessionId: SESSION, update } })
+    agent.send({ id: agent.received.find(isOpen).id, error: { code: -32800, message: 'Request cancelled' } })
+    await flush()
+    expect(page.text).toBe('[go]reply')
+  })
+
+  test('updates about a session that is being created extend its deadline', async () => {
+    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
+    const page = await site.connect()
+    agent.intercept = () => true
+    const response = page.create()
+    for (let times = 0; times < 3; times++) {
+      await pass(900)
+      agent.update({ sessionUpdate: '_progress' })
+    }
+    agent.handle(agent.calls('session/new')[0])
+    expect(await response).toHaveProperty('result')
+  })
+
+  test('a rejected prompt does not keep its session from another agent', async () => {
+    const { site, agent } = deploy(setup)
+    const page = await site.connect()
+    agent.intercept = ({ id, method }) => {
+      if (method === 'session/prompt')
+        agent.send({ id, error: { code: -32002, message: 'Resource not found' } })
+      return method === 'session/prompt'
+    }
+    await page.prompt('go')
+    expect((await site.join({ clientCapabilities: { terminal: true } })).errors).toEqual([])
+  })
+
+  test('a page that joins while the agent closes the session opens it again', async () => {
+    const { site, agent, page } = await afterTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/close'
+    void page.request('session/close', { sessionId: SESSION })
+    await flush()
+    const joined = await site.join()
+    agent.handle(agent.calls('session/close')[0])
+    await flush()
+    agent.say(' more')
+    await flush()
+    expect([joined.resyncReasons, joined.text]).toEqual([['session_closed'], '[go]reply more'])
+  })
+
+  test('a prompt that waited for a restarted bridge does not hide the earlier conversation', async () => {
+    const { site, page } = await afterTurn(setup)
+    page.network.goOffline()
+    await site.restart()
+    page.network.goOnline()
+    site.agent.intercept = isOpen
+    await pass(1000)
+    void page.prompt('again')
+    await flush()
+    site.agent.intercept = () => false
+    site.agent.handle(site.agent.received.find(isOpen))
+    await flush()
+    expect([page.resyncReasons, page.text]).toEqual([['session_reopened'], '[go]reply[again]'])
+  })
+
+  test('a page returns to a live session even if the agent cannot open sessions', async () => {
+    const { site, agent } = deploy(setup, { sessionGraceMs: 100, connectionGraceMs: 100 })
+    agent.intercept = ({ id, method }) => {
+      const result = { protocolVersion: setup.version }
+      if (method === 'initialize') agent.send({ id, result })
+      return method === 'initialize'
+    }
+    const page = await site.create()
+    page.network.goOffline()
+    await pass(1000)
+    agent.say('missed')
+    page.network.goOnline()
+    await pass(1000)
+    expect([page.stream.sessions, page.text, agent.received.filter(isOpen)]).toEqual([
+      [SESSION],
+      'missed',
+      [],
+    ])
+  })
+
+  test('the agent replays an oversized history for a slow page without a gap, and at most twice', async () => {
+    const { site, agent } = await afterTurn(setup, { ringSize: 16, limits: { maxTranscriptBytes: 1000 } })
+    for (let n = 0; n < 60; n++) agent.update({ sessionUpdate: '_entry', padding: 'x'.repeat(10_000) })
+    await flush()
+    const slow = await site.connect()
+    const opened = slow.open()
+    for (let step = 0; step < 80; step++) {
+      slow.network.throttle(1)
+      await pass(400)
+    }
+    await opened
+    expect([slow.resyncReasons, slow.text]).toEqual([[], '[go]reply'])
+    slow.network.throttle(Infinity)
+    for (let times = 0; times < 3; times++) await slow.open()
+    expect([slow.resyncReasons, agent.received.filter(isOpen).length]).toEqual([['transcript_truncated'], 2])
+  })
+
   test('a failure of the agent is reported with its error', async () => {
     const error = new Error('no such command')
     const readable = new ReadableStream({ start: (controller) => controller.error(error) })
@@ -228,6 +358,14 @@ describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
     expect(agent.calls('session/prompt')).toHaveLength(1)
   })
 
+  test('the mode from before the agent loads a session again is not sent', async () => {
+    const { page } = await afterTurn(setup)
+    await page.request('session/set_mode', { sessionId: SESSION, modeId: 'code' })
+    const { result } = await page.request('session/load', { sessionId: SESSION, cwd: '/other' })
+    expect(result.modes.currentModeId).toBe('ask')
+    expect(page.received.filter(({ params }) => params?.update?.currentModeId)).toEqual([])
+  })
+
   test('a user message that is not an echo reaches every page', async () => {
     const { site, agent } = deploy(setup, { echo: 'whole' })
     const [first, second] = [await site.create(), await site.join()]
@@ -241,6 +379,54 @@ describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
 })
 
 describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
+  test('a retried prompt that starts no work leaves the agent idle', async () => {
+    const { agent, page } = await afterTurn(setup, { agentGraceMs: 1000 })
+    agent.intercept = () => true
+    const response = page.prompt('go')
+    await flush()
+    agent.send({ id: agent.received.at(-1).id, result: { messageId: 'u1' } })
+    await response
+    page.unload()
+    await pass(1000)
+    expect(agent.isRunning).toBe(false)
+  })
+
+  test('a background subagent is idle while it waits for a permission', async () => {
+    const { agent, page } = await afterTurn(setup, { agentGraceMs: 1000 })
+    agent.update({ sessionUpdate: 'subagent_update', sessionId: 'child' })
+    agent.setState('idle', { background: [{ type: 'subagent', sessionId: 'child' }] })
+    page.unload()
+    await pass(5000)
+    expect(agent.isRunning).toBe(true)
+    agent.request('session/request_permission', { sessionId: 'child', title: 'Run it?', options: [] })
+    await pass(1000)
+    expect(agent.isRunning).toBe(false)
+  })
+
+  test('a replayed subagent is not reported as running, and its replay stays with the requester', async () => {
+    const { site, agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    agent.intercept = isOpen
+    const joined = await site.connect()
+    const opened = joined.open()
+    await flush()
+    const seen = page.received.length
+    for (const [sessionId, update] of [
+      [SESSION, { sessionUpdate: 'subagent_update', sessionId: 'child', state: { state: 'running' } }],
+      [SESSION, { sessionUpdate: 'replay_complete' }],
+      ['child', { sessionUpdate: '_entry' }],
+      ['child', { sessionUpdate: 'replay_complete' }],
+    ]) {
+      agent.send({ method: 'session/update', params: { sessionId, update } })
+    }
+    agent.send({ id: agent.received.find(isOpen).id, result: {} })
+    await opened
+    const subagents = joined.received.flatMap(({ params }) =>
+      params?.update?.sessionId ? params.update : [],
+    )
+    expect(subagents.map(({ state }) => state)).toEqual([{ state: 'running' }, undefined])
+    expect(page.received.slice(seen).filter(({ params }) => params.sessionId === 'child')).toEqual([])
+  })
+
   test('updates after the agent ends its replay reach the other pages before its response', async () => {
     const { site, agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
     agent.intercept = isOpen

@@ -485,7 +485,8 @@ describe('the bridge', () => {
     const posted = post({ id: 1, method: '_x' })
     await agent.receives('_x')
     await bridge.close()
-    expect(await within(posted, 'the response to the POST')).toBe(404)
+    expect(await within(posted, 'the response to the POST')).toBe(502)
+    expect(await post({ id: 1, method: '_x' })).toBe(404)
   })
 
   it('ignores what `onDiagnostic` throws', async () => {

@@ -1,14 +1,14 @@
 import { once } from 'node:events'
 import { client } from '@agentclientprotocol/sdk'
 import { createWebSocketStream } from '@agentclientprotocol/sdk/experimental/ws-client'
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { WebSocket } from 'ws'
 import { connected, type Message, scriptedAgent } from '../../support/acp-agent.ts'
 import { INITIALIZE, prompt } from '../../support/acp-bridge.ts'
 import { SocketClient, socketScene } from '../../support/acp-socket.ts'
 import type { Fate } from '../../support/chaos-plan.ts'
 import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { until } from '../../support/until.ts'
+import { settle, until } from '../../support/until.ts'
 
 describe('the WebSocket client of the official SDK', () => {
   it('runs a whole turn with its permission over the bridge', async () => {
@@ -257,4 +257,23 @@ describe('a client', () => {
     await until(() => client.texts.length === 1)
     await client.close()
   })
+})
+
+it('closing the socket of a client that has stopped reading leaves no unhandled rejection', async () => {
+  const { url, agents, bridge, sockets } = await socketScene()
+  const onRejection = vi.fn()
+  process.on('unhandledRejection', onRejection)
+  onTestFinished(() => void process.off('unhandledRejection', onRejection))
+  const socket = new WebSocket(url)
+  await once(socket, 'open')
+  socket.send(JSON.stringify(INITIALIZE))
+  await once(socket, 'message')
+  socket.pause()
+  for (let n = 0; n < 200; n++) agents[0]?.chunk('s', 'x'.repeat(100_000))
+  await until(() => [...sockets].some(({ bufferedAmount }) => bufferedAmount > 100_000))
+  await bridge.close()
+  socket.terminate()
+  await until(() => sockets.size === 0)
+  await settle()
+  expect(onRejection).not.toHaveBeenCalled()
 })

@@ -88,8 +88,10 @@ describe.each(TRANSPORTS_AND_VERSIONS)('over $transport in version $version', ({
     for (const message of [prompt('s'), CANCEL]) await user.send(message)
     await settle()
     const next = agent()
+    behavior.onOpen = () => false
     next.respond(openRequests()[0])
     await next.receives('session/cancel')
-    expect(next.received.slice(2).map(({ method }) => method)).toEqual(['session/prompt', 'session/cancel'])
+    const calls = next.received.slice(1 + openRequests().length)
+    expect(calls.map(({ method }) => method)).toEqual(['session/prompt', 'session/cancel'])
   })
 })

@@ -99,7 +99,8 @@ describe.each(TRANSPORTS_AND_VERSIONS)('over $transport in version $version', ({
       await user.send(prompt('s'))
       expect((await user.receives(isResync)).params).toEqual({ sessionId: 's', reason: 'session_reopened' })
       expect(await agent().receives('session/prompt')).toBe(agent().received.at(-1))
-      expect(openRequests()).toHaveLength(3)
+      // Version 2 reopens without the history, and then requests that ahead of the prompt.
+      expect(openRequests()).toHaveLength(version === 1 ? 3 : 4)
       expect(retries.at(-1)).toMatchObject({ code: 'reopen_failed', cause: error })
     })
 

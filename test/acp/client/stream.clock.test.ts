@@ -369,6 +369,7 @@ describe('the client stream', () => {
     await clock.pass(1100)
     network.down = () => false
     await clock.pass(100)
+    agent?.send({ id: (await agent.receives('session/load')).id, error: { code: -32601 } })
     const notified = await client.receives(({ method }) => method === '_resumable_bus/session_expired')
     expect(notified.params).toEqual({ sessionId: session })
     const failed = await client.receives(isResponseTo(1))
