@@ -30,7 +30,7 @@ export default ['HTTP', 'WebSocket'].flatMap((transport) =>
 function variant(title, options) {
   return {
     section: 'ACP',
-    sampling: { rounds: 2, warmups: 5, samples: 5 },
+    sampling: { rounds: 2, warmups: 5, samples: options.clients === 1 ? 20 : 10 },
     options,
     prepare,
     rows: [{ title, unit: 'µs', subject: bridge, baselines: [sdk] }],
