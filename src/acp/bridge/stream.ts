@@ -80,6 +80,8 @@ export class AcpStream {
   /** The last event that the client has, or was sent since it attached. */
   #position = 0
   #wasOpened = false
+  /** The last transport, if it was attached with a cursor. */
+  #resumed: TransportStream | undefined
 
   constructor(options: AcpStreamOptions) {
     const { registry, id, graceMs, settings, onChange } = options
@@ -151,6 +153,9 @@ export class AcpStream {
   attach(transport: TransportStream, cursor: Cursor | undefined): void {
     this.#stopWaiting()
     if (cursor) this.#position = cursor.id
+    // A connection has one client, and the newer request may be a delayed one. Without a reason, that client reconnects.
+    if (cursor && this.#resumed?.isClosed === false) this.#resumed.close()
+    this.#resumed = cursor && transport
     this.#delivery.attach(transport, cursor && { lastEventId: cursor.id, epoch: cursor.epoch })
     this.#wasOpened = true
     this.#progress.update()

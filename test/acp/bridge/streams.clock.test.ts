@@ -55,6 +55,18 @@ describe('the stream of a session', () => {
     await newer.until(({ chunks }) => chunks.length > 0)
   })
 
+  it('lets a resuming client reconnect, however many of its delayed GETs replace it', async () => {
+    const { newSession, get } = await scene().initialize()
+    const { session } = await newSession()
+    let current = await get(session, 0)
+    for (let times = 0; times < 5; times++) {
+      const replaced = current
+      current = await get(session, 0)
+      await replaced.until(({ ended }) => ended)
+      expect(replaced.messages).toEqual([])
+    }
+  })
+
   it('starts for an unknown session, unless the GET has a cursor: 409', async () => {
     const { agent, get } = await scene().initialize()
     const stream = await get('mine')

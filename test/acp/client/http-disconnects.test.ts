@@ -16,9 +16,7 @@ function dropping(draw: Draw, count = 1 + draw(MAX_DISCONNECTS)): () => Fate | u
   return () => {
     if (left === 0 || draw(4) === 0) return undefined
     left--
-    const fate = drawFate(draw, BODY)
-    // Not `late`: a GET that arrives after a newer one would take the stream from that.
-    return fate.way === 'late' ? { ...fate, way: 'reset' } : fate
+    return drawFate(draw, BODY)
   }
 }
 
