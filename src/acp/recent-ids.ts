@@ -1,3 +1,5 @@
+import { evictOldest } from '../util/evict-oldest.ts'
+
 const MAX_IDS = 256
 
 /** The last 256 IDs that were added. Older ones are evicted, which bounds the memory of a long-lived connection. */
@@ -17,6 +19,6 @@ export class RecentIds {
     // An ID that is added again becomes the newest.
     this.#ids.delete(id)
     this.#ids.add(id)
-    if (this.#ids.size > MAX_IDS) this.#ids.delete(this.#ids.values().next().value as string)
+    evictOldest(this.#ids, MAX_IDS)
   }
 }

@@ -1,3 +1,4 @@
+import { evictOldest } from '../util/evict-oldest.ts'
 import { type Message, sessionOf } from './messages.ts'
 import { updateIn } from './protocol.ts'
 
@@ -19,7 +20,7 @@ export class Subagents {
     if (parent === undefined || typeof child !== 'string') return
     this.#roots.delete(child)
     this.#roots.set(child, this.rootOf(parent))
-    if (this.#roots.size > MAX_CHILDREN) this.#roots.delete(this.#roots.keys().next().value as string)
+    evictOldest(this.#roots, MAX_CHILDREN)
   }
 
   /** The top-level session of a child, or the session itself. */

@@ -11,6 +11,7 @@
 import { EventBus } from '../core/bus.ts'
 import { freshEpoch } from '../core/options.ts'
 import { bindContext } from '../util/async-context.ts'
+import { evictOldest } from '../util/evict-oldest.ts'
 import { after, now } from '../util/timer.ts'
 import { type Caller, logIdIn } from './access.ts'
 import { Changes } from './changes.ts'
@@ -271,7 +272,7 @@ export class Runs {
     this.#leaveIdle(run)
     this.#runs.delete(run.id)
     // A shared log still has the run. In memory, nothing else prevents that a late repeat runs the handler again.
-    if (run.claim && !this.#openLog) remember(this.#spent, run.id)
+    if (run.claim && !this.#openLog) evictOldest(this.#spent.add(run.id), MAX_SPENT)
     run.close()
   }
 
@@ -279,9 +280,4 @@ export class Runs {
     this.#totalBytes += difference
     if (difference < 0) this.#wakeNext()
   }
-}
-
-function remember(ids: Set<string>, id: string): void {
-  ids.add(id)
-  if (ids.size > MAX_SPENT) ids.delete(ids.values().next().value as string)
 }

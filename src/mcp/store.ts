@@ -8,6 +8,7 @@
 import type { BusEvent, Frame, StateResyncRequired } from '../index.ts'
 import type { Cursor } from '../protocol/cursor.ts'
 import { check } from '../util/check.ts'
+import { evictOldest } from '../util/evict-oldest.ts'
 import { toJson } from '../util/json-depth.ts'
 import { EventRejectedError, replayFailure } from './errors.ts'
 import { formatEventId, type MessageAddress, parseEventId } from './event-id.ts'
@@ -87,7 +88,7 @@ export class BusEventStore implements EventStore {
     if (!found) return undefined
     found.reader.close()
     this.#found.add(eventId)
-    if (this.#found.size > MAX_FOUND) this.#found.delete(this.#found.values().next().value as string)
+    evictOldest(this.#found, MAX_FOUND)
     return found.stream
   }
 

@@ -1,3 +1,4 @@
+import { evictOldest } from '../../util/evict-oldest.ts'
 import { type Fields, keyOf } from '../messages.ts'
 import { SUBAGENT, type UpdateRule } from '../updates.ts'
 import { FoldedUpsert, type SessionUpdate } from './stored-updates.ts'
@@ -23,7 +24,7 @@ export class CurrentValues {
       return
     }
     values.set(key, value)
-    if (values.size > MAX_SUBAGENT_VALUES) values.delete(values.keys().next().value as string)
+    evictOldest(values, MAX_SUBAGENT_VALUES)
   }
 
   /** The `subagent_update` of each subagent, parents first. */

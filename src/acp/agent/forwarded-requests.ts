@@ -1,5 +1,6 @@
 /* The requests that an agent has not responded to: their IDs, and the deadline of those that open a session. */
 
+import { evictOldest } from '../../util/evict-oldest.ts'
 import { Watchdog } from '../../util/watchdog.ts'
 import { errorResponse, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
@@ -129,8 +130,7 @@ export class ForwardedRequests {
     const sessionId = sessionOf(message)
     this.remove(agentId)
     this.#timedOut.set(keyOf(agentId), ruleOf(message).effect === 'open' ? sessionId : undefined)
-    if (this.#timedOut.size > MAX_TIMED_OUT)
-      this.#timedOut.delete(this.#timedOut.keys().next().value as string)
+    evictOldest(this.#timedOut, MAX_TIMED_OUT)
     this.#host.onTimeout(agentId, sessionId)
     onResponse(errorResponse(agentId, 'the agent did not open the session in time', { code: 'open_timeout' }))
   }

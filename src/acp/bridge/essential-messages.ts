@@ -1,3 +1,4 @@
+import { evictOldest } from '../../util/evict-oldest.ts'
 import { fieldsOf, isRequest, keyOf, type Message } from '../messages.ts'
 
 /** Beyond this, a client with a gap misses the oldest cancellations. */
@@ -27,9 +28,7 @@ export class EssentialMessages {
       const key = keyOf(fieldsOf(message.params).requestId)
       this.#cancellations.delete(key)
       this.#cancellations.set(key, { message, eventId })
-      if (this.#cancellations.size > MAX_CANCELLATIONS) {
-        this.#cancellations.delete(this.#cancellations.keys().next().value as string)
-      }
+      evictOldest(this.#cancellations, MAX_CANCELLATIONS)
     }
   }
 

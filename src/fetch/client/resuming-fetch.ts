@@ -1,3 +1,4 @@
+import { evictOldest } from '../../util/evict-oldest.ts'
 import { Call, type Endpoint } from './call.ts'
 import { GlobalFetch } from './global-fetch.ts'
 import { checkOptions, type ResumingFetchOptions } from './options.ts'
@@ -45,7 +46,7 @@ export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch
     // A Map keeps insertion order, so its first key is the least recently used.
     endpoints.delete(name)
     endpoints.set(name, endpoint)
-    if (endpoints.size > MAX_ENDPOINTS) endpoints.delete(endpoints.keys().next().value as string)
+    evictOldest(endpoints, MAX_ENDPOINTS)
     return endpoint
   }
 
