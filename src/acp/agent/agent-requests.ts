@@ -57,15 +57,11 @@ export class AgentRequests {
     return this.#pending.get(keyOf(id))
   }
 
-  /** Whether a request about the session, or about none, is pending. */
-  hasAnyAbout(sessionId: string | undefined): boolean {
-    return this.#about(sessionId).length > 0
-  }
-
   /**
-   * Which of a session and its subagents wait for a client. Extensions do not count: agents give up on those without canceling them.
+   * The session or subagent of each request that waits for a client in this session, or in none. Extensions do not count: agents
+   * give up on those without canceling them.
    */
-  blockedIn(sessionId: string): unknown[] {
+  blockedIn(sessionId: string | undefined): unknown[] {
     return this.#about(sessionId).flatMap(({ message }) => (isExtension(message) ? [] : [sessionOf(message)]))
   }
 

@@ -350,7 +350,7 @@ export class Router {
 
   #waitsForClient(sessionId: string | undefined): boolean {
     const unknown = this.sessions.all.filter((session) => !isKnown(session)).map(({ id }) => id)
-    return [sessionId, undefined, ...unknown].some((id) => this.agentRequests.hasAnyAbout(id))
+    return [sessionId, undefined, ...unknown].some((id) => this.agentRequests.blockedIn(id).length > 0)
   }
 
   #clientsIn(sessionId: string | undefined): ClientConnection[] {

@@ -301,14 +301,13 @@ export abstract class Connection implements ClientConnection {
   /** Keeps the slot of a request's session only if the client now uses that session. */
   #updateSlot({ effect, sessionId }: PendingRequest, succeeded: boolean): void {
     if (sessionId === undefined) return
-    if (succeeded && effect === 'end') this.sessions.release(sessionId)
-    // A fork only reads the session that its request names.
-    else if (succeeded && effect !== 'inspect' && effect !== 'create') this.sessions.markOpen(sessionId)
-    else if (!this.#isInUse(sessionId)) this.sessions.release(sessionId)
-  }
-
-  #isInUse(sessionId: string): boolean {
-    if (this.sessions.isOpen(sessionId)) return true
-    return [...this.#requests.values()].some((request) => request.sessionId === sessionId)
+    const pending = [...this.#requests.values()].filter((request) => request.sessionId === sessionId)
+    if (succeeded && effect === 'end') {
+      this.sessions.release(sessionId)
+      if (pending.some((request) => request.effect === 'open')) this.sessions.reserve(sessionId)
+    } else if (succeeded && effect !== 'inspect' && effect !== 'create') {
+      // Not for a fork, which only reads the session that its request names.
+      this.sessions.markOpen(sessionId)
+    } else if (!this.sessions.isOpen(sessionId) && pending.length === 0) this.sessions.release(sessionId)
   }
 }

@@ -129,7 +129,7 @@ export interface AcpBridgeOptions {
   /**
    * How many milliseconds an agent may stay silent about a session that it was asked to create, fork, load or resume; 0
    * or `Infinity` disables the timeout. The request is then canceled, and fails with `data.code` set to `open_timeout`.
-   * Time spent waiting for a client does not count. Default: 60,000.
+   * Time spent waiting for a client does not count, except for an extension request. Default: 60,000.
    */
   openTimeoutMs?: number | undefined
   /**

@@ -1,5 +1,6 @@
 /*
- * Sends messages to the agent. While a session is being reopened, the messages about it wait in order.
+ * Sends messages to the agent. While a session is being reopened, the messages about it wait in order. So does a request that
+ * follows `session/close`, whose response would otherwise end the session that this request has opened again.
  *
  * If a message may or may not have arrived when its connection is lost:
  *
@@ -57,7 +58,7 @@ export class Outbox {
   /** Sends or queues a message of the user. Rejects if the client must end. */
   async send(message: Message): Promise<void> {
     if (isResponse(message)) return this.respond(message)
-    const { connector, reopener } = this.#parts
+    const { connector, reopener, requests } = this.#parts
     const session = sessionOf(message)
     if (session !== undefined && !connector.connection?.canCarry(session)) {
       if (isRequest(message)) {
@@ -65,13 +66,14 @@ export class Outbox {
       }
       return
     }
+    const closed = session !== undefined && isRequest(message) ? requests.whenClosed(session) : undefined
     const attempt = isRequest(message) ? this.#prepareRequest(message) : this.#prepareNotification(message)
     const queue = this.#queueOf(message)
     const isLate = connector.connection?.isLost === true
     // Only then is it known which sessions are being reopened.
     await connector.whenConnected()
-    const mustWait = this.#queues.has(queue) || reopener.whenReopened(queue)
-    if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt)
+    const mustWait = closed || this.#queues.has(queue) || reopener.whenReopened(queue)
+    if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, closed)
   }
 
   /** Responds to an agent request. Never waits for a session, since the agent may need the response to open it. */
@@ -194,8 +196,8 @@ export class Outbox {
   }
 
   /** The user's `write` does not wait for this: to open the session, the agent may need a response that is written later. */
-  #enqueue(session: string | undefined, attempt: Attempt): void {
-    const sent = Promise.resolve(this.#queues.get(session))
+  #enqueue(session: string | undefined, attempt: Attempt, notBefore?: Promise<void>): void {
+    const sent = Promise.all([this.#queues.get(session), notBefore])
       .then(() => this.#sendOnceOpen(session, attempt))
       .catch(this.#context.end)
       .then(() => {

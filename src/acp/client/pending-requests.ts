@@ -1,4 +1,5 @@
 import { errorResponse, fieldsOf, keyOf, type Message, sessionOf } from '../messages.ts'
+import { ruleOf } from '../protocol.ts'
 
 /** A request of the client that has no response yet. */
 export interface PendingRequest {
@@ -16,6 +17,9 @@ export interface PendingRequest {
   state: 'sending' | 'accepted' | 'detached'
   /** The stream for its response was lost during the current attempt to send it. */
   lostStream?: boolean
+  /** Set only if a later request waits for this one. */
+  whenSettled?: Promise<void>
+  onSettled?: () => void
 }
 
 /** The `data.code` of an error response that the client creates because no other response will arrive. */
@@ -55,6 +59,18 @@ export class PendingRequests {
     return this.of(session).filter(isPrompt)
   }
 
+  /** Resolves when the last request to close, delete or archive the session has its response. Undefined if none is pending. */
+  whenClosed(session: string): Promise<void> | undefined {
+    const closing = this.of(session)
+      .filter((request) => ruleOf(request).effect === 'end')
+      .at(-1)
+    if (!closing) return undefined
+    closing.whenSettled ??= new Promise((resolve) => {
+      closing.onSettled = resolve
+    })
+    return closing.whenSettled
+  }
+
   /** The request that a `$/cancel_request` names. */
   cancelledBy({ params }: Message): PendingRequest | undefined {
     return this.#requests.get(keyOf(fieldsOf(params).requestId))
@@ -65,13 +81,14 @@ export class PendingRequests {
     const key = keyOf(id)
     const request = this.#requests.get(key)
     this.#requests.delete(key)
+    request?.onSettled?.()
     return request
   }
 
   /** Responds to a request, if it is still pending. */
   settle(request: PendingRequest, response: Message): void {
     if (this.#requests.get(keyOf(request.id)) !== request) return
-    this.#requests.delete(keyOf(request.id))
+    this.take(request.id)
     if (request.onResponse) request.onResponse(response)
     else this.#deliver(response)
   }

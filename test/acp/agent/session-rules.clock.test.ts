@@ -181,6 +181,16 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(await response).toHaveProperty('result')
   })
 
+  test('an extension request that the agent gives up on does not suspend openTimeoutMs', async () => {
+    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
+    agent.intercept = isOpen
+    const page = await site.connect()
+    agent.request('craft/drainMidTurnQueue', { sessionId: undefined })
+    void page.open()
+    await pass(1000)
+    expect(page.errors).toMatchObject([{ data: { code: 'open_timeout' } }])
+  })
+
   test('a new session has a complete history even if its ID failed to open before', async () => {
     const { site, agent } = deploy(setup)
     agent.intercept = (message) => {
@@ -270,6 +280,23 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     agent.say(' more')
     await flush()
     expect([joined.resyncReasons, joined.text]).toEqual([['session_closed'], '[go]reply more'])
+  })
+
+  test.each([
+    ['succeeds', { result: {} }],
+    ['fails', { error: { code: -32603, message: 'Internal error' } }],
+  ])('a page that opens a session before its close %s ends up in that session', async (_, outcome) => {
+    const { agent, page } = await afterTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/close'
+    void page.request('session/close', { sessionId: SESSION })
+    void page.open()
+    await flush()
+    agent.send({ id: agent.calls('session/close')[0].id, ...outcome })
+    await pass(1000)
+    agent.say(' more')
+    await flush()
+    expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
+    expect(page.stream.sessions).toEqual([SESSION])
   })
 
   test('a prompt that waited for a restarted bridge does not hide the earlier conversation', async () => {

@@ -211,6 +211,16 @@ describe.each([
       expect(await exchange('session/load', 'b')).toHaveProperty('result')
     })
 
+    it('counts a session whose load was sent before the response to its close', async () => {
+      const { send, follow, agent, responseTo } = await start({ maxSessions: 1 })
+      await send(call(1, 'session/close', 'a'))
+      await send(call(2, 'session/load', 'a'))
+      await follow('a')
+      for (const id of [1, 2]) agent.respond({ id }, {})
+      await responseTo(2)
+      expect(await send(call(3, 'session/load', 'b'))).toBe(rejected('tooManySessions'))
+    })
+
     it('allows an inspection at the limit', async () => {
       const { exchange } = await start({ maxSessions: 1 })
       await exchange('session/new', undefined, CREATED)
