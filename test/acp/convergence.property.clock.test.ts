@@ -234,7 +234,7 @@ describe.each([1, 2] as const)('version %i', (version) => {
           }
         },
       )
-      await fc.assert(property, { seed: Number(process.env.FC_SEED ?? 1), ...runs(8) })
+      await fc.assert(property, runs(8))
     },
     PROPERTY_TIMEOUT,
   )

@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { connectSse, type SseBlock } from '../../src/client/index.ts'
 import { fakeServer } from '../support/client-server.ts'
+import { runs } from '../support/runs.ts'
 
 const utf8 = (text: string) => new TextEncoder().encode(text)
 
@@ -185,7 +186,7 @@ describe('the same stream', () => {
           expect(await read(...chunks)).toEqual(await read(all))
         },
       ),
-      { numRuns: 60 },
+      runs(60),
     )
   })
 })

@@ -151,6 +151,6 @@ test.each(Object.keys(PATHS))(
           await site.rooms.close({ drain: false })
         }
       }),
-      { ...runs(60), ...(process.env.FC_NUM_RUNS ? {} : { seed: 1 }) },
+      runs(60),
     ),
 )

@@ -3,7 +3,6 @@ import { createResyncGate } from '../../src/client/index.ts'
 import { PLACES, WAYS } from '../support/chaos-plan.ts'
 import { turn } from '../support/chaos-proxy.ts'
 import { chaos, cutsOf, timeFor } from '../support/chaos-scene.ts'
-import { pause } from '../support/until.ts'
 
 const CUTS = cutsOf(200)
 const TIMEOUT = timeFor(CUTS) + 20_000
@@ -68,7 +67,7 @@ describe(`connections that are cut ${CUTS} times at any byte and in any way`, ()
   )
 
   it(
-    'are told apart by a stream whose older answers come behind newer ones',
+    'are told apart by a stream whose older responses arrive after newer ones',
     async () => {
       let late = 0
       const { origin, books } = await chaos({
@@ -78,23 +77,30 @@ describe(`connections that are cut ${CUTS} times at any byte and in any way`, ()
         burst: 4,
         window: 2000,
         restarts: 2,
-        // Some answers come when the stream has long asked again, and their connections wait for somebody to end them.
-        fetch:
-          (draw) =>
-          async (url, { signal, ...init }) => {
-            const unanswered = new AbortController()
-            const abort = () => unanswered.abort(signal?.reason)
+        // A client that has fallen back to polling waits too long to give up on a response.
+        longPolling: false,
+        // Holds every eighth response until the client has given up on it and received the next. Its connection stays open.
+        fetch: () => {
+          let responses = 0
+          let releaseHeld = () => {}
+          return async (url, { signal, ...init }) => {
+            const pending = new AbortController()
+            const abort = () => pending.abort(signal?.reason)
             signal?.addEventListener('abort', abort)
-            const response = await fetch(url, { ...init, signal: unanswered.signal })
+            const response = await fetch(url, { ...init, signal: pending.signal })
             signal?.removeEventListener('abort', abort)
-            if (draw(8) === 0) {
-              await pause(draw(400))
+            setImmediate(releaseHeld)
+            if (responses++ % 8 === 0) {
+              await new Promise<void>((resolve) => {
+                releaseHeld = resolve
+              })
               if (signal?.aborted) late++
             }
             return response
-          },
+          }
+        },
       })
-      if (CUTS >= 200) expect(late).toBeGreaterThan(0)
+      expect(late).toBeGreaterThan(0)
       for (const own of books) expect([own.epoch, own.epochs > 1]).toEqual([origin.bus.epoch, true])
     },
     TIMEOUT,

@@ -171,7 +171,7 @@ export function asyncContext({ open }: World): void {
           await opened.close()
           expect([...leaks]).toEqual([])
         }),
-        { ...runs(15), seed: 1 },
+        runs(15),
       )
       .finally(() => context.disable())
     expect([...called]).toEqual(

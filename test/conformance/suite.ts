@@ -80,7 +80,7 @@ export function describeBus(name: string, backend: Backend): void {
       },
     }
     test('passes checkBus', { timeout: 4 * PROPERTY_TIMEOUT }, () =>
-      checkBus(async (options) => (await open(options)).bus, { ...runs(100), seed: 1, timeout: 10_000 }),
+      checkBus(async (options) => (await open(options)).bus, { ...runs(100), timeout: 10_000 }),
     )
     const all = world.has('several nodes') ? { ...parts, nodes } : parts
     for (const [title, part] of Object.entries(all)) describe(title, () => part(world))

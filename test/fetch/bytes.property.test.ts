@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../src/fetch/index.ts'
 import { fetchWire, type RequestFate, streamOf } from '../support/fetch-wire.ts'
+import { runs } from '../support/runs.ts'
 
 // The waits between attempts take no time; the time after which a silent connection is given up stays.
 beforeEach(() => {
@@ -32,9 +33,9 @@ test('a body arrives byte for byte through any cuts, and the handler runs once',
   await fc.assert(
     fc.asyncProperty(chunks, fc.array(fates, { maxLength: 12 }), statuses, async (written, drawn, status) => {
       const upcoming = [...drawn]
-      let runs = 0
+      let calls = 0
       const post = resumable(() => {
-        runs++
+        calls++
         return new Response(streamOf(written), { status })
       })
       // The first answer tells the client that the endpoint is ours.
@@ -48,8 +49,8 @@ test('a body arrives byte for byte through any cuts, and the handler runs once',
       expect(response.status).toBe(status)
       const body = new Uint8Array(await response.arrayBuffer())
       expect(Buffer.from(body)).toEqual(Buffer.concat(written))
-      expect(runs).toBe(2)
+      expect(calls).toBe(2)
     }),
-    { numRuns: 150 },
+    runs(150),
   )
 }, 60_000)

@@ -60,7 +60,7 @@ describe('the parsers agree with their grammar', () => {
             expect(reported).not.toMatch(/\p{Cc}/u)
           }
         }),
-        { seed: 1, ...runs(500) },
+        runs(500),
       )
     },
     PROPERTY_TIMEOUT,
@@ -84,7 +84,7 @@ describe('the parsers agree with their grammar', () => {
             }
           },
         ),
-        { seed: 1, ...runs(300) },
+        runs(300),
       )
     },
     PROPERTY_TIMEOUT,
@@ -100,7 +100,7 @@ describe('a cursor', () => {
           const cursor = epoch === undefined ? { id } : { id, epoch }
           expect(parseCursor(formatCursor(cursor))).toStrictEqual(cursor)
         }),
-        { seed: 1, ...runs(300) },
+        runs(300),
       )
     },
     PROPERTY_TIMEOUT,
@@ -115,7 +115,7 @@ describe('a cursor', () => {
           if (cursor)
             expect(formatCursor(cursor)).toBe(text.includes(':') ? text : text.replace(/^0+(?=\d)/, ''))
         }),
-        { seed: 1, ...runs(300) },
+        runs(300),
       )
     },
     PROPERTY_TIMEOUT,

@@ -66,6 +66,6 @@ test(
         }
         await Promise.all(buses.map((bus) => bus.close()))
       }),
-      { ...runs(40), seed: 1 },
+      runs(40),
     ),
 )

@@ -150,7 +150,7 @@ test('readers and stored states agree with the log, which has no event twice', (
         expect(wrongStates).toEqual([])
       },
     ),
-    { ...runs(150), seed: 1 },
+    runs(150),
   ))
 
 test.each([false, true])('a batch is stored once, however late it arrives (trimmed at once: %s)', (trims) =>
@@ -185,7 +185,7 @@ test.each([false, true])('a batch is stored once, however late it arrives (trimm
           expect(appended[(result.value?.id ?? 0) - 1]).toBe(result.value?.data)
       }
     }),
-    { ...runs(150), seed: 1 },
+    runs(150),
   ),
 )
 
@@ -233,7 +233,7 @@ test('a response that another process serves as complete is whole', async () => 
         completeCount++
       }
     }),
-    { ...runs(100), seed: 1 },
+    runs(100),
   )
   expect(completeCount).toBeGreaterThan(0)
 })

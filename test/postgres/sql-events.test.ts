@@ -75,7 +75,7 @@ describeWithDatabases('an event from SQL', (databases) => {
       await heard(follower, id)
       expect(JSON.stringify(follower.events.at(-1))).toBe(JSON.stringify({ id, v: 1, type, data, ...extra }))
     })
-    await fc.assert(property, { ...runs(200), seed: 1 })
+    await fc.assert(property, runs(200))
   })
 
   it.each([

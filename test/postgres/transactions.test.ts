@@ -117,7 +117,7 @@ describeWithDatabases('an event in a transaction', (databases) => {
         expect([bus.lastEventId, follower.reasons]).toEqual([expected.length, []])
       }
     })
-    await fc.assert(property, { ...runs(60), seed: 1 })
+    await fc.assert(property, runs(60))
   })
 
   describe.each([...ISOLATION_LEVELS, 'every level'])('of eight concurrent writers under %s', (level) => {

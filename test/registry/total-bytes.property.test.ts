@@ -120,7 +120,7 @@ it(
         for (const { subscription, expected } of replays) expect(replayOf(subscription)).toEqual(expected)
       },
     )
-    fc.assert(property, { seed: 1, ...runs(100) })
+    fc.assert(property, runs(100))
   },
   PROPERTY_TIMEOUT,
 )

@@ -25,7 +25,7 @@ it('any string is refused with a code, or matches as the definition says, also t
         expect(subscription.tryNext() !== undefined).toBe(naiveMatch(pattern, path))
       }
     }),
-    { seed: 1, ...runs(2000) },
+    runs(2000),
   )
 })
 

@@ -19,8 +19,8 @@ export const cutsOf = (usual: number) => (asked === '' ? usual : Number(asked))
 /** Milliseconds that a run of so many cuts may take on a machine that has other work. */
 export const timeFor = (cuts: number) => 20_000 + cuts * 60
 
-/** `CHAOS_SEED`, or one that no run had before; a failure names it. */
-export const SEED = Number(process.env.CHAOS_SEED ?? Date.now() % 1_000_000_000)
+/** Fixed by default. Long runs explore with a new seed, which a failure prints. */
+export const SEED = Number(process.env.CHAOS_SEED ?? (asked === '' ? 1 : Date.now() % 1_000_000_000))
 
 const PUBLISHERS = 20
 const TEXT = 'ä€𝄞 line\nline\r\nline id: 7\n\n'
@@ -146,8 +146,10 @@ export interface ChaosOptions {
   readonly window: number
   /** Restarts over the run. */
   readonly restarts?: number
-  /** Instead of the platform's. */
-  readonly fetch?: (draw: Draw) => Fetch
+  /** The option of `connectBus`. */
+  readonly longPolling?: boolean
+  /** Creates each client's `fetch`, instead of the platform's. */
+  readonly fetch?: () => Fetch
   /** What is made of the connection before the books see it. */
   readonly through?: (connection: AsyncIterable<Frame>, origin: Origin, books: Books) => AsyncIterable<Frame>
 }
@@ -185,10 +187,11 @@ export async function chaos(
     const connection = connectBus(proxy.url, {
       lastEventId: 'e1:0',
       retryMs: 0,
+      longPolling: options.longPolling,
       // Whoever meets a silence has only these; on a busy machine they may end others too, which is one cut more.
       connectTimeoutMs: 150,
       idleTimeoutMs: 80,
-      fetch: withShortPolls(options.fetch?.(draw) ?? fetch),
+      fetch: withShortPolls(options.fetch?.() ?? fetch),
       signal,
       onRetry: ({ error }) => {
         const { message, cause } = (error ?? new Error('ended')) as Error

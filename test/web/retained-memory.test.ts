@@ -67,7 +67,7 @@ describe('an event that was sent over SSE', () => {
           }
         },
       )
-      await fc.assert(property, { seed: 1, ...runs(100) })
+      await fc.assert(property, runs(100))
     },
     PROPERTY_TIMEOUT,
   )

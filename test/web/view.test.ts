@@ -46,7 +46,7 @@ test('a client gets a fresh snapshot exactly when its view has changed', async (
       }
       bus.close()
     }),
-    { ...runs(30), seed: 1 },
+    runs(30),
   )
 })
 
