@@ -19,8 +19,10 @@ export interface ForwardedRequestsHost {
   isBlocked(sessionId: string | undefined): boolean
   /** The request has failed with `open_timeout`, but the agent is still working on it. */
   onTimeout(agentId: unknown, sessionId: string | undefined): void
-  /** The agent has responded to a request to load or resume the session after its timeout. */
-  onLateOpen(sessionId: string): void
+  /** Takes a request to load or resume a session. */
+  requestsHistory(request: Message): boolean
+  /** The agent has responded to a request for the session's history after its timeout. */
+  onLateReplayEnd(sessionId: string): void
 }
 
 export type ResponseHandler = (response: Message) => void
@@ -37,7 +39,7 @@ export class ForwardedRequests {
   readonly #host: ForwardedRequestsHost
   readonly #pending = new Map<string, Forwarded>()
   readonly #deadlines = new Map<Forwarded, Watchdog>()
-  /** The session that each timed-out request was to load or resume, if any. */
+  /** The session whose history each timed-out request asked for, if any. */
   readonly #timedOut = new Map<string, string | undefined>()
   #firstClient: ClientConnection | undefined
   #nextId = FIRST_ASSIGNED_ID
@@ -46,13 +48,13 @@ export class ForwardedRequests {
     this.#host = host
   }
 
-  get size(): number {
-    return this.#pending.size
-  }
-
   /** The agent may send updates about a new session before its response. */
   get mayCreateSession(): boolean {
     return [...this.#deadlines.keys()].some(({ request }) => ruleOf(request.message).effect === 'create')
+  }
+
+  mayReplayLate(sessionId: string): boolean {
+    return this.#timedOut.size > 0 && [...this.#timedOut.values()].includes(sessionId)
   }
 
   /** Returns the message for the agent. */
@@ -90,7 +92,7 @@ export class ForwardedRequests {
       return true
     }
     const sessionId = this.#timedOut.get(key)
-    if (sessionId !== undefined) this.#host.onLateOpen(sessionId)
+    if (sessionId !== undefined) this.#host.onLateReplayEnd(sessionId)
     return this.#timedOut.delete(key)
   }
 
@@ -110,10 +112,11 @@ export class ForwardedRequests {
     }
   }
 
-  /** Restarts the deadlines of the requests about a session, or all deadlines. */
-  progressed(sessionId: string | undefined): void {
+  /** Restarts the deadlines of the requests about a session, or all deadlines. With `mayBeNew`, also those that create one. */
+  progressed(sessionId: string | undefined, mayBeNew: boolean): void {
     for (const [{ request }, deadline] of this.#deadlines) {
-      if (sessionId === undefined || sessionOf(request.message) === sessionId) deadline.expectProgress()
+      const isAbout = sessionId === undefined || sessionOf(request.message) === sessionId
+      if (isAbout || (mayBeNew && ruleOf(request.message).effect === 'create')) deadline.expectProgress()
     }
   }
 
@@ -129,7 +132,8 @@ export class ForwardedRequests {
   #timeOut({ request: { message }, agentId, onResponse }: Forwarded): void {
     const sessionId = sessionOf(message)
     this.remove(agentId)
-    this.#timedOut.set(keyOf(agentId), ruleOf(message).effect === 'open' ? sessionId : undefined)
+    const mayReplay = ruleOf(message).effect === 'open' && this.#host.requestsHistory(message)
+    this.#timedOut.set(keyOf(agentId), mayReplay ? sessionId : undefined)
     evictOldest(this.#timedOut, MAX_TIMED_OUT)
     this.#host.onTimeout(agentId, sessionId)
     onResponse(errorResponse(agentId, 'the agent did not open the session in time', { code: 'open_timeout' }))

@@ -50,7 +50,7 @@ export class SessionHistory {
     return this.#transcript.isComplete
   }
 
-  get subagentIds(): string[] {
+  get #subagentIds(): string[] {
     return this.#current
       .subagents()
       .flatMap(({ update: { sessionId } }) => (typeof sessionId === 'string' ? [sessionId] : []))
@@ -141,7 +141,7 @@ export class SessionHistory {
   /** Ends a replay. Replayed subagents are historical in version 2, so their current fields follow. */
   sendReplayEnd(client: ClientConnection): void {
     if (!this.#version.delimitsReplay) return
-    for (const childId of [...this.subagentIds, undefined]) {
+    for (const childId of [...this.#subagentIds, undefined]) {
       this.#send(client, { update: { sessionUpdate: 'replay_complete' }, childId })
     }
     for (const subagent of this.#current.subagents()) this.#send(client, subagent)

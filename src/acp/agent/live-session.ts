@@ -14,6 +14,7 @@ import { updateRuleOf } from '../updates.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest, SESSION_CLOSED } from './client-request.ts'
 import { SessionHistory } from './history.ts'
+import { LateReplay } from './late-replay.ts'
 import { Participants } from './participants.ts'
 import type { SessionHost } from './session-host.ts'
 import { type OpenedSession, SessionOpener } from './session-opener.ts'
@@ -32,9 +33,7 @@ export class LiveSession implements OpenedSession {
   #queue: ClientRequest[] = []
   /** Queued requests that have already waited for an opening that timed out. */
   readonly #sawTimeout = new WeakSet<ClientRequest>()
-  #hasHistorySinceTimeout = false
-  /** Since the agent last opened the session in time. */
-  #hasReportedLateReplay = false
+  readonly #lateReplay = new LateReplay()
   #wasBusy = false
 
   constructor(id: string, host: SessionHost) {
@@ -47,6 +46,7 @@ export class LiveSession implements OpenedSession {
       id,
       broadcast: (message, except) => this.participants.broadcast(message, except),
       announce: (update, except) => this.#announce(update, except),
+      onStartMissed: () => this.#workChanged(),
     })
   }
 
@@ -97,9 +97,9 @@ export class LiveSession implements OpenedSession {
 
   /** A queued request to open the session waits for two timeouts at most, however many others are ahead of it. */
   openingEnded(response: Message): void {
-    if ('result' in response) this.#hasReportedLateReplay = false
+    if ('result' in response) this.#lateReplay.openedInTime()
     else if (fieldsOf(fieldsOf(response.error).data).code === 'open_timeout') {
-      this.#hasHistorySinceTimeout = false
+      this.#lateReplay.timedOut()
       for (const request of this.dequeue((queued) => this.#sawTimeout.has(queued))) request.respond(response)
       for (const request of this.#queue) if (!request.isPrompt) this.#sawTimeout.add(request)
     }
@@ -153,7 +153,9 @@ export class LiveSession implements OpenedSession {
   #workChanged(): void {
     const hasEnded = this.#wasBusy && !this.isBusy
     this.#wasBusy = this.isBusy
-    if (hasEnded) this.#opener.workEnded()
+    if (!hasEnded) return
+    this.#repairLateReplay()
+    this.#opener.workEnded()
   }
 
   // The queue
@@ -204,8 +206,9 @@ export class LiveSession implements OpenedSession {
       return true
     }
     if (rule.retention !== 'current') {
-      this.#hasHistorySinceTimeout = true
-      this.#opener.announceReplay()
+      const mayBeLate = this.#host.mayReplayLate(this.id)
+      if (mayBeLate && !this.#lateReplay.accepts(!this.isOpening && !this.isBusy)) return true
+      this.#opener.observeHistory(update)
       this.history.record({ update, childId }, rule)
       return this.participants.broadcast(message)
     }
@@ -238,19 +241,24 @@ export class LiveSession implements OpenedSession {
     this.participants.broadcast(updateNotification(this.id, update), except)
   }
 
-  /** The agent has responded to a request to open the session that had timed out. Its replay was taken for new updates. */
-  openedLate(): void {
-    if (!this.#hasHistorySinceTimeout) return
-    this.history.dropTranscript()
-    // Opening the session again may time out again, and must not loop.
-    if (this.#hasReportedLateReplay) return
-    this.#hasReportedLateReplay = true
+  /** The agent has responded to a request for the history that had timed out. */
+  lateReplayEnded(): void {
+    this.#lateReplay.ended()
+    // During work, the transcript is the only copy of the history.
+    if (!this.isBusy) this.#repairLateReplay()
+  }
+
+  #repairLateReplay(): void {
+    const repair = this.#lateReplay.takeRepair()
+    if (repair) this.history.dropTranscript()
+    if (repair !== 'drop-and-resync') return
     for (const client of this.participants.all) this.history.requireResync(client, 'history_available')
   }
 
   /** Releases the history and the clients, and fails the queued requests. */
   close(): void {
     this.#opener.close()
+    this.turns.close()
     for (const request of this.dequeue()) request.fail('closed', SESSION_CLOSED)
     for (const client of this.participants.all) this.participants.remove(client)
     this.history.reset()

@@ -98,7 +98,9 @@ export class Router {
         peer.send(notification('$/cancel_request', { requestId }))
         this.#freezeWatch.probe()
       },
-      onLateOpen: (sessionId) => this.sessions.get(sessionId)?.openedLate(),
+      requestsHistory: (request) =>
+        negotiatedVersion(host.initializeResult()).historyRequestedBy(request) !== 'none',
+      onLateReplayEnd: (sessionId) => this.sessions.get(sessionId)?.lateReplayEnded(),
     })
     this.sessions = new Sessions({
       get initializeResult() {
@@ -114,6 +116,7 @@ export class Router {
       agentRequests: this.agentRequests,
       maxQueuedPrompts: settings.limits.maxPendingRequests,
       forward: (request, onResponse) => this.#forward(request, onResponse),
+      mayReplayLate: (sessionId) => this.#forwarded.mayReplayLate(sessionId),
       claim: (sessionId) => host.claim(sessionId),
       isOpen: (client) => host.clients.has(client),
       notify: (message) => peer.send(message),
@@ -279,17 +282,10 @@ export class Router {
     const wasSent = isRequest(call)
       ? this.#sendRequest(call, session)
       : session.notify(call, named === id ? undefined : named)
-    if (wasSent) return this.#backpressure.waitFor(participants.live, id, this.#clientsDelayedBy(session))
+    if (wasSent) return this.#backpressure.waitFor(participants.live, id, clients)
     const mayGetClients = isKnown(session) || this.#forwarded.mayCreateSession
     if (participants.live.size > 0 || !mayGetClients) this.#drop(call, session)
     return undefined
-  }
-
-  /** While an agent does nothing but replay a history, a slow reader delays nobody. */
-  #clientsDelayedBy(session: LiveSession): ReadonlySet<ClientConnection> {
-    const onlyReplays =
-      session.isOpening && this.#forwarded.size === 1 && !this.sessions.all.some(({ isBusy }) => isBusy)
-    return onlyReplays ? session.participants.live : this.#host.clients
   }
 
   #sendRequest(request: Message, session: LiveSession): boolean {
@@ -345,7 +341,7 @@ export class Router {
   // Deadlines. A session that the agent mentions but no client has opened may be the one that it is creating.
 
   #progressed(session: LiveSession | undefined): void {
-    this.#forwarded.progressed(session && isKnown(session) ? session.id : undefined)
+    this.#forwarded.progressed(session?.id, session !== undefined && !isKnown(session))
   }
 
   #waitsForClient(sessionId: string | undefined): boolean {

@@ -15,6 +15,8 @@ export interface SessionHost {
   readonly maxQueuedPrompts: number
   /** Resolves with whether the agent has read the request. If not, `onResponse` is never called. */
   forward(request: ClientRequest, onResponse: ResponseHandler): Promise<boolean>
+  /** A request for the session's history has timed out, and the agent has not responded to it yet. */
+  mayReplayLate(sessionId: string): boolean
   /** Takes the session from the owner's other agents. False if one of them still needs it. */
   claim(sessionId: string): boolean
   /** The client's connection has not ended. */

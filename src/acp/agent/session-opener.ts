@@ -10,6 +10,7 @@
  */
 
 import { type Fields, fieldsOf, type Message, RPC_INVALID_PARAMS } from '../messages.ts'
+import { SUBAGENT } from '../updates.ts'
 import type { RequestedHistory } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { type ClientRequest, SESSION_CLOSED, SESSION_IN_USE } from './client-request.ts'
@@ -47,6 +48,8 @@ interface Opening {
   readonly hadView: boolean
   /** The client was told that the replay begins, and has cleared its view. */
   isAnnounced: boolean
+  /** The subagents that the replay has mentioned. The agent may no longer know all that the bridge does. */
+  readonly subagents: Set<unknown>
   /** The subagents whose replay has ended, and `undefined` for the session's own. */
   readonly completed: Set<unknown>
 }
@@ -102,8 +105,14 @@ export class SessionOpener {
     return true
   }
 
-  /** To be called before each history update. Until the first one, the agent may still fail and leave the client its view. */
-  announceReplay(): void {
+  /** To be called before each history update is sent. */
+  observeHistory({ sessionUpdate, sessionId }: Fields): void {
+    if (sessionUpdate === SUBAGENT.upsert) this.#opening?.subagents.add(sessionId)
+    this.#announceReplay()
+  }
+
+  /** Until the first history update, the agent may still fail and leave the client its view. */
+  #announceReplay(): void {
     const opening = this.#opening
     if (opening?.history !== 'all' || opening.isAnnounced) return
     opening.isAnnounced = true
@@ -112,11 +121,11 @@ export class SessionOpener {
 
   /** The agent has sent `replay_complete` for the session, or for its subagent `childId`. */
   replayCompleted(childId: string | undefined): void {
-    const { history } = this.#session
-    const completed = this.#opening?.completed.add(childId)
-    if (!completed) return
-    history.dropReplayedStates(childId)
-    if ([undefined, ...history.subagentIds].every((id) => completed.has(id))) this.#replayEnded()
+    if (!this.#opening) return
+    const { subagents, completed } = this.#opening
+    completed.add(childId)
+    this.#session.history.dropReplayedStates(childId)
+    if ([undefined, ...subagents].every((id) => completed.has(id))) this.#replayEnded()
   }
 
   /** The other clients receive the agent's messages again. */
@@ -142,7 +151,7 @@ export class SessionOpener {
     if (history === 'all' && !session.history.isComplete) {
       const count = (this.#replayCounts.get(client) ?? 0) + 1
       this.#replayCounts.set(client, count)
-      return count <= MAX_AGENT_REPLAYS
+      if (count <= MAX_AGENT_REPLAYS) return true
     }
     // A second tab does not replace the settings of one that is connected.
     const isAlone = session.participants.all.every((other) => other === client || !other.isAttached)
@@ -166,7 +175,14 @@ export class SessionOpener {
     const { client } = request
     const session = this.#session
     const hadView = session.participants.has(client)
-    const opening = { request, history, hadView, isAnnounced: false, completed: new Set() }
+    const opening = {
+      request,
+      history,
+      hadView,
+      isAnnounced: false,
+      subagents: new Set(),
+      completed: new Set(),
+    }
     this.#opening = opening
     // The agent's result will replace them.
     session.history.dropResultValues()
@@ -197,7 +213,7 @@ export class SessionOpener {
   #agentResponded(opening: Opening, response: Message): void {
     const { request, history } = opening
     const session = this.#session
-    if ('result' in response) this.announceReplay()
+    if ('result' in response) this.#announceReplay()
     this.#opening = undefined
     session.history.endAgentReplay('result' in response && history === 'all')
     if ('result' in response) {
@@ -212,6 +228,7 @@ export class SessionOpener {
   #agentFailed({ request, history, hadView, isAnnounced }: Opening, response: Message): void {
     const { client } = request
     const { participants, history: retained } = this.#session
+    if (!isAnnounced) this.#replayCounts.delete(client)
     const keepsView = this.isLive && hadView && !isAnnounced
     const isRejected = history === 'custom' || fieldsOf(response.error).code === RPC_INVALID_PARAMS
     if (!this.isLive || isRejected || !participants.has(client)) {

@@ -1,6 +1,6 @@
 /* The work in one session. In version 2 the agent reports it; in version 1 the bridge derives it from prompts and their responses. */
 
-import { now } from '../../util/timer.ts'
+import { after } from '../../util/timer.ts'
 import { cancelledResponse, type Fields, fieldsOf, type Message, ownNotification } from '../messages.ts'
 import { updateNotification } from '../protocol.ts'
 import type { ProtocolVersion } from '../versions.ts'
@@ -18,6 +18,8 @@ export interface TurnsHost {
   broadcast(message: Message, except?: ClientConnection): void
   /** Retains and broadcasts an update that the agent does not send itself. */
   announce(update: Fields, except?: ClientConnection): void
+  /** The agent has accepted a prompt, but has not reported any work in time. */
+  onStartMissed(): void
 }
 
 export interface Turns {
@@ -46,10 +48,12 @@ export interface Turns {
   reset(client: ClientConnection): void
   /** What that client needs beside the current values. `promptIds` are its own pending prompts. */
   snapshot(promptIds: readonly unknown[]): Message[]
+  /** The session has ended. */
+  close(): void
 }
 
 export function createTurns(version: ProtocolVersion, host: TurnsHost): Turns {
-  return version.agentManagesTurns ? new AgentManagedTurns(host.id) : new BridgeManagedTurns(host)
+  return version.agentManagesTurns ? new AgentManagedTurns(host) : new BridgeManagedTurns(host)
 }
 
 /** A turn lasts until the response to its prompt. The bridge runs one client's turn at a time, and tells the others about it. */
@@ -94,8 +98,8 @@ class BridgeManagedTurns implements Turns {
 
   settle(request: ClientRequest, { result }: Message): void {
     this.prompts.delete(request)
-    if (this.isRunning) return
     this.endedCount++
+    if (this.isRunning) return
     const { stopReason } = fieldsOf(result)
     this.#host.broadcast(turnNotification(this.#host.id, false, { stopReason }), this.prompter)
     this.prompter = undefined
@@ -113,6 +117,8 @@ class BridgeManagedTurns implements Turns {
   snapshot(prompts: readonly unknown[]): Message[] {
     return [turnNotification(this.#host.id, this.isRunning, { prompts })]
   }
+
+  close(): void {}
 }
 
 /** The response to a prompt only acknowledges it. Work lasts until the agent reports `idle`, and may start without a prompt. */
@@ -121,20 +127,20 @@ class AgentManagedTurns implements Turns {
   readonly prompter = undefined
   endedCount = 0
   background: readonly Fields[] = []
-  readonly #sessionId: string
+  readonly #host: TurnsHost
   /** The `state` of the last `state_update`. `unknown` and custom states count as running. */
   #state: unknown
   /** Prompts that were forwarded since then. */
   readonly #unreportedPrompts = new Set<ClientRequest>()
-  /** The agent has accepted one of those, so it is expected to report work until this time. */
-  #startsBy = -Infinity
+  /** Defined while the agent is expected to report work, because it has accepted one of those. */
+  #stopStartTimer: (() => void) | undefined
 
-  constructor(sessionId: string) {
-    this.#sessionId = sessionId
+  constructor(host: TurnsHost) {
+    this.#host = host
   }
 
   get isRunning(): boolean {
-    return this.isProgressing || this.#state === 'requires_action' || now() < this.#startsBy
+    return this.isProgressing || this.#state === 'requires_action' || this.#stopStartTimer !== undefined
   }
 
   get isProgressing(): boolean {
@@ -157,7 +163,12 @@ class AgentManagedTurns implements Turns {
 
   settle(request: ClientRequest, response: Message): void {
     this.prompts.delete(request)
-    if (this.#unreportedPrompts.delete(request) && 'result' in response) this.#startsBy = now() + MAX_START_MS
+    if (!this.#unreportedPrompts.delete(request) || !('result' in response)) return
+    this.#stopStartTimer?.()
+    this.#stopStartTimer = after(MAX_START_MS, () => {
+      this.#stopStartTimer = undefined
+      this.#host.onStartMissed()
+    })
   }
 
   observe({ sessionUpdate, state = 'unknown', background }: Fields): boolean {
@@ -165,19 +176,28 @@ class AgentManagedTurns implements Turns {
     this.#state = state
     this.background = Array.isArray(background) ? background.map(fieldsOf) : []
     if (state === 'idle') this.endedCount++
-    this.#unreportedPrompts.clear()
-    this.#startsBy = -Infinity
+    this.#stopAwaitingStart()
     return true
+  }
+
+  close(): void {
+    this.#stopAwaitingStart()
+  }
+
+  #stopAwaitingStart(): void {
+    this.#unreportedPrompts.clear()
+    this.#stopStartTimer?.()
+    this.#stopStartTimer = undefined
   }
 
   reset(): void {}
 
   /** A reported state is among the current values. Until there is one, the session is idle. */
   snapshot(prompts: readonly unknown[]): Message[] {
-    const idle = updateNotification(this.#sessionId, { sessionUpdate: 'state_update', state: 'idle' })
+    const idle = updateNotification(this.#host.id, { sessionUpdate: 'state_update', state: 'idle' })
     return [
       ...(this.#state === undefined ? [idle] : []),
-      ...(prompts.length > 0 ? [turnNotification(this.#sessionId, this.isRunning, { prompts })] : []),
+      ...(prompts.length > 0 ? [turnNotification(this.#host.id, this.isRunning, { prompts })] : []),
     ]
   }
 }

@@ -3,7 +3,7 @@ import { fieldsOf, keyOf, type Message, notification } from '../messages.ts'
 interface AgentRequest {
   readonly id: unknown
   readonly session: string | undefined
-  /** Distinguishes the request from one of a new agent that has the same ID. */
+  /** Distinguishes the request from a later one that has the same ID. */
   readonly json: string
   /** The connection was lost, and the bridge has not sent the request again. */
   isUnconfirmed: boolean
@@ -38,7 +38,7 @@ export class AgentRequests {
     const json = JSON.stringify(message)
     const earlier = this.#requests.get(key)
     const known = earlier?.isCancelled ? undefined : earlier
-    if (known && (known.json === json || !known.isUnconfirmed)) {
+    if (known?.json === json) {
       const heldBack = known.isUnconfirmed ? known.response : undefined
       known.isUnconfirmed = false
       if (heldBack) this.#sendResponse(heldBack)
@@ -82,6 +82,11 @@ export class AgentRequests {
       if (request) this.#requests.set(keyOf(request.id), request)
     }
     for (const request of this.#requests.values()) request.isUnconfirmed = true
+  }
+
+  /** The session's stream has expired. Reopening the session sends the requests that are still pending again. */
+  streamLost(session: string): void {
+    for (const request of this.#requests.values()) request.isUnconfirmed ||= request.session === session
   }
 
   /** To be called when the bridge has resent the pending requests of this session. */

@@ -162,6 +162,7 @@ export class AcpClient {
     if (error === undefined) this.#requests.failSession(session, 'gone')
     else if (isHttpError(error) && error.status === 409) {
       this.#requests.responsesLost(session)
+      this.#agentRequests.streamLost(session)
       this.#reopener.reopen(session, true)
     } else void this.#end(explainHttpError(error))
   }

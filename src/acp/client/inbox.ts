@@ -93,7 +93,7 @@ export class Inbox {
     const { session, method } = request
     if (session === undefined || ruleOf(request).effect !== 'open') return
     // The session is open, so only this request was wrong.
-    if (sessions.has(session) && hasInvalidParams(error)) return
+    if (sessions.isOpenInAgent(session) && hasInvalidParams(error)) return
     if (isSessionGone(error, method, connector.reopenMethod !== undefined)) sessions.forget(session)
   }
 

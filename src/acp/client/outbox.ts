@@ -168,7 +168,7 @@ export class Outbox {
 
   /** Sends a request, as an `Attempt`. If the server rejects it, the request gets an error response. */
   async #sendRequest(message: Message, request: PendingRequest, delivery: Delivery): Promise<boolean> {
-    const { connector, requests } = this.#parts
+    const { connector, requests, reopener } = this.#parts
     const { session } = request
     const connection = await connector.whenConnected()
     try {
@@ -178,6 +178,9 @@ export class Outbox {
       if (connection.isLost || (request.lostStream && delivery.mayHaveArrived)) {
         // The acknowledgment arrived after the loss, so the response may not follow.
         delivery.mayHaveArrived = true
+        // The bridge lists a prompt that it has when the session is opened, which may have happened before this one arrived.
+        const needsListing = !connection.isLost && message.method === 'session/prompt'
+        if (needsListing && session !== undefined) reopener.reopen(session, true)
         return false
       }
       if (request.state === 'sending') request.state = 'accepted'

@@ -6,6 +6,7 @@ import type { SavedState } from './saved-state.ts'
 export class OpenSessions {
   readonly #saved: SavedState
   readonly #params = new Map<string, Fields>()
+  readonly #failedToReopen = new Set<string>()
 
   constructor(saved: SavedState) {
     this.#saved = saved
@@ -17,6 +18,16 @@ export class OpenSessions {
 
   has(session: string): boolean {
     return this.#params.has(session)
+  }
+
+  /** Like `has`, but false after a failure to reopen the session. */
+  isOpenInAgent(session: string): boolean {
+    return this.has(session) && !this.#failedToReopen.has(session)
+  }
+
+  reopeningEnded(session: string, succeeded: boolean): void {
+    if (succeeded) this.#failedToReopen.delete(session)
+    else this.#failedToReopen.add(session)
   }
 
   /** Also true for a session of the previous page that this one has not opened. */
@@ -36,6 +47,7 @@ export class OpenSessions {
       ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
     )
     this.#params.set(session, Object.fromEntries([...sticky, ...given]))
+    this.#failedToReopen.delete(session)
     this.used(session)
   }
 
@@ -60,6 +72,7 @@ export class OpenSessions {
   /** Neither this page nor the next will open the session again. */
   forget(session: string): void {
     this.#params.delete(session)
+    this.#failedToReopen.delete(session)
     this.#saved.forget(session)
   }
 }

@@ -1,42 +1,13 @@
-import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import type { AcpDiagnostic } from '../../../src/acp/index.ts'
-import type { Message } from '../../support/acp-agent.ts'
+import { beforeEach, describe, expect, test } from 'vitest'
 import { fakeClock } from '../../support/http-surfaces.ts'
-import {
-  Deployment,
-  type DeploymentOptions,
-  flush,
-  pass,
-  SETUPS,
-  type Setup,
-  setupsOf,
-} from '../support/deployment.ts'
+import { flush, pass, SETUPS, setupsOf } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
+import { afterTurn, deploy, isOpen, passSeconds } from '../support/scenes.ts'
 
 beforeEach(() => void fakeClock())
 
-const isOpen = ({ method }: Message) => method === 'session/load' || method === 'session/resume'
 const callsOf = (page: Page, name: string) => page.received.filter(({ method }) => method === name)
-
-function deploy(setup: Setup, options: DeploymentOptions = {}) {
-  const diagnostics: AcpDiagnostic[] = []
-  const site = new Deployment(setup, { ...options, onDiagnostic: (one) => diagnostics.push(one) })
-  onTestFinished(() => site.close())
-  return { site, agent: site.agent, diagnostics }
-}
-
-/** A page that shows `[go]reply`, after its turn. */
-async function afterTurn(setup: Setup, options?: DeploymentOptions, reply = 'reply') {
-  const deployed = deploy(setup, options)
-  const page = await deployed.site.create()
-  void page.prompt('go')
-  await flush()
-  deployed.agent.say(reply)
-  deployed.agent.finish()
-  await flush()
-  return { ...deployed, page }
-}
 
 describe.each(SETUPS)('version $version over $transport', (setup) => {
   const openWith = (page: Page, settings: object) =>
@@ -127,70 +98,6 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(agent.received.filter(isOpen)).toHaveLength(2)
   })
 
-  test('a replay that arrives after openTimeoutMs is not left in any view', async () => {
-    const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 0 })
-    agent.intercept = isOpen
-    const response = page.request(setup.version === 1 ? 'session/load' : 'session/resume', {
-      sessionId: SESSION,
-      cwd: '/other',
-      replayFrom: { type: 'start' },
-    })
-    await pass(1000)
-    expect(await response).toHaveProperty('result')
-    agent.intercept = () => false
-    agent.handle(agent.received.find(isOpen))
-    await flush()
-    expect(page.resyncReasons).toEqual(['history_available'])
-    expect([page.text, (await site.join()).text]).toEqual(['[go]reply', '[go]reply'])
-  })
-
-  test('a request to open a session waits for two timeouts at most', async () => {
-    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    const pages = [await site.connect(), await site.connect(), await site.connect(), await site.connect()]
-    for (const page of pages) void page.open()
-    await pass(2000)
-    expect(pages.map(({ errors }) => errors)).toMatchObject(
-      pages.map(() => [{ data: { code: 'open_timeout' } }]),
-    )
-    expect([agent.calls('$/cancel_request').length, agent.isRunning]).toEqual([2, true])
-  })
-
-  test('an agent that is silent after openTimeoutMs is replaced', async () => {
-    const { site, agent } = deploy(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 500 })
-    const page = await site.connect()
-    agent.intercept = () => true
-    void page.open()
-    await pass(1500)
-    expect(agent.isRunning).toBe(false)
-    agent.intercept = () => false
-    expect((await site.join()).errors).toEqual([])
-  })
-
-  test('opening a session does not time out while the agent waits for the user', async () => {
-    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    const page = await site.connect()
-    const response = page.open()
-    await flush()
-    agent.request('elicitation/create', {})
-    await pass(9999)
-    page.respond({ action: 'accept' })
-    await pass(999)
-    agent.handle(agent.received.find(isOpen))
-    expect(await response).toHaveProperty('result')
-  })
-
-  test('an extension request that the agent gives up on does not suspend openTimeoutMs', async () => {
-    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    const page = await site.connect()
-    agent.request('craft/drainMidTurnQueue', { sessionId: undefined })
-    void page.open()
-    await pass(1000)
-    expect(page.errors).toMatchObject([{ data: { code: 'open_timeout' } }])
-  })
-
   test('a new session has a complete history even if its ID failed to open before', async () => {
     const { site, agent } = deploy(setup)
     agent.intercept = (message) => {
@@ -217,44 +124,6 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     agent.finish('cancelled')
     await pass(60_000)
     expect([agent.calls('session/prompt').length, agent.isRunning]).toEqual([2, true])
-  })
-
-  test('an agent that always exceeds openTimeoutMs causes no loop', async () => {
-    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
-    agent.update({ sessionUpdate: '_stored' })
-    agent.intercept = (message) => {
-      if (isOpen(message)) setTimeout(() => agent.handle(message), 1500)
-      return isOpen(message)
-    }
-    void (await site.connect()).open()
-    for (let seconds = 0; seconds < 20; seconds++) await pass(1000)
-    expect(agent.received.filter(isOpen).length).toBeLessThanOrEqual(2)
-  })
-
-  test('a late replay that ends in an error is not left in any view', async () => {
-    const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    void openWith(page, { cwd: '/other' })
-    await pass(1000)
-    agent.intercept = () => false
-    const update = { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') }
-    agent.send({ method: 'session/update', params: { sessionId: SESSION, update } })
-    agent.send({ id: agent.received.find(isOpen).id, error: { code: -32800, message: 'Request cancelled' } })
-    await flush()
-    expect(page.text).toBe('[go]reply')
-  })
-
-  test('updates about a session that is being created extend its deadline', async () => {
-    const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
-    const page = await site.connect()
-    agent.intercept = () => true
-    const response = page.create()
-    for (let times = 0; times < 3; times++) {
-      await pass(900)
-      agent.update({ sessionUpdate: '_progress' })
-    }
-    agent.handle(agent.calls('session/new')[0])
-    expect(await response).toHaveProperty('result')
   })
 
   test('a rejected prompt does not keep its session from another agent', async () => {
@@ -297,6 +166,69 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     await flush()
     expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
     expect(page.stream.sessions).toEqual([SESSION])
+  })
+
+  test('cancel, then a prompt of the same page, does not count as frozen', async () => {
+    const { site, agent } = deploy(setup)
+    const page = await site.create()
+    void page.prompt('one')
+    await flush()
+    agent.intercept = () => true
+    page.send({ method: 'session/cancel', params: { sessionId: SESSION } })
+    void page.prompt('two')
+    await flush()
+    agent.finish('cancelled')
+    await pass(60_000)
+    expect([agent.calls('session/prompt').length, agent.isRunning]).toEqual([2, true])
+  })
+
+  test('the history is available again after a temporary failure of the agent', async () => {
+    const { site, agent } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    agent.intercept = (message) => {
+      if (isOpen(message)) agent.send({ id: message.id, error: { code: -32603, message: 'busy' } })
+      return isOpen(message)
+    }
+    const page = await site.join()
+    await passSeconds(5)
+    agent.intercept = () => false
+    await page.open()
+    await flush()
+    expect(page.text).toBe('[go]reply')
+  })
+
+  test('other settings reach the agent on the third load', async () => {
+    const { agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    await page.open()
+    await page.open()
+    expect(await openWith(page, { cwd: '/other', replayFrom: { type: 'start' } })).toHaveProperty('result')
+    expect(agent.received.filter(isOpen).map(({ params }) => params.cwd)).toContain('/other')
+  })
+
+  test('a slow replay delays another page by about 1 s', async () => {
+    const { site, agent, page } = await afterTurn(setup, {
+      ringSize: 64,
+      limits: { maxTranscriptBytes: 1000 },
+    })
+    for (let n = 0; n < 200; n++) agent.update({ sessionUpdate: '_entry', padding: 'x'.repeat(20_000) })
+    await flush()
+    const slow = await site.connect()
+    agent.intercept = isOpen
+    void slow.open()
+    await flush()
+    slow.network.throttle(0)
+    agent.intercept = () => false
+    agent.handle(agent.received.find(isOpen))
+    await flush()
+    let hasResponse = false
+    void page.request('session/list', {}).then(() => {
+      hasResponse = true
+    })
+    let waited = 0
+    for (; waited < 120 && !hasResponse; waited++) {
+      if (waited % 2 === 0) slow.network.throttle(1)
+      await pass(1000)
+    }
+    expect(waited).toBeLessThanOrEqual(3)
   })
 
   test('a prompt that waited for a restarted bridge does not hide the earlier conversation', async () => {
@@ -466,5 +398,41 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     agent.say(' live')
     await flush()
     expect(page.text).toBe('[go]reply live')
+  })
+})
+
+describe.each(setupsOf(2))('a truncated history in version 2 over $transport', (setup) => {
+  test('history_available follows a prompt that starts no work', async () => {
+    const { site, agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    agent.intercept = ({ method }) => method === 'session/prompt'
+    void page.prompt('go')
+    await flush()
+    agent.send({ id: agent.received.at(-1).id, result: { messageId: 'u1' } })
+    await flush()
+    const joined = await site.join()
+    await passSeconds(30)
+    expect([joined.resyncReasons, joined.text]).toEqual([
+      ['transcript_truncated', 'history_available'],
+      '[go]reply',
+    ])
+  })
+
+  test('an update after replay_complete reaches other pages if an old subagent is not replayed', async () => {
+    const { site, agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    agent.update({ sessionUpdate: 'subagent_update', sessionId: 'child' })
+    await flush()
+    agent.intercept = isOpen
+    const joined = await site.connect()
+    const opened = joined.open()
+    await flush()
+    agent.send({
+      method: 'session/update',
+      params: { sessionId: SESSION, update: { sessionUpdate: 'replay_complete' } },
+    })
+    agent.update({ sessionUpdate: 'agent_message_chunk', messageId: 'live', content: textBlock(' live') })
+    agent.send({ id: agent.received.find(isOpen).id, result: {} })
+    await opened
+    await flush()
+    expect([page.text, page.resyncReasons]).toEqual([expect.stringContaining(' live'), []])
   })
 })

@@ -1,0 +1,32 @@
+/* Starting points for tests with a fake clock. */
+
+import { onTestFinished } from 'vitest'
+import type { AcpDiagnostic } from '../../../src/acp/index.ts'
+import type { Message } from '../../support/acp-agent.ts'
+import { Deployment, type DeploymentOptions, flush, pass, type Setup } from './deployment.ts'
+
+export const isOpen = ({ method }: Message) => method === 'session/load' || method === 'session/resume'
+
+export function deploy(setup: Setup, options: DeploymentOptions = {}) {
+  const diagnostics: AcpDiagnostic[] = []
+  const site = new Deployment(setup, { ...options, onDiagnostic: (one) => diagnostics.push(one) })
+  onTestFinished(() => site.close())
+  return { site, agent: site.agent, diagnostics }
+}
+
+/** A page that shows `[go]reply`, after its turn. */
+export async function afterTurn(setup: Setup, options?: DeploymentOptions, reply = 'reply') {
+  const deployed = deploy(setup, options)
+  const page = await deployed.site.create()
+  void page.prompt('go')
+  await flush()
+  deployed.agent.say(reply)
+  deployed.agent.finish()
+  await flush()
+  return { ...deployed, page }
+}
+
+/** Advances the clock in steps, so that messages arrive between timers. */
+export async function passSeconds(count: number): Promise<void> {
+  for (let second = 0; second < count; second++) await pass(1000)
+}
