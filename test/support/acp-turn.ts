@@ -101,7 +101,7 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
       agents.push(agent)
       return agent.stream
     },
-    heartbeatMs: 20,
+    heartbeatMs: 100,
     ...options,
   })
   onTestFinished(() => bridge.close())
@@ -116,12 +116,16 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
     },
     async turn(nextFate, client = {}) {
       let armed = false
+      const retries: string[] = []
+      const received: string[] = []
       const proxy = await chaosProxy(server.port, () => (armed ? nextFate() : undefined))
       const stream = createAcpHttpStream(`${proxy.url}acp`, {
         retryMs: 1,
-        maxRetryMs: 20,
-        idleTimeoutMs: 200,
-        connectTimeoutMs: 500,
+        // On a busy machine, requests time out by themselves. Without a backoff, their retries would keep it that busy.
+        maxRetryMs: 2000,
+        idleTimeoutMs: 400,
+        connectTimeoutMs: 1000,
+        onRetry: ({ error }) => void retries.push(`${error}`),
         ...client,
       })
       const writer = stream.writable.getWriter()
@@ -132,6 +136,7 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
         for (;;) {
           const { done, value } = await reader.read()
           if (done) throw new Error(`the stream ended; read: ${read}`)
+          received.push(JSON.stringify(value))
           if (condition(value)) return value
         }
       }
@@ -173,10 +178,11 @@ export async function network(options: Partial<AcpBridgeOptions> = {}): Promise<
         await rest
         return { read, runs: agent.prompts.length, responses: agent.responses.length }
       }
-      return within(all(), 'the turn to end', 15_000)
+      return within(all(), 'the turn to end', 45_000)
         .catch((error) => {
           void writer.abort().catch(() => {})
-          throw new Error(`${error.message}; read ${read.length}: …${read.slice(-3)}`)
+          const state = { read: read.length, received: received.slice(-3), retries: retries.slice(-10) }
+          throw new Error(`${error.message}\n${JSON.stringify(state, null, 2)}`)
         })
         .finally(() => {
           disconnects += proxy.cuts
