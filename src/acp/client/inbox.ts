@@ -18,10 +18,11 @@ import type { AgentRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
-import { hasInvalidParams, isSessionGone } from './open-errors.ts'
+import { hasInvalidParams, isNotFound, isSessionGone } from './open-errors.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
+import { closeStreamIfUnused } from './unused-stream.ts'
 
 interface InboxParts {
   readonly connector: Connector
@@ -64,7 +65,10 @@ export class Inbox {
     }
     if ('result' in response) this.#succeeded(request, response)
     else this.#failed(request, response)
-    this.#closeUnusedStream(request)
+    const { effect } = ruleOf(request)
+    // After any other request, the client may be using a session that it has not opened.
+    const mayBeUnused = effect === 'inspect' || effect === 'open' || isNotFound(response.error)
+    if (mayBeUnused && request.session !== undefined) closeStreamIfUnused(request.session, this.#parts)
     this.#context.deliver(response)
   }
 
@@ -79,6 +83,7 @@ export class Inbox {
       void connector.connection.openSession(created)
     }
     if (session === undefined || effect === 'create' || effect === 'inspect') return
+    sessions.setOpenInAgent(session, true)
     if (effect === 'open') sessions.opened(session, params)
     else if (effect === 'end') {
       sessions.forget(session)
@@ -95,16 +100,6 @@ export class Inbox {
     // The session is open, so only this request was wrong.
     if (sessions.isOpenInAgent(session) && hasInvalidParams(error)) return
     if (isSessionGone(error, method, connector.reopenMethod !== undefined)) sessions.forget(session)
-  }
-
-  /** Over HTTP/1.1, sessions that were only inspected, or failed to open, would use up the browser's six connections. */
-  #closeUnusedStream(request: PendingRequest): void {
-    const { connector, sessions, requests } = this.#parts
-    const { session } = request
-    const { effect } = ruleOf(request)
-    if (session === undefined || (effect !== 'inspect' && effect !== 'open')) return
-    if (!sessions.has(session) && requests.of(session).length === 0)
-      connector.connection?.closeSession(session)
   }
 
   #receiveNotification(message: Message, session: string | undefined): void {

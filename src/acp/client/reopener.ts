@@ -20,6 +20,7 @@ import type { ClientContext } from './context.ts'
 import { isRetryable, isSessionGone } from './open-errors.ts'
 import type { PendingRequests } from './pending-requests.ts'
 import type { OpenSessions } from './sessions.ts'
+import { closeStreamIfUnused } from './unused-stream.ts'
 
 /** The user's messages wait during the retries, so both their number and their duration are limited. */
 const MAX_RETRIES = 5
@@ -134,10 +135,11 @@ export class Reopener {
       deliver(ownNotification(SESSION_EXPIRED, { sessionId }))
       requests.failSession(sessionId, SESSION_EXPIRED)
     } else {
-      sessions.reopeningEnded(sessionId, outcome.reason === 'session_reopened')
+      sessions.setOpenInAgent(sessionId, outcome.reason === 'session_reopened')
       deliver(ownNotification('state_resync_required', { sessionId, ...outcome }))
       // By now the bridge has listed the prompts that it still has.
       requests.failDetached((session) => session === sessionId)
     }
+    closeStreamIfUnused(sessionId, this.#parts)
   }
 }

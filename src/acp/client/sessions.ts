@@ -20,13 +20,13 @@ export class OpenSessions {
     return this.#params.has(session)
   }
 
-  /** Like `has`, but false after a failure to reopen the session. */
+  /** Like `has`, but false from a failure to reopen the session until the agent accepts a request that needs it open. */
   isOpenInAgent(session: string): boolean {
     return this.has(session) && !this.#failedToReopen.has(session)
   }
 
-  reopeningEnded(session: string, succeeded: boolean): void {
-    if (succeeded) this.#failedToReopen.delete(session)
+  setOpenInAgent(session: string, isOpen: boolean): void {
+    if (isOpen) this.#failedToReopen.delete(session)
     else this.#failedToReopen.add(session)
   }
 
@@ -47,7 +47,6 @@ export class OpenSessions {
       ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
     )
     this.#params.set(session, Object.fromEntries([...sticky, ...given]))
-    this.#failedToReopen.delete(session)
     this.used(session)
   }
 

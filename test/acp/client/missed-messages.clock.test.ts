@@ -51,6 +51,24 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
 describe.each([1, 2] as const)('version %i over HTTP', (version) => {
   const setup = { version, transport: 'HTTP' } as const
 
+  test.each([
+    ['has expired', -32002, false],
+    ['has expired while a prompt waited', -32002, true],
+    ['cannot be reopened', -32603, false],
+  ])('the stream of a session that %s is closed', async (_, code, isPromptWaiting) => {
+    const { site, agent, page } = await afterTurn(setup)
+    agent.intercept = ({ id, params }) => {
+      if (params?.sessionId) agent.send({ id, error: { code, message: 'failed' } })
+      return params?.sessionId !== undefined
+    }
+    page.network.goOffline()
+    await site.restart()
+    if (isPromptWaiting) void page.prompt('again')
+    page.network.goOnline()
+    await passSeconds(10)
+    expect(site.bridge.stats()).toMatchObject({ connections: 1, streams: 1 })
+  })
+
   test('a prompt whose POST is retried after the session has reopened resolves normally', async () => {
     let holdsPrompts = false
     const createAcpHttpStream: typeof acp.createAcpHttpStream = (url, options) =>
@@ -59,7 +77,7 @@ describe.each([1, 2] as const)('version %i over HTTP', (version) => {
         fetch: (to: string, init: RequestInit) =>
           holdsPrompts && `${init.body}`.includes('session/prompt')
             ? Promise.reject(new TypeError('fetch failed'))
-            : options.fetch(to, init),
+            : (options?.fetch ?? fetch)(to, init),
       })
     const clients = { ...acp, createAcpHttpStream }
     const { agent, page } = await afterTurn(setup, {
