@@ -77,7 +77,7 @@ describe.each([1, 2] as const)('version %i over HTTP', (version) => {
         fetch: (to: string, init: RequestInit) =>
           holdsPrompts && `${init.body}`.includes('session/prompt')
             ? Promise.reject(new TypeError('fetch failed'))
-            : (options?.fetch ?? fetch)(to, init),
+            : (options as { fetch: typeof fetch }).fetch(to, init),
       })
     const clients = { ...acp, createAcpHttpStream }
     const { agent, page } = await afterTurn(setup, {
