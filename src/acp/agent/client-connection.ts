@@ -20,6 +20,8 @@ export interface ClientConnection {
   respond(response: Message, sessionId: string | undefined): boolean
   /** Whether the client has opened the session's stream. Stays true while it is disconnected. */
   hasOpened(sessionId: string): boolean
+  /** How often the session's stream has told the client that it missed messages. */
+  gapCount(sessionId: string): number
   /**
    * Resolves when the client has read most of what was sent about the session, or has stalled. Until then, returns the same promise.
    * Undefined if the agent need not wait.

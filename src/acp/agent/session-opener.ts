@@ -34,11 +34,16 @@ export interface OpenedSession {
   openingEnded(response: Message): void
 }
 
-/**
- * How often the agent replays for one client between two turns. A client that is too slow for the replay gets a gap and asks again,
- * which must not go on forever.
- */
-const MAX_AGENT_REPLAYS = 2
+/** A client that is too slow for the agent's replay gets a gap and asks again. After so many in a row, it gets the transcript. */
+const MAX_REPLAYS_WITH_GAPS = 2
+
+/** The agent's replays for one client since the last turn. */
+interface Replays {
+  /** The client's `gapCount` before the last one. */
+  readonly gapCount: number
+  /** How many in a row before that one were followed by a gap. */
+  readonly withGaps: number
+}
 
 /** A request that is with the agent. */
 interface Opening {
@@ -61,7 +66,7 @@ export class SessionOpener {
   /** The result for clients that open the session, with the current modes and options. Undefined unless the session is live. */
   #result: Fields | undefined
   #opening: Opening | undefined
-  #replayCounts = new WeakMap<ClientConnection, number>()
+  #replays = new WeakMap<ClientConnection, Replays>()
 
   constructor(session: OpenedSession, host: SessionHost) {
     this.#session = session
@@ -79,7 +84,7 @@ export class SessionOpener {
 
   /** The session's work has ended, so the agent can be asked for the history. */
   workEnded(): void {
-    this.#replayCounts = new WeakMap()
+    this.#replays = new WeakMap()
     if (this.#agentSupports(this.#host.version.historyRequest.method))
       this.#session.history.offerWholeHistory()
   }
@@ -148,14 +153,19 @@ export class SessionOpener {
     const session = this.#session
     if (session.isBusy || !this.#agentSupports(message.method)) return false
     if (history === 'custom') return true
-    if (history === 'all' && !session.history.isComplete) {
-      const count = (this.#replayCounts.get(client) ?? 0) + 1
-      this.#replayCounts.set(client, count)
-      if (count <= MAX_AGENT_REPLAYS) return true
-    }
+    if (history === 'all' && !session.history.isComplete && this.#admitReplay(client)) return true
     // A second tab does not replace the settings of one that is connected.
     const isAlone = session.participants.all.every((other) => other === client || !other.isAttached)
     return isAlone && this.#settings.differFrom(message.params)
+  }
+
+  #admitReplay(client: ClientConnection): boolean {
+    const last = this.#replays.get(client)
+    if (last?.withGaps === MAX_REPLAYS_WITH_GAPS) return false
+    const gapCount = client.gapCount(this.#session.id)
+    const withGaps = last && gapCount > last.gapCount ? last.withGaps + 1 : 0
+    this.#replays.set(client, { gapCount, withGaps })
+    return withGaps < MAX_REPLAYS_WITH_GAPS
   }
 
   #agentSupports(method: unknown): boolean {
@@ -228,7 +238,6 @@ export class SessionOpener {
   #agentFailed({ request, history, hadView, isAnnounced }: Opening, response: Message): void {
     const { client } = request
     const { participants, history: retained } = this.#session
-    if (!isAnnounced) this.#replayCounts.delete(client)
     const keepsView = this.isLive && hadView && !isAnnounced
     const isRejected = history === 'custom' || fieldsOf(response.error).code === RPC_INVALID_PARAMS
     if (!this.isLive || isRejected || !participants.has(client)) {

@@ -275,6 +275,10 @@ export abstract class Connection implements ClientConnection {
 
   abstract hasOpened(sessionId: string): boolean
 
+  gapCount(sessionId: string): number {
+    return this.streamOf(sessionId)?.gapCount ?? 0
+  }
+
   whenCaughtUp(sessionId: string | undefined): Promise<void> | undefined {
     return this.#streamFor(sessionId)?.whenCaughtUp()
   }

@@ -80,6 +80,7 @@ export class AcpStream {
   /** The last event that the client has, or was sent since it attached. */
   #position = 0
   #wasOpened = false
+  #gapCount = 0
   /** The last transport, if it was attached with a cursor. */
   #resumed: TransportStream | undefined
 
@@ -120,6 +121,10 @@ export class AcpStream {
   /** A client has attached at least once. */
   get wasOpened(): boolean {
     return this.#wasOpened
+  }
+
+  get gapCount(): number {
+    return this.#gapCount
   }
 
   /** Identifies this stream in cursors. */
@@ -195,7 +200,7 @@ export class AcpStream {
       if (frame.type === 'replay_complete') return REPLAY_COMPLETE
       // Backpressure makes the warning unnecessary.
       if (frame.type === 'slow_client_warning') return undefined
-      if (frame.type === 'state_resync_required') this.#republishEssentials(frame.data.earliestAvailableId)
+      if (frame.type === 'state_resync_required') this.#onGap(frame.data.earliestAvailableId)
       return this.#notification(frame.type, frame.data as object)
     }
     const { message, totalBytes } = frame.data as PublishedMessage
@@ -204,7 +209,8 @@ export class AcpStream {
     return message && isRequest(message) && !this.#options.isPending(message) ? undefined : frame
   }
 
-  #republishEssentials(earliestAvailableId: number): void {
+  #onGap(earliestAvailableId: number): void {
+    this.#gapCount++
     for (const message of this.#essentials.lostBetween(this.#position, earliestAvailableId))
       this.publish(message)
   }

@@ -196,6 +196,12 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(page.text).toBe('[go]reply')
   })
 
+  test('a page gets the whole of a truncated history however often it opens the session', async () => {
+    const { page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
+    for (let times = 0; times < 5; times++) await page.open()
+    expect(page.status).toMatchObject({ text: '[go]reply', resyncReasons: [] })
+  })
+
   test('other settings reach the agent on the third load', async () => {
     const { agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
     await page.open()
@@ -266,7 +272,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     ])
   })
 
-  test('the agent replays an oversized history for a slow page without a gap, and at most twice', async () => {
+  test('the agent replays an oversized history for a slow page without a gap', async () => {
     const { site, agent } = await afterTurn(setup, { ringSize: 16, limits: { maxTranscriptBytes: 1000 } })
     for (let n = 0; n < 60; n++) agent.update({ sessionUpdate: '_entry', padding: 'x'.repeat(10_000) })
     await flush()
@@ -278,9 +284,27 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     }
     await opened
     expect([slow.resyncReasons, slow.text]).toEqual([[], '[go]reply'])
-    slow.network.throttle(Infinity)
-    for (let times = 0; times < 3; times++) await slow.open()
-    expect([slow.resyncReasons, agent.received.filter(isOpen).length]).toEqual([['transcript_truncated'], 2])
+  })
+
+  test('a page that is too slow for two replays in a row gets the transcript', async () => {
+    const { site, agent } = await afterTurn(setup, { ringSize: 16, limits: { maxTranscriptBytes: 1000 } })
+    for (let n = 0; n < 600; n++) agent.update({ sessionUpdate: '_entry', padding: 'x'.repeat(1000) })
+    await passSeconds(2)
+    const slow = await site.connect()
+    // The agent does not wait long for this page, because another one is connected.
+    agent.intercept = (message) => {
+      if (!isOpen(message)) return false
+      setTimeout(() => {
+        slow.network.throttle(0)
+        agent.handle(message)
+      }, 100)
+      setTimeout(() => slow.network.throttle(Infinity), 3000)
+      return true
+    }
+    void slow.open()
+    await passSeconds(30)
+    expect(slow.resyncReasons).toEqual(['ring_evicted', 'ring_evicted', 'transcript_truncated'])
+    expect(agent.received.filter(isOpen)).toHaveLength(2)
   })
 
   test('a failure of the agent is reported with its error', async () => {
