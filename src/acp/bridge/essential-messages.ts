@@ -32,20 +32,19 @@ export class EssentialMessages {
     }
   }
 
-  /**
-   * The messages to publish again for a client that has missed the events between these two IDs. It recognizes a request that it
-   * already has by its ID.
-   */
+  /** The messages to publish again for a client that has missed the events between these two IDs. */
   lostBetween(lastReceivedId: number, earliestAvailableId: number): Message[] {
+    // A request that the client has received is not repeated: its response may be in transit, and the user would be asked twice.
+    const isLost = (eventId: number) => eventId > lastReceivedId && eventId < earliestAvailableId
     const pending = [...this.#requests].filter(([request]) => this.#isPending(request))
     // An agent may reuse an ID, and the cancellation must not hit the new request.
     const reused = new Set(pending.map(([request]) => keyOf(request.id)))
     const cancellations = [...this.#cancellations].filter(
-      ([key, { eventId }]) => eventId > lastReceivedId && eventId < earliestAvailableId && !reused.has(key),
+      ([key, { eventId }]) => isLost(eventId) && !reused.has(key),
     )
     return [
       ...cancellations.map(([, { message }]) => message),
-      ...pending.filter(([, eventId]) => eventId < earliestAvailableId).map(([request]) => request),
+      ...pending.filter(([, eventId]) => isLost(eventId)).map(([request]) => request),
     ]
   }
 }

@@ -131,6 +131,24 @@ describe('a client that reconnects', () => {
     expect(again.logWithoutCursors).toEqual(['2 session/update', '3 session/update'])
   })
 
+  it.each([
+    ['not again if it has received it', (cursor: string) => cursor, 0],
+    ['again if it has missed it', () => 0, 1],
+    ['again if its cursor is from another stream', () => 'other:1', 1],
+  ])('gets a pending request after a gap %s', async (_, cursorFor, count) => {
+    const { agent, newSession, get } = await scene({ ringSize: 2 }).initialize()
+    const { session, stream } = await newSession()
+    agent.send({ id: 7, method: 'session/request_permission', params: { sessionId: session } })
+    await stream.until(({ messages }) => messages.length > 0)
+    stream.disconnect()
+    for (const text of ['1', '2', '3']) agent.chunk(session, text)
+    await settle()
+    const again = await (await get(session, cursorFor(`${stream.cursor}`))).untilReplayed()
+    agent.chunk(session, 'live')
+    await again.until(({ chunks }) => chunks.includes('live'))
+    expect(again.messages.filter(({ id }) => id === 7)).toHaveLength(count)
+  })
+
   it('is told once, by a notification that names the session, what the ring has evicted', async () => {
     const { agent, newSession, get } = await scene({ ringSize: 2 }).initialize()
     const { session, stream } = await newSession()
