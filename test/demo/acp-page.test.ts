@@ -31,9 +31,9 @@ describeInBrowser('the page of the ACP example', () => {
     expect(faults).toEqual([])
   })
 
-  const open = async (agent: string[] = [], width = 1280) => {
+  const open = async (agent: string[] = []) => {
     served = await startAcp(...agent)
-    page = await (await browser.newContext({ viewport: { width, height: 844 } })).newPage()
+    page = await (await browser.newContext({ viewport: { width: 1280, height: 844 } })).newPage()
     // Resetting connections is what these tests do, and an agent that does not start is a 500.
     faults = faultsOf(page, (text, url) => /net::ERR_|\b500\b/.test(text) && url.endsWith('/acp'))
     await page.goto(served.url)
@@ -193,31 +193,30 @@ describeInBrowser('the page of the ACP example', () => {
     })
   })
 
-  it.each([1280, 768, 390, 320])('is no wider than a window of %i px, in no state', async (width) => {
-    await open([], width)
+  it('fits every window width and has readable contrast in both color schemes, in each state', async () => {
+    const checkAppearance = async (state: string) => {
+      for (const width of [1280, 768, 390, 320]) {
+        await page.setViewportSize({ width, height: 844 })
+        expect(await overflowOf(page), `${state}, ${width} px`).toBe(0)
+      }
+      for (const colorScheme of ['light', 'dark'] as const) {
+        await page.emulateMedia({ colorScheme })
+        expect(await lowContrastOf(page), `${state}, ${colorScheme}`).toEqual([])
+      }
+    }
+    await open()
     await ask(`${'x'.repeat(300)} and ${'word '.repeat(50)}`)
+    await waitFor('.choices')
+    await checkAppearance('asking')
     await allow()
     await waitForWords('3. I')
+    // Keeps the page disconnected until it has been checked.
+    await page.route('**/acp', (route) => route.abort())
     await page.click('#disconnect')
     await waitFor('[data-state="lost"]')
-    expect(await overflowOf(page)).toBe(0)
+    await checkAppearance('disconnected')
+    await page.unroute('**/acp')
     await waitFor('[data-complete]')
-    expect(await overflowOf(page)).toBe(0)
+    await checkAppearance('complete')
   })
-
-  it.each(['light', 'dark'] as const)(
-    'has every text in contrast to its ground in %s',
-    async (colorScheme) => {
-      await open()
-      await page.emulateMedia({ colorScheme })
-      await ask('Is it readable?')
-      await waitFor('.choices')
-      expect(await lowContrastOf(page)).toEqual([])
-      await allow()
-      await waitForWords('3. I')
-      await page.click('#disconnect')
-      await waitFor('[data-complete]')
-      expect(await lowContrastOf(page)).toEqual([])
-    },
-  )
 })
