@@ -196,11 +196,8 @@ export class Router {
     const sessionId = sessionOf(message)
     const session = this.sessions.get(sessionId)
     if (!session || !ruleOf(message).cancelsTurn) return
-    const { turns } = session
-    const { endedCount } = turns
-    // The next turn may start in the same tick in which the canceled one ends.
-    const isRunning = () =>
-      this.sessions.get(sessionId) === session && turns.isRunning && turns.endedCount === endedCount
+    const isSameWork = session.turns.watchRunning()
+    const isRunning = () => this.sessions.get(sessionId) === session && isSameWork()
     this.#freezeWatch.cancelled(`turn ${sessionId}`, isRunning)
   }
 

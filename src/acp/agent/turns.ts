@@ -29,12 +29,12 @@ export interface Turns {
   readonly isRunning: boolean
   /** That work has started, and the agent does not report that it needs its user. */
   readonly isProgressing: boolean
-  /** How often such work has ended, which tells one turn from the next. */
-  readonly endedCount: number
   /** The work that continues outside of turns. */
   readonly background: readonly Fields[]
   /** The client that sent the running prompt, and displays it by itself. */
   readonly prompter: ClientConnection | undefined
+  /** Returns a function that tells whether the work that is running now still is, rather than a later turn. */
+  watchRunning(): () => boolean
   /** Whether a prompt has to wait in the bridge. Without a client: one that has already been waiting. */
   mustQueue(client?: ClientConnection): boolean
   /** The response to a queued prompt that is canceled. */
@@ -60,7 +60,6 @@ export function createTurns(version: ProtocolVersion, host: TurnsHost): Turns {
 class BridgeManagedTurns implements Turns {
   readonly prompts = new Set<ClientRequest>()
   readonly background = []
-  endedCount = 0
   prompter: ClientConnection | undefined
   readonly #host: TurnsHost
   #echo = new PromptEcho()
@@ -75,6 +74,11 @@ class BridgeManagedTurns implements Turns {
 
   get isProgressing(): boolean {
     return this.isRunning
+  }
+
+  watchRunning(): () => boolean {
+    const running = [...this.prompts]
+    return () => running.some((prompt) => this.prompts.has(prompt))
   }
 
   mustQueue(client?: ClientConnection): boolean {
@@ -98,7 +102,6 @@ class BridgeManagedTurns implements Turns {
 
   settle(request: ClientRequest, { result }: Message): void {
     this.prompts.delete(request)
-    this.endedCount++
     if (this.isRunning) return
     const { stopReason } = fieldsOf(result)
     this.#host.broadcast(turnNotification(this.#host.id, false, { stopReason }), this.prompter)
@@ -125,8 +128,8 @@ class BridgeManagedTurns implements Turns {
 class AgentManagedTurns implements Turns {
   readonly prompts = new Set<ClientRequest>()
   readonly prompter = undefined
-  endedCount = 0
   background: readonly Fields[] = []
+  #endedCount = 0
   readonly #host: TurnsHost
   /** The `state` of the last `state_update`. `unknown` and custom states count as running. */
   #state: unknown
@@ -146,6 +149,11 @@ class AgentManagedTurns implements Turns {
   get isProgressing(): boolean {
     const state = this.#state ?? 'idle'
     return state !== 'requires_action' && (state !== 'idle' || this.prompts.size > 0)
+  }
+
+  watchRunning(): () => boolean {
+    const endedCount = this.#endedCount
+    return () => this.isRunning && this.#endedCount === endedCount
   }
 
   mustQueue(): boolean {
@@ -175,7 +183,7 @@ class AgentManagedTurns implements Turns {
     if (sessionUpdate !== 'state_update') return true
     this.#state = state
     this.background = Array.isArray(background) ? background.map(fieldsOf) : []
-    if (state === 'idle') this.endedCount++
+    if (state === 'idle') this.#endedCount++
     this.#stopAwaitingStart()
     return true
   }

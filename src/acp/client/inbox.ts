@@ -18,7 +18,7 @@ import type { AgentRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
-import { hasInvalidParams, isNotFound, isSessionGone } from './open-errors.ts'
+import { hasInvalidParams, isSessionGone } from './open-errors.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
@@ -65,10 +65,7 @@ export class Inbox {
     }
     if ('result' in response) this.#succeeded(request, response)
     else this.#failed(request, response)
-    const { effect } = ruleOf(request)
-    // After any other request, the client may be using a session that it has not opened.
-    const mayBeUnused = effect === 'inspect' || effect === 'open' || isNotFound(response.error)
-    if (mayBeUnused && request.session !== undefined) closeStreamIfUnused(request.session, this.#parts)
+    if (request.session !== undefined) closeStreamIfUnused(request.session, this.#parts)
     this.#context.deliver(response)
   }
 
@@ -83,7 +80,7 @@ export class Inbox {
       void connector.connection.openSession(created)
     }
     if (session === undefined || effect === 'create' || effect === 'inspect') return
-    sessions.setOpenInAgent(session, true)
+    sessions.setInUse(session, true)
     if (effect === 'open') sessions.opened(session, params)
     else if (effect === 'end') {
       sessions.forget(session)
@@ -98,7 +95,7 @@ export class Inbox {
     const { session, method } = request
     if (session === undefined || ruleOf(request).effect !== 'open') return
     // The session is open, so only this request was wrong.
-    if (sessions.isOpenInAgent(session) && hasInvalidParams(error)) return
+    if (sessions.isInUse(session) && hasInvalidParams(error)) return
     if (isSessionGone(error, method, connector.reopenMethod !== undefined)) sessions.forget(session)
   }
 

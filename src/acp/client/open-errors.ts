@@ -37,10 +37,6 @@ export function hasInvalidParams(error: unknown): boolean {
   return fieldsOf(error).code === INVALID_PARAMS
 }
 
-export function isNotFound(error: unknown): boolean {
-  return fieldsOf(error).code === RESOURCE_NOT_FOUND
-}
-
 export function requiresAuthentication(error: unknown): boolean {
   return fieldsOf(error).code === AUTHENTICATION_REQUIRED
 }

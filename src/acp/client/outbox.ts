@@ -1,6 +1,6 @@
 /*
- * Sends messages to the agent. While a session is being reopened, the messages about it wait in order. So does a request that
- * follows `session/close`, whose response would otherwise end the session that this request has opened again.
+ * Sends messages to the agent. While a session is being reopened, the messages about it wait in order. So do requests that
+ * would overlap with closing it.
  *
  * If a message may or may not have arrived when its connection is lost:
  *
@@ -66,14 +66,15 @@ export class Outbox {
       }
       return
     }
-    const closed = session !== undefined && isRequest(message) ? requests.whenClosed(session) : undefined
+    const unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
     const attempt = isRequest(message) ? this.#prepareRequest(message) : this.#prepareNotification(message)
     const queue = this.#queueOf(message)
     const isLate = connector.connection?.isLost === true
     // Only then is it known which sessions are being reopened.
     await connector.whenConnected()
-    const mustWait = closed || this.#queues.has(queue) || reopener.whenReopened(queue)
-    if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, closed)
+    const isQueued = this.#queues.has(queue) && !this.#mayOvertake(message, queue)
+    const mustWait = unblocked || isQueued || reopener.whenReopened(queue)
+    if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, unblocked)
   }
 
   /** Responds to an agent request. Never waits for a session, since the agent may need the response to open it. */
@@ -192,6 +193,14 @@ export class Outbox {
       requests.settle(request, errorResponse(message.id, error.message, { status, body }))
     }
     return true
+  }
+
+  /** The response to a close may depend on a cancellation, so that waits only for what it cancels. */
+  #mayOvertake(message: Message, session: string | undefined): boolean {
+    const { requests } = this.#parts
+    if (session === undefined || !requests.isClosing(session)) return false
+    if (message.method === 'session/cancel') return requests.promptsOf(session).every(isAccepted)
+    return message.method === '$/cancel_request' && requests.cancelledBy(message)?.state === 'accepted'
   }
 
   #queueOf(message: Message): string | undefined {

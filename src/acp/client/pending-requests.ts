@@ -59,16 +59,25 @@ export class PendingRequests {
     return this.of(session).filter(isPrompt)
   }
 
-  /** Resolves when the last request to close, delete or archive the session has its response. Undefined if none is pending. */
-  whenClosed(session: string): Promise<void> | undefined {
-    const closing = this.of(session)
-      .filter((request) => ruleOf(request).effect === 'end')
-      .at(-1)
-    if (!closing) return undefined
-    closing.whenSettled ??= new Promise((resolve) => {
-      closing.onSettled = resolve
+  /** Whether a request to close, delete or archive the session is pending. */
+  isClosing(session: string): boolean {
+    return this.of(session).some(endsSession)
+  }
+
+  /**
+   * Resolves when a new request may be sent. Undefined if it need not wait. Agents respond in any order, so a request that ends a
+   * session must overlap neither with a later request nor with an earlier one that opens it.
+   */
+  whenUnblocked(next: Message): Promise<void> | undefined {
+    const session = sessionOf(next)
+    const blocks = (earlier: PendingRequest) =>
+      endsSession(earlier) || (endsSession(next) && ruleOf(earlier).effect === 'open')
+    const blocker = session === undefined ? undefined : this.of(session).filter(blocks).at(-1)
+    if (!blocker) return undefined
+    blocker.whenSettled ??= new Promise((resolve) => {
+      blocker.onSettled = resolve
     })
-    return closing.whenSettled
+    return blocker.whenSettled
   }
 
   /** The request that a `$/cancel_request` names. */
@@ -134,4 +143,8 @@ export class PendingRequests {
 
 function isPrompt({ method }: Pick<Message, 'method'>): boolean {
   return method === 'session/prompt'
+}
+
+function endsSession(request: Pick<Message, 'method'>): boolean {
+  return ruleOf(request).effect === 'end'
 }

@@ -135,7 +135,7 @@ export class Reopener {
       deliver(ownNotification(SESSION_EXPIRED, { sessionId }))
       requests.failSession(sessionId, SESSION_EXPIRED)
     } else {
-      sessions.setOpenInAgent(sessionId, outcome.reason === 'session_reopened')
+      sessions.setInUse(sessionId, outcome.reason === 'session_reopened')
       deliver(ownNotification('state_resync_required', { sessionId, ...outcome }))
       // By now the bridge has listed the prompts that it still has.
       requests.failDetached((session) => session === sessionId)

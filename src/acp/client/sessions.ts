@@ -6,7 +6,7 @@ import type { SavedState } from './saved-state.ts'
 export class OpenSessions {
   readonly #saved: SavedState
   readonly #params = new Map<string, Fields>()
-  readonly #failedToReopen = new Set<string>()
+  readonly #inUse = new Set<string>()
 
   constructor(saved: SavedState) {
     this.#saved = saved
@@ -20,14 +20,14 @@ export class OpenSessions {
     return this.#params.has(session)
   }
 
-  /** Like `has`, but false from a failure to reopen the session until the agent accepts a request that needs it open. */
-  isOpenInAgent(session: string): boolean {
-    return this.has(session) && !this.#failedToReopen.has(session)
+  /** The agent has accepted a request that opens or uses the session, and reopening it has not failed since. */
+  isInUse(session: string): boolean {
+    return this.#inUse.has(session)
   }
 
-  setOpenInAgent(session: string, isOpen: boolean): void {
-    if (isOpen) this.#failedToReopen.delete(session)
-    else this.#failedToReopen.add(session)
+  setInUse(session: string, isInUse: boolean): void {
+    if (isInUse) this.#inUse.add(session)
+    else this.#inUse.delete(session)
   }
 
   /** Also true for a session of the previous page that this one has not opened. */
@@ -47,6 +47,7 @@ export class OpenSessions {
       ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
     )
     this.#params.set(session, Object.fromEntries([...sticky, ...given]))
+    this.#inUse.add(session)
     this.used(session)
   }
 
@@ -71,7 +72,7 @@ export class OpenSessions {
   /** Neither this page nor the next will open the session again. */
   forget(session: string): void {
     this.#params.delete(session)
-    this.#failedToReopen.delete(session)
+    this.#inUse.delete(session)
     this.#saved.forget(session)
   }
 }

@@ -10,6 +10,6 @@ interface StreamUsers {
 
 /** Over HTTP/1.1, sessions that were only inspected, failed to open or expired would use up the browser's six connections. */
 export function closeStreamIfUnused(session: string, { connector, requests, sessions }: StreamUsers): void {
-  if (sessions.isOpenInAgent(session) || requests.of(session).length > 0) return
+  if (sessions.isInUse(session) || requests.of(session).length > 0) return
   connector.connection?.closeSession(session)
 }

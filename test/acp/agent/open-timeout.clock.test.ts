@@ -2,15 +2,9 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { fakeClock } from '../../support/http-surfaces.ts'
 import { flush, pass, SETUPS } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
-import type { Page } from '../support/page.ts'
-import { afterTurn, deploy, isOpen } from '../support/scenes.ts'
+import { afterTurn, deploy, isOpen, openWith, passSeconds } from '../support/scenes.ts'
 
 beforeEach(() => void fakeClock())
-
-const openWith = (page: Page, params: object) =>
-  page.options.version === 1
-    ? page.request('session/load', { sessionId: SESSION, mcpServers: [], ...params })
-    : page.request('session/resume', { sessionId: SESSION, replayFrom: { type: 'start' }, ...params })
 
 describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setup) => {
   test('a request to open a session waits for two timeouts at most', async () => {
@@ -158,6 +152,26 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     await pass(100)
     expect(page.resyncReasons).toEqual(['history_available'])
     expect([page.text, (await site.join()).text]).toEqual(['[go]reply[again]done', '[go]reply[again]done'])
+  })
+
+  test('a late replay that is mixed with a turn is repaired despite a second timeout', async () => {
+    const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
+    agent.intercept = isOpen
+    void openWith(page, { cwd: '/other' })
+    await pass(1000)
+    void page.prompt('again')
+    await flush()
+    const update = { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') }
+    agent.send({ method: 'session/update', params: { sessionId: SESSION, update } })
+    agent.finish()
+    await flush()
+    void openWith(page, { cwd: '/other' })
+    await pass(1000)
+    agent.intercept = () => false
+    for (const { id } of agent.received.filter(isOpen))
+      agent.send({ id, error: { code: -32800, message: 'Request cancelled' } })
+    await passSeconds(2)
+    expect((await site.join()).text).toBe(agent.view.text(SESSION))
   })
 
   test.each([1500, 2500])('late replays (%i ms) leave no duplicate in a live view', async (ms) => {

@@ -151,23 +151,6 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect([joined.resyncReasons, joined.text]).toEqual([['session_closed'], '[go]reply more'])
   })
 
-  test.each([
-    ['succeeds', { result: {} }],
-    ['fails', { error: { code: -32603, message: 'Internal error' } }],
-  ])('a page that opens a session before its close %s ends up in that session', async (_, outcome) => {
-    const { agent, page } = await afterTurn(setup)
-    agent.intercept = ({ method }) => method === 'session/close'
-    void page.request('session/close', { sessionId: SESSION })
-    void page.open()
-    await flush()
-    agent.send({ id: agent.calls('session/close')[0].id, ...outcome })
-    await pass(1000)
-    agent.say(' more')
-    await flush()
-    expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
-    expect(page.stream.sessions).toEqual([SESSION])
-  })
-
   test('cancel, then a prompt of the same page, does not count as frozen', async () => {
     const { site, agent } = deploy(setup)
     const page = await site.create()
@@ -339,6 +322,19 @@ describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
     expect(page.resyncReasons).toEqual(['session_moved'])
     expect((await page.prompt('again')).error.data.code).toBe('session_in_use')
     expect(agent.calls('session/prompt')).toHaveLength(1)
+  })
+
+  test('an agent that responds to one of two canceled prompts and then freezes is replaced', async () => {
+    const { agent, page } = await afterTurn(setup, { cancelTimeoutMs: 1000 })
+    void page.prompt('running')
+    void page.prompt('queued in the agent')
+    await flush()
+    agent.intercept = () => true
+    page.send({ method: 'session/cancel', params: { sessionId: SESSION } })
+    await flush()
+    agent.send({ id: agent.calls('session/prompt').at(-1).id, result: { stopReason: 'cancelled' } })
+    await passSeconds(30)
+    expect(agent.isRunning).toBe(false)
   })
 
   test('the mode from before the agent loads a session again is not sent', async () => {

@@ -57,8 +57,10 @@ describe.each([1, 2] as const)('version %i over HTTP', (version) => {
     ['cannot be reopened', -32603, false],
   ])('the stream of a session that %s is closed', async (_, code, isPromptWaiting) => {
     const { site, agent, page } = await afterTurn(setup)
-    agent.intercept = ({ id, params }) => {
-      if (params?.sessionId) agent.send({ id, error: { code, message: 'failed' } })
+    agent.intercept = (message) => {
+      const { id, params } = message
+      const error = { code: isOpen(message) ? code : -32603, message: 'failed' }
+      if (params?.sessionId) agent.send({ id, error })
       return params?.sessionId !== undefined
     }
     page.network.goOffline()

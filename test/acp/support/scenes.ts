@@ -4,8 +4,18 @@ import { onTestFinished } from 'vitest'
 import type { AcpDiagnostic } from '../../../src/acp/index.ts'
 import type { Message } from '../../support/acp-agent.ts'
 import { Deployment, type DeploymentOptions, flush, pass, type Setup } from './deployment.ts'
+import { SESSION } from './model-agent.ts'
+import type { Page } from './page.ts'
 
 export const isOpen = ({ method }: Message) => method === 'session/load' || method === 'session/resume'
+
+/** Requests the session with its history, without waiting for the page's earlier requests. */
+export function openWith(page: Page, params: object = {}): Promise<Message> {
+  const all = { sessionId: SESSION, cwd: '/', mcpServers: [], ...params }
+  return page.options.version === 1
+    ? page.request('session/load', all)
+    : page.request('session/resume', { replayFrom: { type: 'start' }, ...all })
+}
 
 export function deploy(setup: Setup, options: DeploymentOptions = {}) {
   const diagnostics: AcpDiagnostic[] = []

@@ -1,0 +1,74 @@
+import { beforeEach, describe, expect, test } from 'vitest'
+import { fakeClock } from '../../support/http-surfaces.ts'
+import { flush, pass, SETUPS } from '../support/deployment.ts'
+import { SESSION } from '../support/model-agent.ts'
+import { afterTurn, isOpen, openWith, passSeconds } from '../support/scenes.ts'
+
+beforeEach(() => void fakeClock())
+
+const about = { sessionId: SESSION }
+
+describe.each(SETUPS)('closing a session in version $version over $transport', (setup) => {
+  test.each([
+    ['succeeds', { result: {} }],
+    ['fails', { error: { code: -32603, message: 'Internal error' } }],
+  ])('a page that opens a session before its close %s ends up in that session', async (_, outcome) => {
+    const { agent, page } = await afterTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/close'
+    void page.request('session/close', { sessionId: SESSION })
+    void page.open()
+    await flush()
+    agent.send({ id: agent.calls('session/close')[0].id, ...outcome })
+    await pass(1000)
+    agent.say(' more')
+    await flush()
+    expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
+    expect(page.stream.sessions).toEqual([SESSION])
+  })
+
+  test('load, close, load shows the history once', async () => {
+    const { site, agent, page } = await afterTurn(setup)
+    page.unload()
+    await site.restart()
+    agent.intercept = (message) => {
+      if (isOpen(message)) setTimeout(() => agent.handle(message), 500)
+      return isOpen(message)
+    }
+    const next = await site.connect()
+    void openWith(next)
+    void next.request('session/close', about)
+    const second = openWith(next)
+    for (let n = 0; n < 30; n++) await pass(100)
+    agent.intercept = () => false
+    expect([(await second).error?.data?.code, next.text, (await site.join()).text]).toEqual([
+      undefined,
+      '[go]reply',
+      '[go]reply',
+    ])
+  })
+
+  test('a close can be canceled while a load waits for it', async () => {
+    const { agent, page } = await afterTurn(setup, { cancelTimeoutMs: 1000, openTimeoutMs: 1000 })
+    agent.intercept = () => true
+    void page.request('session/close', about)
+    const requestId = [...page.methods.keys()].at(-1)
+    void openWith(page)
+    await flush()
+    page.send({ method: '$/cancel_request', params: { requestId } })
+    await passSeconds(30)
+    expect([agent.calls('$/cancel_request').length, agent.isRunning]).toEqual([1, false])
+  })
+
+  test('session/cancel stops a turn that delays session/delete', async () => {
+    const { agent, page } = await afterTurn(setup)
+    void page.prompt('again')
+    await flush()
+    agent.intercept = ({ method }) => method === 'session/delete'
+    void page.request('session/delete', about)
+    void page.request('session/status', about)
+    await flush()
+    page.send({ method: 'session/cancel', params: about })
+    await passSeconds(30)
+    expect(agent.calls('session/cancel').length).toBe(1)
+  })
+})
