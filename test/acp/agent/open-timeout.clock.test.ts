@@ -2,11 +2,29 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { fakeClock } from '../../support/http-surfaces.ts'
 import { flush, pass, SETUPS } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
-import { afterTurn, deploy, isOpen, openWith, passSeconds } from '../support/scenes.ts'
+import { afterTurn, delayOpening, deploy, isOpen, openWith, passSeconds } from '../support/scenes.ts'
 
 beforeEach(() => void fakeClock())
 
+/** The first prompt, as the agent replays it. */
+const LATE_REPLAY = {
+  method: 'session/update',
+  params: {
+    sessionId: SESSION,
+    update: { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') },
+  },
+}
+
 describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setup) => {
+  /** A page that shows `[go]reply`. The agent has ignored its request for the history, and still ignores such requests. */
+  async function afterTimeout() {
+    const scene = await afterTurn(setup, { openTimeoutMs: 1000 })
+    scene.agent.intercept = isOpen
+    void openWith(scene.page, { cwd: '/other' })
+    await pass(1000)
+    return scene
+  }
+
   test('a request to open a session waits for two timeouts at most', async () => {
     const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
     agent.intercept = isOpen
@@ -83,12 +101,9 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
   test('an agent that always exceeds openTimeoutMs causes no loop', async () => {
     const { site, agent } = deploy(setup, { openTimeoutMs: 1000 })
     agent.update({ sessionUpdate: '_stored' })
-    agent.intercept = (message) => {
-      if (isOpen(message)) setTimeout(() => agent.handle(message), 1500)
-      return isOpen(message)
-    }
+    delayOpening(agent, 1500)
     void (await site.connect()).open()
-    for (let seconds = 0; seconds < 20; seconds++) await pass(1000)
+    await passSeconds(20)
     expect(agent.received.filter(isOpen).length).toBeLessThanOrEqual(2)
   })
 
@@ -106,23 +121,16 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
   })
 
   test('a late replay that ends in an error is not left in any view', async () => {
-    const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    void openWith(page, { cwd: '/other' })
-    await pass(1000)
+    const { agent, page } = await afterTimeout()
     agent.intercept = () => false
-    const update = { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') }
-    agent.send({ method: 'session/update', params: { sessionId: SESSION, update } })
+    agent.send(LATE_REPLAY)
     agent.send({ id: agent.received.find(isOpen).id, error: { code: -32800, message: 'Request cancelled' } })
     await flush()
     expect(page.text).toBe('[go]reply')
   })
 
   test('a late error without a replay keeps the running turn', async () => {
-    const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    void openWith(page, { cwd: '/other' })
-    await pass(1000)
+    const { agent, page } = await afterTimeout()
     agent.intercept = () => false
     void page.prompt('again')
     await flush()
@@ -135,15 +143,11 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
   })
 
   test('a late replay during a turn is repaired when the turn ends', async () => {
-    const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    void openWith(page, { cwd: '/other' })
-    await pass(1000)
+    const { site, agent, page } = await afterTimeout()
     agent.intercept = () => false
     void page.prompt('again')
     await flush()
-    const update = { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') }
-    agent.send({ method: 'session/update', params: { sessionId: SESSION, update } })
+    agent.send(LATE_REPLAY)
     agent.send({ id: agent.received.find(isOpen).id, result: {} })
     agent.say('done')
     await flush()
@@ -155,14 +159,10 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
   })
 
   test('a late replay that is mixed with a turn is repaired despite a second timeout', async () => {
-    const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
-    agent.intercept = isOpen
-    void openWith(page, { cwd: '/other' })
-    await pass(1000)
+    const { site, agent, page } = await afterTimeout()
     void page.prompt('again')
     await flush()
-    const update = { sessionUpdate: 'user_message_chunk', messageId: 'late', content: textBlock('go') }
-    agent.send({ method: 'session/update', params: { sessionId: SESSION, update } })
+    agent.send(LATE_REPLAY)
     agent.finish()
     await flush()
     void openWith(page, { cwd: '/other' })
@@ -176,10 +176,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
 
   test.each([1500, 2500])('late replays (%i ms) leave no duplicate in a live view', async (ms) => {
     const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
-    agent.intercept = (message) => {
-      if (isOpen(message)) setTimeout(() => agent.handle(message), ms)
-      return isOpen(message)
-    }
+    delayOpening(agent, ms)
     void openWith(page, { cwd: '/other' })
     for (let n = 0; n < 200; n++) await pass(100)
     expect(page.text).toBe('[go]reply')
@@ -189,10 +186,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
     page.unload()
     await site.restart()
-    agent.intercept = (message) => {
-      if (isOpen(message)) setTimeout(() => agent.handle(message), 1500)
-      return isOpen(message)
-    }
+    delayOpening(agent, 1500)
     const next = await site.connect()
     void next.open()
     for (let n = 0; n < 100; n++) await pass(100)

@@ -7,6 +7,7 @@ import { INITIALIZE, JSON_HEADERS, scene } from '../../support/acp-bridge.ts'
 import { isResponseTo, userOf } from '../../support/acp-client.ts'
 import { deploy, isCall } from '../../support/acp-deployment.ts'
 import { overWebSocket, SocketEnd, TRANSPORTS } from '../../support/acp-wires.ts'
+import { runs } from '../../support/runs.ts'
 import { nested, nestedJson, suggestionsOf } from '../../support/session-input.ts'
 import { until } from '../../support/until.ts'
 import { rawSocket } from './raw-socket.ts'
@@ -120,7 +121,7 @@ it('warns of misspelled options', () => {
 })
 
 describe('arbitrary frames', () => {
-  const RUNS = { seed: 1, numRuns: Number(process.env.FC_NUM_RUNS ?? 40) }
+  const RUNS = runs(40)
   // Converting the first constant to a string or a number throws.
   const junk = fc.oneof(
     fc.jsonValue({ maxDepth: 2 }),

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { fakeClock } from '../../support/http-surfaces.ts'
 import { flush, pass, SETUPS } from '../support/deployment.ts'
 import { SESSION } from '../support/model-agent.ts'
-import { afterTurn, isOpen, openWith, passSeconds } from '../support/scenes.ts'
+import { afterTurn, delayOpening, openWith, passSeconds } from '../support/scenes.ts'
 
 beforeEach(() => void fakeClock())
 
@@ -30,10 +30,7 @@ describe.each(SETUPS)('closing a session in version $version over $transport', (
     const { site, agent, page } = await afterTurn(setup)
     page.unload()
     await site.restart()
-    agent.intercept = (message) => {
-      if (isOpen(message)) setTimeout(() => agent.handle(message), 500)
-      return isOpen(message)
-    }
+    delayOpening(agent, 500)
     const next = await site.connect()
     void openWith(next)
     void next.request('session/close', about)

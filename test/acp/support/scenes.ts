@@ -4,7 +4,7 @@ import { onTestFinished } from 'vitest'
 import type { AcpDiagnostic } from '../../../src/acp/index.ts'
 import type { Message } from '../../support/acp-agent.ts'
 import { Deployment, type DeploymentOptions, flush, pass, type Setup } from './deployment.ts'
-import { SESSION } from './model-agent.ts'
+import { type ModelAgent, SESSION } from './model-agent.ts'
 import type { Page } from './page.ts'
 
 export const isOpen = ({ method }: Message) => method === 'session/load' || method === 'session/resume'
@@ -15,6 +15,14 @@ export function openWith(page: Page, params: object = {}): Promise<Message> {
   return page.options.version === 1
     ? page.request('session/load', all)
     : page.request('session/resume', { replayFrom: { type: 'start' }, ...all })
+}
+
+/** Makes the agent take this long to load or resume a session. */
+export function delayOpening(agent: ModelAgent, ms: number): void {
+  agent.intercept = (message) => {
+    if (isOpen(message)) setTimeout(() => agent.handle(message), ms)
+    return isOpen(message)
+  }
 }
 
 export function deploy(setup: Setup, options: DeploymentOptions = {}) {
