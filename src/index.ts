@@ -26,8 +26,10 @@ export {
   type StreamError,
 } from './core/event.ts'
 export type { Filter, FilterIndex } from './core/filter-index.ts'
+export type { JsonEvents } from './core/json-view.ts'
 export type { EventBusOptions } from './core/options.ts'
 export { BoundedAsyncQueue, type BoundedAsyncQueueOptions } from './core/queue.ts'
+export { type BusFollower, type FollowBusOptions, type FollowedItem, followBus } from './follow/follow-bus.ts'
 export { BusRegistry, type BusRegistryOptions } from './registry/registry.ts'
 export type { BusRegistryStats } from './registry/stats.ts'
 export type { ErrorCode } from './util/error-code.ts'
