@@ -7,3 +7,4 @@ export { createResyncGate, type ResyncGate, type ResyncGateOptions } from './gat
 export type { ConnectBusOptions, SseBlock, SseOpen, SseOptions } from './options.ts'
 export type { SseRetry } from './retry-policy.ts'
 export type { Channel } from './stream-source.ts'
+export { type WatchBusOptions, type WatchStatus, watchBus } from './watch-bus.ts'

@@ -1,5 +1,6 @@
 /* Opens a stream on a URL or on a channel. A program that uses no channels does not bundle their code. */
 
+import type { AnyEvents } from '../core/event.ts'
 import type { BaseStream, ReaderFactory } from './base-stream.ts'
 import { joinBudget } from './connection-budget.ts'
 import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
@@ -8,12 +9,14 @@ import { StreamRequests } from './requests.ts'
 import { ResumingStream, type StreamKind } from './stream.ts'
 
 /**
- * One channel of `connectChannels`. Pass it to `connectBus`, `connectSse` or `createStore` in place of a URL. It uses
- * no resources until a stream reads it, and several streams may read it.
+ * One channel of `connectChannels`. Pass it to `watchBus`, `connectBus`, `connectSse` or `createStore` in place of a URL.
+ * It uses no resources until a stream reads it, and several streams may read it. `Events` is its event map, after JSON.
  */
-export interface Channel {
+export interface Channel<Events = AnyEvents> {
   /** The name that the server's resolver receives. */
   readonly name: string
+  /** Never set. It lets the functions that read a channel infer its events. */
+  readonly '~events'?: Events
 }
 
 /** What is behind a `Channel`. */

@@ -10,11 +10,12 @@ const FOUNDATION = ['util', 'protocol', 'stream', 'core', 'root']
  */
 const MAY_IMPORT: Record<string, string[]> = {
   util: [],
-  root: ['util', 'core', 'registry'],
+  root: ['util', 'core', 'registry', 'follow'],
   protocol: [],
   stream: ['util'],
   core: ['util', 'protocol'],
   registry: ['util', 'core'],
+  follow: ['util', 'protocol', 'core', 'last-event-id'],
   snapshot: ['util', 'protocol', 'core'],
   sse: ['util', 'protocol', 'core'],
   'last-event-id': ['util', 'protocol'],
@@ -100,8 +101,9 @@ describe('the source', () => {
     expect(asked).toEqual([])
   })
 
-  test('uses the console only to warn of calls that silently do nothing', () => {
+  test('uses the console only to report what would otherwise fail silently', () => {
     expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
+      'client/watch-bus.ts',
       'session/registry.ts',
       'util/misspelled-options.ts',
     ])

@@ -1,0 +1,149 @@
+import type { AnyEvents, BusEvent, EventMap, EventOf } from '../core/event.ts'
+import type { JsonEvents } from '../core/json-view.ts'
+import { callSafely } from '../util/call-safely.ts'
+import { onAbort } from '../util/on-abort.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
+import type { BaseStream } from './base-stream.ts'
+import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
+import { type Channel, isRenderingOnServer, openBusStream, pinSource } from './stream-source.ts'
+import { WatchReader, type WatchStep } from './watch-reader.ts'
+
+/**
+ * - `'connecting'`: the stream has not been live yet.
+ * - `'live'`: `onReset` has finished, missed events have been delivered, and new ones arrive as they are published.
+ * - `'reconnecting'`: what the page shows may be stale, until the missed events have arrived or `onReset` has finished.
+ * - `'closed'`: the bus has ended, or the stream has failed for good.
+ */
+export type WatchStatus = 'connecting' | 'live' | 'reconnecting' | 'closed'
+
+/** The callbacks of `watchBus`, and all options of `connectBus`. */
+export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Event> {
+  /** Receives every event once and in order, and no control frames. A promise that it returns is not awaited. */
+  onEvent?: ((event: Event) => unknown) | undefined
+  /**
+   * Load what you show now: every later change will arrive. Called when the stream has its first position, and after each gap. Not
+   * called after a resume without a gap, including one from `lastEventId`.
+   *
+   * If it returns a promise, events and the `'live'` status wait until that settles, so a slow load cannot overwrite a newer event.
+   * The loaded data may already include the first events that follow.
+   */
+  onReset?: (() => unknown) | undefined
+  /** Called with `'connecting'`, and then with each change. `error` is set only with `'closed'`, if the stream has failed. */
+  onStatus?: ((status: WatchStatus, error: Error | undefined) => unknown) | undefined
+}
+
+const WATCH_RULES = {
+  onEvent: { type: 'function' },
+  onReset: { type: 'function' },
+  onStatus: { type: 'function' },
+} as const satisfies OptionRules<Omit<WatchBusOptions, keyof ConnectBusOptions>>
+
+const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, WATCH_RULES)
+
+/**
+ * Reads a bus or a channel with callbacks, for a component. Connects, resumes and retries like `connectBus`.
+ *
+ * Returns the function that stops it, which suits the cleanup of an effect. No callback is called synchronously, or after that
+ * function or an abort of `signal`. With a relative URL outside a browser, as in server-side rendering, it does nothing.
+ *
+ * If `onEvent`, `onReset` or `onStatus` throws or rejects, the stream continues, and the error is reported: as uncaught in a page, and
+ * with `console.error` elsewhere. So is a failure of the stream if there is no `onStatus`.
+ *
+ * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
+ * @example
+ * ```ts
+ * import { watchBus } from 'resumable-bus/client'
+ *
+ * const stop = watchBus<{ said: { text: string } }>('/events', {
+ *   onReset: async () => console.log(await (await fetch('/messages')).json()),
+ *   onEvent: (event) => console.log(event.data.text),
+ *   onStatus: (status, error) => console.log(status, error),
+ * })
+ * ```
+ */
+export function watchBus<Events extends EventMap<Events> = AnyEvents>(
+  url: string | URL | Channel<Events>,
+  options: WatchBusOptions<EventOf<JsonEvents<Events>>>,
+): () => void {
+  const given = { ...options } as WatchBusOptions
+  readOptions(options, WATCH_RULES, KNOWN_OPTIONS)
+  if (isRenderingOnServer(url, given)) return () => {}
+  return new Watcher(pinSource(url, given), given).stop
+}
+
+class Watcher {
+  readonly #options: WatchBusOptions
+  #stream: BaseStream<WatchStep> | undefined
+  #status: WatchStatus | undefined
+  #isStopped = false
+  #forgetSignal = () => {}
+
+  constructor(source: string | Channel, options: WatchBusOptions) {
+    this.#options = options
+    this.#forgetSignal = onAbort(options.signal, this.stop)
+    // Deferred, so that an effect that StrictMode cleans up at once sends no request.
+    void Promise.resolve().then(() => this.#run(source))
+  }
+
+  readonly stop = (): void => {
+    this.#isStopped = true
+    this.#forgetSignal()
+    this.#stream?.close()
+  }
+
+  async #run(source: string | Channel): Promise<void> {
+    this.#setStatus('connecting')
+    if (this.#isStopped) return
+    try {
+      await this.#read(source)
+      this.#setStatus('closed')
+    } catch (error) {
+      if (!this.#options.onStatus && !this.#isStopped) report(error)
+      this.#setStatus('closed', error as Error)
+    }
+    this.stop()
+  }
+
+  async #read(source: string | Channel): Promise<void> {
+    let reader: WatchReader | undefined
+    const stream = openBusStream<WatchStep>(source, this.#options, (buffer, reports) => {
+      reader = new WatchReader(buffer, reports)
+      return reader
+    })
+    this.#stream = stream
+    // `headers` or `fetch` may have run already, and called `stop`.
+    if (this.#isStopped) stream.close()
+    const { onEvent } = this.#options
+    for await (const step of stream) {
+      if (this.#isStopped) return
+      if (step === 'reset') await this.#reset()
+      else if (step === 'current') this.#setStatus('live')
+      else if (step === 'stale') this.#setStatus('reconnecting')
+      else callSafely(() => onEvent?.(step), report)
+    }
+    // A bus that had already ended sends no position, but the page still has to load its data.
+    if (reader?.awaitsPosition && !stream.isCancelled && !this.#isStopped) await this.#reset()
+  }
+
+  async #reset(): Promise<void> {
+    const { onReset } = this.#options
+    try {
+      await onReset?.()
+    } catch (error) {
+      report(error)
+    }
+  }
+
+  #setStatus(status: WatchStatus, error?: Error): void {
+    if (this.#isStopped || status === this.#status) return
+    this.#status = status
+    const { onStatus } = this.#options
+    callSafely(() => onStatus?.(status, error), report)
+  }
+}
+
+/** Error trackers see what a page reports as uncaught. On a server, that could end the process. */
+function report(error: unknown): void {
+  if (globalThis.document && typeof reportError === 'function') reportError(error)
+  else console.error(error)
+}

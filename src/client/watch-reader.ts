@@ -1,0 +1,95 @@
+/* Reads the blocks of a bus for `watchBus`, and puts them into the order in which its callbacks are called. */
+
+import type { BusEvent, Frame } from '../core/event.ts'
+import type { BlockReader, BlockReports } from './base-stream.ts'
+import type { FrameBuffer } from './frame-buffer.ts'
+import { FrameReader, type FrameSink } from './frame-reader.ts'
+
+/** `reset`: every change from here on will arrive. `current`: no event is missing. `stale`: some may be, until `current`. */
+export type WatchStep = BusEvent | 'reset' | 'current' | 'stale'
+
+export class WatchReader implements BlockReader, FrameSink {
+  /** The server has yet to say where the stream starts. Data that is loaded before that could miss a change. */
+  awaitsPosition: boolean
+  #isCurrent = false
+  readonly #buffer: FrameBuffer<WatchStep>
+  readonly #frames: FrameReader
+
+  constructor(buffer: FrameBuffer<WatchStep>, reports: BlockReports) {
+    this.#buffer = buffer
+    this.awaitsPosition = buffer.cursor === undefined
+    this.#frames = new FrameReader(this, {
+      onLastFrame: reports.onLastFrame,
+      onUnreadable: (error, block) => {
+        reports.onUnreadable(error, block)
+        if (block.id !== undefined) this.#reset()
+      },
+    })
+  }
+
+  get cursor(): string | undefined {
+    return this.#buffer.cursor
+  }
+
+  set cursor(cursor: string | undefined) {
+    this.#buffer.cursor = cursor
+  }
+
+  onOpen(cursor: string | undefined): void {
+    this.awaitsPosition ||= cursor === undefined
+  }
+
+  onReplayEnd(): void {
+    if (!this.awaitsPosition) this.#setCurrent(true)
+  }
+
+  onUpToDate(): void {
+    this.onReplayEnd()
+    this.#buffer.serveReaders()
+  }
+
+  onCut(): void {
+    this.#setCurrent(false)
+    this.#buffer.serveReaders()
+  }
+
+  read(id: string | undefined, event: string | undefined, data: string): void {
+    this.#frames.read(id, event, data)
+    const isCursorBlock = id !== undefined && data === ''
+    if (isCursorBlock && this.awaitsPosition) this.#reset()
+  }
+
+  skip(id: string | undefined, event: string | undefined): void {
+    this.#frames.skip(id, event)
+  }
+
+  put(frame: Frame): void {
+    if (frame.id !== undefined) {
+      if (this.awaitsPosition) this.#reset()
+      this.#buffer.put(frame)
+    } else if (frame.type === 'replay_complete') this.onReplayEnd()
+    else if (frame.type === 'snapshot') this.#reset()
+    else if (frame.type === 'state_resync_required') {
+      // A server may leave the data out.
+      if (frame.data?.snapshot || frame.data?.reason === 'invalid_cursor') {
+        this.awaitsPosition = true
+        this.#setCurrent(false)
+      } else this.#reset()
+    }
+  }
+
+  /** A gap in a replay leaves the stream stale until the replay ends. After any other, no such end will come. */
+  #reset(): void {
+    const isReplaying = !this.#isCurrent && !this.awaitsPosition
+    this.awaitsPosition = false
+    this.#setCurrent(false)
+    this.#buffer.put('reset')
+    this.#setCurrent(!isReplaying)
+  }
+
+  #setCurrent(isCurrent: boolean): void {
+    if (isCurrent === this.#isCurrent) return
+    this.#isCurrent = isCurrent
+    this.#buffer.put(isCurrent ? 'current' : 'stale')
+  }
+}
