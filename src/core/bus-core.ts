@@ -16,6 +16,7 @@ import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired
 import type { Filter, FilterIndex } from './filter-index.ts'
 import { lossOf } from './lost-event.ts'
 import type { EventRing, RingBudget } from './ring.ts'
+import type { CheckedSchemas } from './schemas.ts'
 
 /** A subscription, as far as its bus needs it. */
 export interface Subscriber {
@@ -28,6 +29,7 @@ export interface Subscriber {
 
 export interface CoreOptions {
   readonly maxSubscribers: number
+  readonly schemas: CheckedSchemas | undefined
   readonly onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined
 }
 
@@ -178,7 +180,7 @@ export class BusCore implements BusHooks {
 
   /** Delivers an ephemeral event and returns it, or reports why the input is none. */
   publishEphemeral(input: unknown): EphemeralEvent | undefined {
-    const event = ephemeralOf(input)
+    const event = ephemeralOf(input, this.#options.schemas)
     if (!('v' in event)) return this.reject(event)
     this.deliverEphemeral(event)
     return event

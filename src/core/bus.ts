@@ -34,7 +34,8 @@ import { BusSubscription, type RetainedEvents } from './subscription.ts'
  * The bus retains the last `ringSize` events for replay. Publishing never waits: a subscriber whose queue overflows is
  * evicted, or catches up from the retained events (`onEvicted`). All events are lost when the process exits.
  *
- * `Events` maps each event type to the type of its `data`.
+ * `Events` maps each event type to the type of its `data`. With `schemas`, it is inferred, and so is `Inputs`: the data that `publish`
+ * takes, before a schema has applied its defaults and transforms.
  *
  * @example
  * ```ts
@@ -50,7 +51,7 @@ import { BusSubscription, type RetainedEvents } from './subscription.ts'
  * }
  * ```
  */
-export class EventBus<Events extends EventMap<Events> = AnyEvents> {
+export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events> {
   readonly #options: CheckedBusOptions
   readonly #ring: EventRing
   readonly #core: BusCore
@@ -72,7 +73,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
    *
    * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
    */
-  constructor(options?: EventBusOptions)
+  constructor(options?: EventBusOptions<Events, Inputs>)
   constructor(options: EventBusOptions = {}) {
     this.#options = checkBusOptions(options)
     this.#ring = new EventRing(this.#options)
@@ -123,10 +124,10 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
    * When called from a bus callback, the event is assigned its ID and retained immediately, then delivered after the
    * current event.
    */
-  publish(input: PublishInput<Events>): EventOf<Events> | undefined {
+  publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
     if (this.#ended) return undefined
-    const { measured } = this.#options
-    const draft = draftOf(input, measured || this.#ring.isWatched)
+    const { measured, schemas } = this.#options
+    const draft = draftOf(input, measured || this.#ring.isWatched, schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#ended) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)
@@ -145,7 +146,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents> {
    *
    * Returns the frozen event, or undefined like `publish`. The data must be JSON-serializable, and the event at most 64 KiB.
    */
-  publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
+  publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
     if (this.#ended) return undefined
     return this.#core.publishEphemeral(input) as EphemeralOf<EventOf<Events>> | undefined
   }

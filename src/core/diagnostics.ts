@@ -1,10 +1,11 @@
 import type { ClientEvicted, SlowClientWarning, StateResyncRequired } from './event.ts'
+import type { SchemaIssue } from './schemas.ts'
 
 /** Why `publish` rejected an input: the `reason` of an `event_rejected` diagnostic. */
 export type RejectionReason =
-  /** The input is not an object, or one of its getters threw. */
+  /** The input is not an object, one of its getters threw, or its schema does not accept its data. */
   | 'invalid_input'
-  /** The type is not a non-empty string, or contains CR, LF or NUL. */
+  /** The type is not a non-empty string, contains CR, LF or NUL, or is not listed in `schemas`. */
   | 'invalid_type'
   /** The type is `cursor` or that of a control frame. */
   | 'reserved_type'
@@ -38,6 +39,8 @@ export type Diagnostic =
       readonly eventType?: string
       /** Only with the reason `not_stored`. */
       readonly error?: unknown
+      /** Only if `schemas` rejected the event: the first 100 issues. */
+      readonly issues?: readonly SchemaIssue[]
     }
   | { readonly type: 'subscriber_rejected'; readonly limit: number }
   /** A client sent a malformed cursor. `value` is truncated and has no control characters, so it is safe to log. */

@@ -1,11 +1,12 @@
 /*
- * Turns what a publisher gave into an event that lacks only its id. Getters and `toJSON` are user code, which may publish or
- * close the bus. So they run here, before the event has its place in the order.
+ * Turns what a publisher gave into an event that lacks only its id. Getters, schemas and `toJSON` are user code, which may
+ * publish or close the bus. So they run here, before the event has its place in the order.
  */
 
 import type { Diagnostic, RejectionReason } from './diagnostics.ts'
 import { cacheJson, keysAfterData, stamp } from './encoding-cache.ts'
 import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from './event.ts'
+import { type CheckedSchemas, validate } from './schemas.ts'
 
 /** An event whose id is still 0, and which is not frozen. */
 export type Draft = { -readonly [Key in keyof BusEvent]: BusEvent[Key] }
@@ -22,9 +23,14 @@ const VALID_TYPE = /^[^\r\n\0]+$/
 let acceptedType = 'message'
 
 /** Reads each key of the input once. With `measured` it makes the event's JSON, too, and refuses what JSON cannot carry. */
-export function draftOf(input: unknown, measured: boolean): Draft | Rejection {
+export function draftOf(input: unknown, measured: boolean, schemas?: CheckedSchemas): Draft | Rejection {
   const read = readInput(input)
   if (read.id === undefined) return read
+  if (schemas) {
+    const result = validate(schemas, read.type, read.data)
+    if (result.issues) return { ...rejection(result.reason, read.type), issues: result.issues }
+    read.data = result.value
+  }
   // Outside the `try`, within which the compiler does not inline `super`: publishing would take a fifth longer.
   const draft = stamp(read)
   try {

@@ -3,13 +3,14 @@
 import { draftOf, type Rejection, rejection } from './draft.ts'
 import { cacheJson, sizeOf, stamp } from './encoding-cache.ts'
 import type { EphemeralEvent } from './event.ts'
+import type { CheckedSchemas } from './schemas.ts'
 
 /** In UTF-8 bytes of JSON. The same on every backend, so that a program can switch between them. */
 export const MAX_EPHEMERAL_BYTES = 65_536
 
 /** Serializes the event at once, since it is of no use unless it can be sent. A rejection has no `v`. */
-export function ephemeralOf(input: unknown): EphemeralEvent | Rejection {
-  const draft = draftOf(input, false)
+export function ephemeralOf(input: unknown, schemas?: CheckedSchemas): EphemeralEvent | Rejection {
+  const draft = draftOf(input, false, schemas)
   if (draft.id === undefined) return draft
   const { id, ...envelope } = draft
   const event = Object.freeze(stamp(envelope)) as EphemeralEvent

@@ -7,10 +7,12 @@ import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-op
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
+import type { AnyEvents } from './event.ts'
 import type { Filter } from './filter-index.ts'
+import { checkSchemas, type EventSchemas } from './schemas.ts'
 
 /** Retention, limits and identity of an `EventBus`. Limits are integers, or `Infinity` for none. */
-export interface EventBusOptions {
+export interface EventBusOptions<Events = AnyEvents, Inputs = Events> {
   /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000, as is `Infinity`; 0 disables retention. */
   ringSize?: number | undefined
   /**
@@ -38,6 +40,14 @@ export interface EventBusOptions {
    * continues its IDs.
    */
   epoch?: string | undefined
+  /**
+   * A Standard Schema for each event type, as of zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.
+   *
+   * `publish`, `publishEphemeral` and `publishIn` take a schema's input, and publish its output. They reject invalid data, an unlisted
+   * type and an asynchronous schema like any invalid event, with `issues` in the diagnostic. Events that are already stored, or come
+   * from another bus or from SQL, are not validated.
+   */
+  schemas?: EventSchemas<Events, Inputs> | undefined
   /** The first event's ID is this value plus one. Default: 0. */
   startAfterId?: number | undefined
   /**
@@ -55,6 +65,7 @@ const BUS_RULES = {
   maxQueuedBytes: { type: 'number', default: Infinity },
   onDiagnostic: { type: 'function' },
   epoch: { type: 'string' },
+  schemas: { type: 'object' },
   startAfterId: { type: 'number', default: 0, min: 0, max: Number.MAX_SAFE_INTEGER },
 } as const satisfies OptionRules<EventBusOptions>
 
@@ -110,6 +121,7 @@ export function checkBusOptions(options: EventBusOptions) {
     maxQueuedBytes,
     measured: Math.min(maxRingBytes, maxQueuedBytes) < Infinity,
     startAfterId: checked.startAfterId,
+    schemas: checkSchemas(checked.schemas),
     onDiagnostic: bindContext(checked.onDiagnostic),
   }
 }

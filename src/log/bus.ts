@@ -59,10 +59,10 @@ import { LogTail } from './tail.ts'
  * await room.close()
  * ```
  */
-export async function createLogBus<Events extends EventMap<Events> = AnyEvents>(
-  log: SharedLog,
-  options: LogBusOptions = {},
-): Promise<LogBus<Events>> {
+export async function createLogBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+>(log: SharedLog, options: LogBusOptions<Events, Inputs> = {}): Promise<LogBus<Events, Inputs>> {
   for (const method of ['sync', 'append', 'read', 'end'] as const) {
     check(`log.${method}`, check('log', log, 'object')[method], 'function')
   }
@@ -76,7 +76,7 @@ export async function createLogBus<Events extends EventMap<Events> = AnyEvents>(
     void tail.close()
     throw error
   }
-  return new LogBus<Events>(checked as never, tail as never)
+  return new LogBus<Events, Inputs>(checked as never, tail as never)
 }
 
 /**
@@ -84,7 +84,9 @@ export async function createLogBus<Events extends EventMap<Events> = AnyEvents>(
  * The API is that of `EventBus`, except that `publish`, `end` and `close` return promises. Open one with `createRedisBus`,
  * `createPostgresBus` or `createLogBus`, and await `close()` before the process exits.
  */
-export class LogBus<Events extends EventMap<Events> = AnyEvents> implements RemoteStateKeeper {
+export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events>
+  implements RemoteStateKeeper
+{
   readonly #options: CheckedLogOptions
   readonly #core: BusCore
   readonly #tail: LogTail
@@ -208,7 +210,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
    *
    * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
    */
-  publish(input: PublishInput<Events>): Promise<EventOf<Events> | undefined> {
+  publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
     const published = this.#publish(input)
     // Prevents an unhandled rejection.
     published.catch(() => {})
@@ -220,7 +222,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
    * once: it is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses
    * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`.
    */
-  publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
+  publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
     if (this.#isEnding) return undefined
     const event = this.#core.publishEphemeral(input)
     if (event) void this.#ephemeralRelay().send(event)
@@ -364,9 +366,9 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents> implements Remo
     return new LogReplay(this.#tail, subscription, options, cursor, announce)
   }
 
-  async #publish(input: PublishInput<Events>): Promise<EventOf<Events> | undefined> {
+  async #publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
     if (this.#isEnding) return undefined
-    const draft = draftOf(input, true)
+    const draft = draftOf(input, true, this.#options.schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isEnding) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)

@@ -21,7 +21,10 @@ export { POSTGRES_SCHEMA_SQL } from './schema.ts'
  * A bus on PostgreSQL, shared by all processes that open the same key. The API is that of `EventBus`, except that `publish`, `end`
  * and `close` return promises, and `publishIn` publishes within a transaction of yours.
  */
-export interface PostgresBus<Events extends EventMap<Events> = AnyEvents> extends LogBus<Events> {
+export interface PostgresBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+> extends LogBus<Events, Inputs> {
   /**
    * Adds an event to the transaction that is open on `client`. Subscribers in every process receive it if and only if that
    * transaction commits. Without a transaction, it commits immediately. It gets its ID at the commit, and works even if this bus is
@@ -30,7 +33,7 @@ export interface PostgresBus<Events extends EventMap<Events> = AnyEvents> extend
    * Resolves with true, or with false if the log has ended. An event is also dropped if the log ends before the commit.
    *
    * Rejects without sending a query if `client` is not supported (`code: 'invalid_client'`), if `publish` would refuse the input
-   * (`code: 'invalid_event'`) and above `maxEventBytes` (`code: 'event_too_large'`). Also rejects with any error of the query, which
+   * (`code: 'invalid_event'`, with the `issues` of `schemas`) and above `maxEventBytes` (`code: 'event_too_large'`). Also rejects with any error of the query, which
    * aborts the transaction.
    *
    * @example
@@ -54,7 +57,7 @@ export interface PostgresBus<Events extends EventMap<Events> = AnyEvents> extend
    * }
    * ```
    */
-  publishIn(client: PostgresClient, input: PublishInput<Events>): Promise<boolean>
+  publishIn(client: PostgresClient, input: PublishInput<Inputs>): Promise<boolean>
 }
 
 /**
@@ -86,14 +89,15 @@ export type PostgresDiagnostic = LogDiagnostic
  * await room.publish({ type: 'progress', data: { step: 1 } })
  * ```
  */
-export async function createPostgresBus<Events extends EventMap<Events> = AnyEvents>(
-  options: PostgresBusOptions,
-): Promise<PostgresBus<Events>> {
+export async function createPostgresBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+>(options: PostgresBusOptions<Events, Inputs>): Promise<PostgresBus<Events, Inputs>> {
   const checked = checkPostgresOptions(options)
   const log = new PostgresLog(checked)
-  const bus = await createLogBus<Events>(log, options)
+  const bus = await createLogBus<Events, Inputs>(log, options)
   for (const warning of log.takeWarnings()) reportOnce(bus, warning)
   return Object.assign(bus, {
-    publishIn: (client: PostgresClient, input: PublishInput<Events>) => publishIn(client, input, checked),
+    publishIn: (client: PostgresClient, input: PublishInput<Inputs>) => publishIn(client, input, checked),
   })
 }

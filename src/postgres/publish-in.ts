@@ -18,13 +18,14 @@ export interface PostgresClient {
 export async function publishIn(
   client: PostgresClient,
   input: unknown,
-  { key, maxEventBytes }: CheckedPostgresOptions,
+  { key, maxEventBytes, schemas }: CheckedPostgresOptions,
 ): Promise<boolean> {
   checkClient(client)
-  const draft = draftOf(input, true)
+  const draft = draftOf(input, true, schemas)
   if (draft.id === undefined) {
-    const { reason } = draft
-    throw createError('invalid_event', `the event was rejected: ${reason}`, { type: TypeError, reason })
+    const { reason, issues } = draft
+    const details = { type: TypeError, reason, ...(issues && { issues }) }
+    throw createError('invalid_event', `the event was rejected: ${reason}`, details)
   }
   const json = storedJsonOf(draft, maxEventBytes)
   try {

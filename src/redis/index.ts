@@ -18,7 +18,10 @@ export type { RedisBusOptions } from './options.ts'
  * A bus on a Redis stream, shared by all processes that open the same key. The API is that of `EventBus`, except that `publish`,
  * `end` and `close` return promises.
  */
-export type RedisBus<Events extends EventMap<Events> = AnyEvents> = LogBus<Events>
+export type RedisBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+> = LogBus<Events, Inputs>
 
 /**
  * What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` once per outage.
@@ -46,11 +49,12 @@ export type RedisDiagnostic = LogDiagnostic
  * await room.publish({ type: 'progress', data: { step: 1 } })
  * ```
  */
-export async function createRedisBus<Events extends EventMap<Events> = AnyEvents>(
-  options: RedisBusOptions,
-): Promise<RedisBus<Events>> {
+export async function createRedisBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+>(options: RedisBusOptions<Events, Inputs>): Promise<RedisBus<Events, Inputs>> {
   const log = new RedisLog(checkRedisOptions(options))
-  const bus = await createLogBus<Events>(log, options)
+  const bus = await createLogBus<Events, Inputs>(log, options)
   // A bus without a callback leaves the warnings to the next one.
   if (options.onDiagnostic) for (const warning of log.takeWarnings()) reportOnce(bus, warning)
   return bus

@@ -11,8 +11,10 @@ import type { Diagnostic } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
 import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../core/event.ts'
+import type { EventBusOptions } from '../core/options.ts'
 import { checkCloseOptions } from '../core/options.ts'
 import type { EventRing } from '../core/ring.ts'
+import type { CheckedSchemas } from '../core/schemas.ts'
 import type { StateKeeper, StateText } from '../snapshot/state-keeper.ts'
 import { EventFile } from './event-file.ts'
 import type { CheckedSqliteOptions } from './options.ts'
@@ -22,8 +24,8 @@ import type { LogReader, OpenLog } from './write-queue.ts'
  * An `EventBus` whose epoch, IDs, retained events and end are stored in SQLite, so that clients resume after a restart. An event
  * reaches subscribers only once it is stored. Open one with `createSqliteBus`.
  */
-export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
-  extends EventBus<Events>
+export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events>
+  extends EventBus<Events, Inputs>
   implements StateKeeper
 {
   /** The last ID in the file when this bus was opened. After a machine crash, the events up to it belong to an earlier epoch. */
@@ -37,6 +39,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
   /** The diagnostic of which `onDiagnostic` hears in this moment. */
   readonly #reporting: { readonly diagnostic?: Diagnostic | undefined }
   readonly #isMeasured: boolean
+  readonly #schemas: CheckedSchemas | undefined
   readonly #reader: LogReader
   readonly #ttlMs: number
 
@@ -54,7 +57,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
         reporting.diagnostic = undefined
       }
     }
-    super({ ...bus, epoch, startAfterId: lastId, onDiagnostic })
+    super({ ...bus, epoch, startAfterId: lastId, onDiagnostic } as EventBusOptions<Events, Inputs>)
     const core = hooksOf(this as BusLike) as BusCore
     const { ring } = core
     core.flush = () => file.queue.settle()
@@ -65,6 +68,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
     this.#core = core
     this.#reporting = reporting
     this.#isMeasured = bus.measured
+    this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
     for (const event of events) this.#retain(event)
     this.#reader = {
@@ -102,9 +106,9 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
    * Publishes in one turn share a transaction. If it fails after they return, `backend_unavailable` is reported. The
    * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first.
    */
-  override publish(input: PublishInput<Events>): EventOf<Events> | undefined {
+  override publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
     if (this.#isOver) return undefined
-    const draft = draftOf(input, true)
+    const draft = draftOf(input, true, this.#schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isOver) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)
@@ -120,7 +124,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents>
   }
 
   /** Like `EventBus.publishEphemeral`, and reaches the subscribers of every bus with this key. Nothing is stored. */
-  override publishEphemeral(input: PublishInput<Events>): EphemeralOf<EventOf<Events>> | undefined {
+  override publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
     const event = super.publishEphemeral(input)
     if (!event) return undefined
     for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)

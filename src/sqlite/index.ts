@@ -30,8 +30,9 @@ export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
  * room.publish({ type: 'progress', data: { step: 1 } })
  * ```
  */
-export function createSqliteBus<Events extends EventMap<Events> = AnyEvents>(
-  options: SqliteBusOptions,
-): SqliteBus<Events> {
-  return new SqliteBus<Events>(checkSqliteOptions(options))
+export function createSqliteBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+>(options: SqliteBusOptions<Events, Inputs>): SqliteBus<Events, Inputs> {
+  return new SqliteBus<Events, Inputs>(checkSqliteOptions(options))
 }
