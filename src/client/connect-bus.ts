@@ -28,7 +28,8 @@ import { type Channel, openBusStream } from './stream-source.ts'
  *
  * When necessary, the stream polls instead, which the reader does not notice. See `longPolling` and `limitConnections`.
  *
- * Frames are not shared, frozen or validated against `Events`.
+ * Frames are not shared, frozen or validated against `Events`. A typed channel supplies `Events`. For a URL, pass the server's event
+ * map through `JsonEvents`.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example
@@ -42,7 +43,7 @@ import { type Channel, openBusStream } from './stream-source.ts'
  * ```
  */
 export function connectBus<Events extends EventMap<Events> = AnyEvents>(
-  url: string | URL | Channel,
+  url: string | URL | Channel<Events> | Channel,
   options: ConnectBusOptions<EventOf<Events>> = {},
 ): SseStream<Frame<Events>> {
   warnOfMisspelledOptions(options, BUS_STREAM_OPTIONS)

@@ -1,3 +1,5 @@
+import type { AnyEvents } from '../core/event.ts'
+import type { JsonEvents } from '../core/json-view.ts'
 import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
 import { checkName, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
@@ -28,13 +30,13 @@ export interface ConnectChannelsOptions
   method?: 'GET' | 'POST' | undefined
 }
 
-/** A connection that carries channels. Its methods can be called unbound. */
-export interface ChannelConnection {
+/** A connection that carries channels. `Channels` maps their names to their event maps. Its methods can be called unbound. */
+export interface ChannelConnection<Channels = Record<string, AnyEvents>> {
   /**
-   * Returns the channel with this name, for `connectBus` or `createStore`. Throws a `TypeError` or `RangeError` unless the
-   * name is valid Unicode of 1 to 1,024 characters.
+   * Returns the channel with this name, for `watchBus`, `connectBus` or `createStore`. Throws a `TypeError` or `RangeError`
+   * unless the name is valid Unicode of 1 to 1,024 characters.
    */
-  readonly channel: (name: string) => Channel
+  readonly channel: <Name extends keyof Channels & string>(name: Name) => Channel<JsonEvents<Channels[Name]>>
   /** Completes the streams of all channels, now and in the future, and drops their unread frames. */
   readonly close: () => void
   /** Calls `close`, at the end of a `using` block. */
@@ -55,6 +57,9 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * - If the connection fails permanently, as with a 401 or too many channels, all of its streams reject with that
  *   `SseHttpError`. Later streams connect again.
  *
+ * `Channels` maps names to the server's event maps, and may have patterns: `` { inbox: Inbox; [name: `room:${string}`]: Room } ``. Readers
+ * of a channel then infer its events, as they are after JSON.
+ *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example
  * ```ts
@@ -68,7 +73,10 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * await Promise.all([follow('inbox'), follow('room:7')])
  * ```
  */
-export function connectChannels(url: string | URL, options: ConnectChannelsOptions = {}): ChannelConnection {
+export function connectChannels<Channels = Record<string, AnyEvents>>(
+  url: string | URL,
+  options: ConnectChannelsOptions = {},
+): ChannelConnection<Channels> {
   readOptions(options, METHOD_RULE, CONNECTION_OPTIONS)
   rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
@@ -119,5 +127,5 @@ export function connectChannels(url: string | URL, options: ConnectChannelsOptio
     }
     return { name, [OPENER]: opener } as Channel
   }
-  return { channel, close, [dispose]: close } as ChannelConnection
+  return { channel, close, [dispose]: close } as ChannelConnection<Channels>
 }

@@ -1,5 +1,5 @@
-import type { AnyEvents, BusEvent, EventMap, EventOf } from '../core/event.ts'
-import type { JsonEvents } from '../core/json-view.ts'
+import type { AnyEvents, BusEvent, EventMap } from '../core/event.ts'
+import type { JsonEventOf } from '../core/json-view.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
@@ -62,8 +62,8 @@ const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, WATC
  * ```
  */
 export function watchBus<Events extends EventMap<Events> = AnyEvents>(
-  url: string | URL | Channel<Events>,
-  options: WatchBusOptions<EventOf<JsonEvents<Events>>>,
+  url: string | URL | Channel<Events> | Channel,
+  options: WatchBusOptions<JsonEventOf<Events>>,
 ): () => void {
   const given = { ...options } as WatchBusOptions
   readOptions(options, WATCH_RULES, KNOWN_OPTIONS)

@@ -1,5 +1,7 @@
 /* What types become when their values pass through `JSON.stringify` and `JSON.parse`. */
 
+import type { EventOf } from './event.ts'
+
 // biome-ignore lint/suspicious/noConfusingVoidType: `void` is how an event map says "no data".
 type Omitted = undefined | void | symbol | ((...args: never[]) => unknown)
 
@@ -59,3 +61,6 @@ type ObjectView<Value> = {
  * ```
  */
 export type JsonEvents<Events> = { [Type in keyof Events]: JsonView<Events[Type]> }
+
+/** The union of the events of a map, or of several, after JSON. */
+export type JsonEventOf<Events> = Events extends unknown ? EventOf<JsonEvents<Events>> : never

@@ -6,6 +6,7 @@
  */
 
 import type { ServerResponse } from 'node:http'
+import type { EventsOf } from '../core/bus-like.ts'
 import type { AnyEvents, BusLike } from '../index.ts'
 import { check, wrongType } from '../util/check.ts'
 import type {
@@ -96,18 +97,31 @@ const nodeBytes: Bytes = {
  * createServer((req, res) => serveSse(bus, req, res)).listen(3000)
  * ```
  */
+export function serveSse<Bus extends BusLike>(
+  bus: Bus,
+  req: NodeRequest,
+  res: NodeResponse,
+  options?: SseStreamOptions<EventsOf<Bus>>,
+): Promise<void>
+/** Streams the bus as SSE, with callbacks for the event map `Events` instead of the bus's own. */
 export function serveSse<Events = AnyEvents>(
   bus: BusLike,
   req: NodeRequest,
   res: NodeResponse,
-  options: SseStreamOptions<Events> = {},
+  options?: SseStreamOptions<Events>,
+): Promise<void>
+export function serveSse(
+  bus: BusLike,
+  req: NodeRequest,
+  res: NodeResponse,
+  options: SseStreamOptions = {},
 ): Promise<void> {
   return serve(
     req,
     res,
     () => check('bus', bus, 'object'),
-    (request) => answerSse(bus, request, options as SseStreamOptions, nodeBytes),
-    () => reportGone(bus, options as SseStreamOptions),
+    (request) => answerSse(bus, request, options, nodeBytes),
+    () => reportGone(bus, options),
   )
 }
 

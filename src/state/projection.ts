@@ -13,9 +13,10 @@
 
 import { backoff } from '../client/internal.ts'
 import { type BusHooks, hooksOf, isDurable, reportOnce } from '../core/bus-hooks.ts'
-import type { BusLike } from '../core/bus-like.ts'
+import type { BusLike, EventsOf } from '../core/bus-like.ts'
 import { envelopeJson } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
+import type { JsonEventOf } from '../core/json-view.ts'
 import { lossOf } from '../core/lost-event.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import {
@@ -77,12 +78,19 @@ export interface Projection<State> extends ProjectedState<State> {
  * server.on('request', (req, res) => serveSse(bus, req, res, { snapshot: total }))
  * ```
  */
+// Three type parameters, so that a call that names one or two of them means the next overload.
+export function createProjection<State, Bus extends BusLike, Event extends JsonEventOf<EventsOf<Bus>>>(
+  bus: Bus,
+  options: ProjectionOptions<State, Event>,
+): Projection<State>
+/** Derives state from a bus, with a reducer for `Event` instead of the bus's own events. */
 export function createProjection<State, Event = BusEvent>(
   bus: BusLike,
   options: ProjectionOptions<State, Event>,
-): Projection<State> {
+): Projection<State>
+export function createProjection<State>(bus: BusLike, options: ProjectionOptions<State>): Projection<State> {
   checkBus(bus)
-  const checked = checkProjectionOptions(options as ProjectionOptions<State>)
+  const checked = checkProjectionOptions(options)
   if (checked.storeAs !== undefined && !('keepState' in bus || 'loadState' in bus)) {
     throw invalidArgument('storeAs requires a SQLite, PostgreSQL or Redis bus')
   }

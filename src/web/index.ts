@@ -5,6 +5,7 @@
  * in the ring, and nowhere else.
  */
 
+import type { EventsOf } from '../core/bus-like.ts'
 import type { AnyEvents, BusLike } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { check, wrongType } from '../util/check.ts'
@@ -42,13 +43,20 @@ export type { SseTransportOptions } from './transport.ts'
  * }
  * ```
  */
+export function sseResponse<Bus extends BusLike>(
+  bus: Bus,
+  request: Request,
+  options?: SseStreamOptions<EventsOf<Bus>>,
+): Response
+/** Returns an SSE response that streams the bus, with callbacks for the event map `Events` instead of the bus's own. */
 export function sseResponse<Events = AnyEvents>(
   bus: BusLike,
   request: Request,
-  options: SseStreamOptions<Events> = {},
-): Response {
+  options?: SseStreamOptions<Events>,
+): Response
+export function sseResponse(bus: BusLike, request: Request, options: SseStreamOptions = {}): Response {
   check('bus', bus, 'object')
-  return responseOf(answerSse(bus, sseRequestOf(request), options as SseStreamOptions, webBytes), request)
+  return responseOf(answerSse(bus, sseRequestOf(request), options, webBytes), request)
 }
 
 /**
