@@ -121,7 +121,7 @@ class Watcher {
       else if (step === 'stale') this.#setStatus('reconnecting')
       else callSafely(() => onEvent?.(step), report)
     }
-    // A bus that had already ended sends no position, but the page still has to load its data.
+    // A bus that had already ended may send no position, but the page still has to load its data.
     if (reader?.awaitsPosition && !stream.isCancelled && !this.#isStopped) await this.#reset()
   }
 

@@ -67,8 +67,9 @@ const MAX_ISSUES = 100
 export function checkSchemas(schemas: object | undefined): CheckedSchemas | undefined {
   if (schemas === undefined) return undefined
   const entries = Object.entries(schemas as CheckedSchemas)
-  // A `Map` has no entries either.
-  if (entries.length === 0) throw outOfRange('schemas must be an object with at least one event type')
+  // A `Map` has no properties, and those of an array are not meant as types.
+  if (entries.length === 0 || Array.isArray(schemas))
+    throw outOfRange('schemas must be an object with at least one event type')
   if ('~standard' in schemas)
     throw outOfRange('schemas must map event types to schemas, not be a schema itself')
   for (const [type, schema] of entries) {

@@ -23,11 +23,13 @@ import { ending } from './ending.ts'
 import { envelopes } from './envelopes.ts'
 import { ephemeral } from './ephemeral.ts'
 import { filters } from './filters.ts'
+import { following } from './following.ts'
 import { nodes } from './nodes.ts'
 import { options } from './options.ts'
 import { publishing } from './publishing.ts'
 import { reading } from './reading.ts'
 import { resuming } from './resuming.ts'
+import { schemas } from './schemas.ts'
 import { stats } from './stats.ts'
 import { warnings } from './warnings.ts'
 import { type Backend, type Opened, type OpenOptions, publish, type World } from './world.ts'
@@ -49,6 +51,8 @@ const parts = {
   stats,
   options,
   conservation,
+  followBus: following,
+  schemas,
   'async context': asyncContext,
 }
 

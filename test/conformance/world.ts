@@ -15,7 +15,7 @@ export type ConformingBus = BusLike &
 
 export type OpenOptions = Pick<
   EventBusOptions,
-  'ringSize' | 'maxRingBytes' | 'maxSubscribers' | 'maxQueued' | 'maxQueuedBytes' | 'onDiagnostic'
+  'ringSize' | 'maxRingBytes' | 'maxSubscribers' | 'maxQueued' | 'maxQueuedBytes' | 'onDiagnostic' | 'schemas'
 >
 
 export interface Opened {

@@ -8,7 +8,15 @@ import { link, usePackedProject } from './support/project.ts'
 import { GIVEN } from './support/readme.ts'
 
 /** The packages that examples may import. */
-const LIBRARIES = ['fast-check', 'pg', 'redis', 'ws', '@agentclientprotocol/sdk', '@modelcontextprotocol/sdk']
+const LIBRARIES = [
+  'fast-check',
+  'pg',
+  'redis',
+  'ws',
+  'zod',
+  '@agentclientprotocol/sdk',
+  '@modelcontextprotocol/sdk',
+]
 const TYPES = ['@redis', '@types/node', '@types/pg', '@types/ws', 'undici-types']
 
 /** The variables that examples may use without declaring them. */

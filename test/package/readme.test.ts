@@ -34,6 +34,7 @@ const FRAMEWORKS = [
   '@tanstack/ai-client',
   'openai',
   'svelte',
+  'zod',
   'vue',
 ]
 const TYPES = [
