@@ -68,6 +68,7 @@ describeInBrowser('the live page', () => {
       expect(await page.native.marks('state_resync_required')).toBe(1)
       const after = (await page.native.rows()).filter(({ epoch }) => epoch !== before)
       expect(after[0]).toMatchObject({ id: 1, delivery: 'replayed' })
+      expect(await page.page.textContent('#history')).toMatch(/^History retained since \d\d:\d\d$/)
       await expectWhole(page)
     })
 
@@ -83,7 +84,7 @@ describeInBrowser('the live page', () => {
         await pages.demo.stop()
         await pages.start({ history, port })
         const text = page.page.locator('#history')
-        await text.getByText(/^History retained since \d\d:\d\d, across 1 restart$/).waitFor()
+        await text.getByText(/^History retained since \d\d:\d\d, across 1 server restart$/).waitFor()
         for (const panel of page.panels) {
           await panel.waitForState('live')
           await panel.waitForDifference(0)

@@ -28,6 +28,7 @@ describeInBrowser('the panel of createStore', () => {
     await page.store.waitForTally(RING + 51)
     await page.store.waitForData('one more')
     expect(await page.store.states()).toBe(1)
+    expect(await page.store.sum()).toEqual([RING + 50, 1, RING + 51])
     expect((await page.store.rows()).map(({ data }) => data)).toEqual(['one more'])
 
     // EventSource has nothing to begin with: what the ring no longer holds it never counts.
@@ -62,6 +63,8 @@ describeInBrowser('the panel of createStore', () => {
     demo.send(...lines(16, 20))
     await store.waitForTally(20)
     expect(await store.states()).toBe(2)
+    const [inSnapshot, received] = await store.sum()
+    expect(inSnapshot + received).toBe(20)
     await expectWhole(page)
   })
 
@@ -118,6 +121,8 @@ describeInBrowser('the panel of createStore', () => {
     await store.waitForMark('state_came', 2)
     next.send('line 4')
     await store.waitForTally(4)
+    const [inSnapshot, received] = await store.sum()
+    expect(inSnapshot + received).toBe(4)
     expect(await page.store.counters()).toMatchObject({ duplicates: 0, missing: 0 })
   })
 

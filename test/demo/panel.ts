@@ -137,6 +137,11 @@ export class StorePanel extends Panel {
     return this.number('states')
   }
 
+  /** The two counters that explain its total, and that total. */
+  async sum(): Promise<[inSnapshot: number, received: number, total: number]> {
+    return [await this.number('inSnapshot'), await this.number('received'), await this.number('total')]
+  }
+
   reconnects(): Promise<number> {
     return this.number('reconnects')
   }

@@ -4,6 +4,9 @@
  * Within an epoch ids run 1, 2, 3 … without a hole, so any jump that no resync frame announced is a loss.
  */
 export class Ledger {
+  /** How many events the last snapshot counted. */
+  inSnapshot = 0
+  /** Since the last snapshot, if there was one. */
   received = 0
   replayed = 0
   duplicates = 0
@@ -39,8 +42,10 @@ export class Ledger {
     return epoch === this.epoch && id > this.lastId ? this.#advance(id, id) : undefined
   }
 
-  /** Everything up to this cursor came at once, as a state. */
-  jump(cursor) {
+  /** A snapshot of `total` events, up to this cursor, has replaced everything that was received. */
+  jump(cursor, total) {
+    this.inSnapshot = total
+    this.received = 0
     const { epoch, id } = parts(cursor)
     this.#stand(epoch, id)
   }

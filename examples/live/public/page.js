@@ -103,7 +103,8 @@ function showSource({ kind, ended, lines, error }) {
 function historyInWords({ since, restarts, reason }) {
   if (reason) return `History in memory, lost on restart: ${reason}`
   const time = new Date(since).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' })
-  return `History retained since ${time}, across ${counted(restarts, 'restart')}`
+  const across = restarts > 0 ? `, across ${counted(restarts, 'server restart')}` : ''
+  return `History retained since ${time}${across}`
 }
 
 function showLegend(subscribers) {

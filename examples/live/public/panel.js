@@ -53,7 +53,7 @@ export function createPanel(root, template, reader, onMark) {
       accuse(fault, ledger.duplicates > duplicates)
     },
     /** The state came, with every event up to there. */
-    jumped: (cursor) => ledger.jump(cursor),
+    jumped: (cursor, total) => ledger.jump(cursor, total),
     moved(cursor) {
       accuse(ledger.cursor(cursor), false)
     },
@@ -68,7 +68,7 @@ export function createPanel(root, template, reader, onMark) {
       write(parts['state-name'], said.name)
       write(parts['state-text'], said.text)
       position.show(stream.cursor, stats?.bus)
-      for (const counter of ['received', 'replayed', 'announced', 'duplicates', 'missing']) {
+      for (const counter of ['inSnapshot', 'received', 'replayed', 'announced', 'duplicates', 'missing']) {
         write(parts[counter], number(ledger[counter]))
       }
       for (const fault of ['duplicates', 'missing']) {

@@ -55,7 +55,7 @@ export function showStore(root, template, reader, url, { onMark, onChange }) {
   const stream = openStore(url, {
     onState(state) {
       states += 1
-      panel.jumped(cursorOf(state))
+      panel.jumped(cursorOf(state), state.total)
       panel.mark(marks.stateCame(state))
     },
     onEvent(event, cursor) {
