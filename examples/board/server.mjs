@@ -60,6 +60,7 @@ const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'client', 
 async function handle(req, res) {
   if (!isLocal(req)) return plain(res, 403, 'This example only accepts requests to its own address.')
   const [path] = req.url.split('?')
+  if (path === '/name') return plain(res, 200, name)
   if (path === '/stop' && req.method === 'POST') {
     plain(res, 204)
     return close()

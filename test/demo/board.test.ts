@@ -178,7 +178,7 @@ describeOnRedis('the board example', () => {
       expect(polling.size).toBe(1)
     })
 
-    it('shows the jobs of both servers on each, also after one was stopped', async () => {
+    it('names its server and shows the jobs of both, and recovers after its server was stopped', async () => {
       const urls = await startBoard()
       expect(urls).toHaveLength(2)
       const pages = await Promise.all(
@@ -191,10 +191,22 @@ describeOnRedis('the board example', () => {
       )
       for (const { page } of pages) for (const server of [1, 2]) await waitForJobsOf(page, server)
 
+      for (const [index, { page }] of pages.entries()) {
+        await expectTexts(page, 'p:has(#status)', [`This page uses server ${index + 1} and is live.`])
+      }
+
       const [{ page: first }] = pages as [(typeof pages)[0]]
-      await first.click('#stop')
+      // Keeps the page disconnected until its message has failed, however soon the server is back.
+      await first.route(/\/(events|rooms)\b/, (route) => route.abort())
+      await first.getByRole('button', { name: 'Stop server 1' }).click()
       await waitForStatus(first, 'reconnecting')
+      await say(first, 'hello')
+      await expectTexts(first, '#problem', ['The message could not be sent. Try again.'])
+      await first.unrouteAll()
       await waitForStatus(first, 'live')
+      await expectTexts(first, '#problem', [''])
+      await first.press('#text', 'Enter')
+      for (const { page } of pages) await expectTexts(page, '#messages span', ['hello'])
       for (const server of [1, 2]) await waitForJobsOf(first, server)
       expect(pages.flatMap(({ faults }) => faults)).toEqual([])
       for (const { page } of pages) await page.close()

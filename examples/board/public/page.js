@@ -29,6 +29,7 @@ function show() {
   const { running, finished } = store.getSnapshot()
   write(part('status'), store.error ? String(store.error) : store.status)
   part('status').dataset.status = store.status
+  part('stop').disabled = store.status !== 'live'
   part('running').replaceChildren(...Object.values(running).map(jobRow))
   for (const kind of KINDS) write(part(kind), number(finished[kind]))
 }
@@ -42,3 +43,8 @@ part('name').addEventListener('change', ({ target }) => {
   location.search = new URLSearchParams({ user: target.value.trim() })
 })
 part('stop').addEventListener('click', () => fetch('stop', { method: 'POST' }))
+
+const server = `server ${await (await fetch('name')).text()}`
+write(part('server'), server)
+write(part('stop-label'), `Stop ${server}`)
+document.title = `resumable-bus, board on ${server}`

@@ -49,7 +49,14 @@ function enter(events, room, me) {
     part('online').dataset.status = users.status
   }
 
+  let lastStatus
+  function clearProblemOnReconnect() {
+    if (messages.status === 'live' && lastStatus !== 'live') write(part('problem'), '')
+    lastStatus = messages.status
+  }
+
   messages.subscribe(showMessages)
+  messages.subscribe(clearProblemOnReconnect)
   users.subscribe(showUsers)
   showMessages()
   showUsers()
