@@ -38,11 +38,11 @@ const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')
 /**
  * Serves until `close()`.
  *
- * @param {{ port: number | undefined, linesPerSecond: number | undefined, historyFile: string }} options Without a port:
+ * @param {{ port?: number, linesPerSecond?: number, retryMs?: number, historyFile: string }} options Without a port:
  *   4000, or the next free one.
  * @returns {Promise<{ url: string, source: { kind: string }, close(): Promise<void> }>}
  */
-export async function startDemo({ port, linesPerSecond, historyFile }) {
+export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) {
   const clients = new Clients()
   const history = await openHistory(historyFile)
   let newest = []
@@ -101,7 +101,7 @@ export async function startDemo({ port, linesPerSecond, historyFile }) {
     // go out without an `event:` line and reach its `onmessage`.
     const snapshot = () => ({ data: history.state, lastEventId: history.state.lastId })
     const beginning = client.reader === 'store' ? { snapshot } : { from: 'earliest' }
-    serveSse(clients.watch(bus, client), req, res, { event: false, ...beginning })
+    serveSse(clients.watch(bus, client), req, res, { event: false, retryMs, ...beginning })
   }
 
   function stats(page) {
@@ -173,12 +173,13 @@ export async function startDemo({ port, linesPerSecond, historyFile }) {
   }
 }
 
-/** `PORT`, `LINES_PER_SECOND` and `HISTORY` are read from the environment. Ends at SIGINT and SIGTERM. */
+/** `PORT`, `LINES_PER_SECOND`, `RETRY_MS` and `HISTORY` are read from the environment. Ends at SIGINT and SIGTERM. */
 export async function main() {
   const demo = await (async () =>
     startDemo({
       port: fromEnvironment('PORT', 0, 65_535),
       linesPerSecond: fromEnvironment('LINES_PER_SECOND', 1, 1000),
+      retryMs: fromEnvironment('RETRY_MS', 1, 60_000),
       historyFile: process.env.HISTORY || DEFAULT_HISTORY,
     }))().catch(giveUp)
   const what = demo.source.kind === 'input' ? 'lines of standard input' : 'system metrics'

@@ -1,7 +1,7 @@
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest'
 import { startAcp, Tether } from './acp.ts'
-import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf } from './browser.ts'
+import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served } from './demo.ts'
 
 const PATIENCE = { timeout: 60_000 }
@@ -194,29 +194,19 @@ describeInBrowser('the page of the ACP example', () => {
   })
 
   it('fits every window width and has readable contrast in both color schemes, in each state', async () => {
-    const checkAppearance = async (state: string) => {
-      for (const width of [1280, 768, 390, 320]) {
-        await page.setViewportSize({ width, height: 844 })
-        expect(await overflowOf(page), `${state}, ${width} px`).toBe(0)
-      }
-      for (const colorScheme of ['light', 'dark'] as const) {
-        await page.emulateMedia({ colorScheme })
-        expect(await lowContrastOf(page), `${state}, ${colorScheme}`).toEqual([])
-      }
-    }
     await open()
     await ask(`${'x'.repeat(300)} and ${'word '.repeat(50)}`)
     await waitFor('.choices')
-    await checkAppearance('asking')
+    await expectReadable(page, 'asking')
     await allow()
     await waitForWords('3. I')
     // Keeps the page disconnected until it has been checked.
     await page.route('**/acp', (route) => route.abort())
     await page.click('#disconnect')
     await waitFor('[data-state="lost"]')
-    await checkAppearance('disconnected')
+    await expectReadable(page, 'disconnected')
     await page.unroute('**/acp')
     await waitFor('[data-complete]')
-    await checkAppearance('complete')
+    await expectReadable(page, 'complete')
   })
 })

@@ -1,7 +1,7 @@
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest'
 import { startAcp } from './acp.ts'
-import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf } from './browser.ts'
+import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served } from './demo.ts'
 
 const PATIENCE = { timeout: 60_000 }
@@ -70,11 +70,10 @@ describeInBrowser('the page with ten sessions', () => {
     }
   })
 
-  it.each([1280, 320])('fits into a window of %i px, with every text in contrast', async (width) => {
+  it('fits every window width and has readable contrast in both color schemes', async () => {
     const page = await open()
-    await page.setViewportSize({ width, height: 800 })
     await page.click('#send')
     await page.locator('.choices button').first().waitFor(PATIENCE)
-    expect([await overflowOf(page), await lowContrastOf(page)]).toEqual([0, []])
+    await expectReadable(page, 'asking')
   })
 })

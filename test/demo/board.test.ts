@@ -8,7 +8,7 @@ import { createStore } from '../../src/state/index.ts'
 import { loadRecipe } from '../support/presence-recipe.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { until } from '../support/until.ts'
-import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf } from './browser.ts'
+import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served, startServing } from './demo.ts'
 
 const START = fileURLToPath(new URL('../../examples/board/start.mjs', import.meta.url))
@@ -143,9 +143,7 @@ describeOnRedis('the board example', () => {
       const markup = `<img src=x>${'w'.repeat(250)}`
       await say(ada, markup)
       await expectTexts(bob, '#messages li > *', ['<i>Ada</i>', markup])
-      await bob.setViewportSize({ width: 360, height: 800 })
-      expect(await overflowOf(bob)).toBe(0)
-      expect(await lowContrastOf(bob)).toEqual([])
+      await expectReadable(bob, 'with a long message')
 
       await bob.click('text=#imports')
       await say(bob, 'elsewhere')

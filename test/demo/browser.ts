@@ -1,7 +1,7 @@
 /** The examples' pages in Debian's Chromium, and what a person reads off that of the live demo. */
 import { existsSync } from 'node:fs'
 import { type Browser, chromium, type LaunchOptions, type Page } from 'playwright-core'
-import { describe } from 'vitest'
+import { describe, expect } from 'vitest'
 import { Panel, StorePanel } from './panel.ts'
 
 export const CHROMIUM_PATH = process.env.CHROMIUM_PATH ?? '/usr/bin/chromium'
@@ -106,6 +106,25 @@ export function faultsOf(page: Page, deliberate: (text: string, url: string) => 
   return faults
 }
 
+/** Each scheme gets a narrow and a wide layout. The last entry is the default, which the test continues with. */
+const APPEARANCES = [
+  [320, 'light'],
+  [390, 'dark'],
+  [768, 'dark'],
+  [1280, 'dark'],
+  [1280, 'light'],
+] as const
+
+/** Checks the page as it is now, at every window width and in both color schemes. `state` names it in a failure. */
+export async function expectReadable(page: Page, state: string): Promise<void> {
+  for (const [width, colorScheme] of APPEARANCES) {
+    await page.setViewportSize({ width, height: 844 })
+    await page.emulateMedia({ colorScheme })
+    const name = `${state}, ${width} px, ${colorScheme}`
+    expect([await overflowOf(page), await lowContrastOf(page)], name).toEqual([0, []])
+  }
+}
+
 export type Action = 'cut' | 'silence' | 'burst' | 'leave' | 'repeat' | 'restart'
 
 export class DemoPage {
@@ -146,10 +165,6 @@ export class DemoPage {
 
   overflow(): Promise<number> {
     return overflowOf(this.page)
-  }
-
-  lowContrast(): Promise<string[]> {
-    return lowContrastOf(this.page)
   }
 
   close(): Promise<void> {

@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
-import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf } from './browser.ts'
+import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served, startServing } from './demo.ts'
 
 const START = fileURLToPath(new URL('../../examples/chat/start.mjs', import.meta.url))
@@ -30,9 +30,9 @@ describeInBrowser('the page of the chat example', () => {
     expect(faults).toEqual([])
   })
 
-  const open = async (width = 1280) => {
+  const open = async () => {
     served = await startServing(process.execPath, [START], { PORT: '0', WORD_MS: '20' })
-    page = await (await browser.newContext({ viewport: { width, height: 844 } })).newPage()
+    page = await (await browser.newContext({ viewport: { width: 1280, height: 844 } })).newPage()
     faults = faultsOf(page, (text) => /net::ERR_/.test(text))
     await page.goto(served.url)
     await page.locator('.empty').waitFor(PATIENCE)
@@ -82,11 +82,10 @@ describeInBrowser('the page of the chat example', () => {
     expect((await page.locator('.assistant').allTextContents()).join()).not.toContain(LAST_WORDS)
   })
 
-  it.each([390, 1280])('fits a window %i pixels wide, and can be read', async (width) => {
-    await open(width)
+  it('fits every window width and has readable contrast in both color schemes', async () => {
+    await open()
     await ask()
     await waitForWords('Looked at the server')
-    expect(await overflowOf(page)).toBeLessThanOrEqual(0)
-    expect(await lowContrastOf(page)).toEqual([])
+    await expectReadable(page, 'responding')
   })
 })

@@ -2,19 +2,16 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
-import { describeInBrowser } from './browser.ts'
-import { expectWhole, lines, runsFrom, untilRead, usePages } from './pages.ts'
+import { describeInBrowser, expectReadable } from './browser.ts'
+import { expectWhole, lines, QUICK_RETRY, runsFrom, untilRead, usePages } from './pages.ts'
 import { idsByEpoch } from './panel.ts'
 
 describeInBrowser('the live page', () => {
   const pages = usePages()
 
   describeInBrowser("on the machine's figures", () => {
-    beforeEach(async () => {
-      await pages.start()
-    })
-
     it('is live once it is open, with every kind of figure', async () => {
+      await pages.start()
       const page = await pages.open()
       await page.native.waitForState('live')
       await page.native.waitForRows(12)
@@ -26,10 +23,12 @@ describeInBrowser('the live page', () => {
     })
 
     it('survives a cut: what was published meanwhile is replayed, nothing is lost and nothing comes twice', async () => {
+      await pages.start()
       const page = await pages.open()
       await page.native.waitForState('live')
       await page.native.waitForRows(8)
       await page.press('cut')
+      await page.native.waitForState('lost')
       await page.native.waitForMark('replay_complete', 2)
       const { received } = await page.native.counters()
       await page.native.waitForRows(received + 4)
@@ -41,12 +40,13 @@ describeInBrowser('the live page', () => {
     })
 
     it('survives cut after cut', async () => {
+      await pages.start(QUICK_RETRY)
       const page = await pages.open()
       for (let times = 1; times <= 3; times += 1) {
         await page.native.waitForMark('replay_complete', times)
         await page.native.waitForState('live')
         await page.press('cut')
-        await page.native.waitForState('lost')
+        await page.native.waitForMark('cut', times)
       }
       await page.native.waitForMark('replay_complete', 4)
       expect(await page.native.marks('state_resync_required')).toBe(0)
@@ -54,6 +54,7 @@ describeInBrowser('the live page', () => {
     })
 
     it('tells a restart of the bus by exactly one resync and goes on with the new epoch', async () => {
+      await pages.start()
       const page = await pages.open()
       await page.native.waitForState('live')
       await page.native.waitForRows(5)
@@ -76,8 +77,7 @@ describeInBrowser('the live page', () => {
       const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-history-'))
       const history = join(folder, 'history.db')
       try {
-        await pages.demo.stop()
-        await pages.start({ history })
+        await pages.start({ history, ...QUICK_RETRY })
         const page = await pages.open()
         await page.native.waitForRows(5)
         const { port } = new URL(pages.demo.url)
@@ -101,6 +101,7 @@ describeInBrowser('the live page', () => {
     })
 
     it('is told by one resync where a restart of the whole server has lost the history', async () => {
+      await pages.start(QUICK_RETRY)
       const page = await pages.open()
       await page.native.waitForState('live')
       await page.native.waitForRows(5)
@@ -115,6 +116,7 @@ describeInBrowser('the live page', () => {
     })
 
     it('shows one line of the chart for each reader of each page that watches', async () => {
+      await pages.start()
       const page = await pages.open()
       const other = await pages.open(390)
       await other.native.waitForState('live')
@@ -130,7 +132,7 @@ describeInBrowser('the live page', () => {
 
   describeInBrowser('on lines of a pipe', () => {
     beforeEach(async () => {
-      await pages.start({ input: 'pipe' })
+      await pages.start({ input: 'pipe', ...QUICK_RETRY })
     })
 
     it('shows each line as it comes, says when the input ends, and serves on what is retained', async () => {
@@ -241,43 +243,25 @@ describeInBrowser('the live page', () => {
     })
   })
 
-  describeInBrowser('at any width', () => {
-    it.each([1280, 768, 390, 320])('is no wider than a window of %i px, in no state', async (width) => {
-      await pages.start({ input: 'pipe' })
-      pages.demo.send('x'.repeat(500), 'word '.repeat(200), ...lines(1, 20))
-      const page = await pages.open(width)
-      await page.native.waitForRows(22)
-      expect(await page.overflow()).toBe(0)
-      await page.press('silence')
-      await page.native.waitForState('silent')
-      expect(await page.overflow()).toBe(0)
-      await page.press('burst')
-      await page.press('cut')
-      await page.native.waitForMark('replay_complete', 2)
-      expect(await page.overflow()).toBe(0)
-      await page.press('restart')
-      await page.native.waitForMark('state_resync_required')
-      for (const details of await page.page.locator('.rows summary').all()) await details.click()
-      expect(await page.overflow()).toBe(0)
-    })
-
-    it.each(['light', 'dark'] as const)(
-      'has every text in contrast to its ground in %s',
-      async (colorScheme) => {
-        await pages.start({ input: 'pipe' })
-        pages.demo.send(...lines(1, 20))
-        const page = await pages.open()
-        await page.page.emulateMedia({ colorScheme })
-        await page.native.waitForRows(20)
-        await page.press('burst')
-        await page.native.waitForMark('slow_client_warning')
-        await page.press('restart')
-        await page.native.waitForMark('state_resync_required')
-        await page.native.waitForState('live')
-        await page.press('silence')
-        await page.native.waitForState('silent')
-        expect(await page.lowContrast()).toEqual([])
-      },
-    )
+  it('fits every window width and has readable contrast in both color schemes, in each state', async () => {
+    await pages.start({ input: 'pipe', ...QUICK_RETRY })
+    pages.demo.send('x'.repeat(500), 'word '.repeat(200), ...lines(1, 20))
+    const page = await pages.open()
+    await page.native.waitForRows(22)
+    await expectReadable(page.page, 'live')
+    await page.press('silence')
+    await page.native.waitForState('silent')
+    await expectReadable(page.page, 'stalled')
+    await page.press('burst')
+    await page.press('cut')
+    await page.native.waitForMark('replay_complete', 2)
+    await expectReadable(page.page, 'replayed')
+    await page.press('burst')
+    await page.native.waitForMark('slow_client_warning')
+    await page.press('restart')
+    await page.native.find('.rows [data-mark="state_resync_required"]').waitFor()
+    await page.native.waitForState('live')
+    for (const details of await page.page.locator('.rows summary').all()) await details.click()
+    await expectReadable(page.page, 'warned and restarted, with frames expanded')
   })
 })

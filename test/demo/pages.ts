@@ -6,6 +6,9 @@ import { DemoPage, launchBrowser } from './browser.ts'
 import { type Demo, type DemoOptions, endAll, startDemo } from './demo.ts'
 import { contiguous, idsByEpoch, type Panel } from './panel.ts'
 
+/** `EventSource` waits three seconds by default. Tests that look at the outage itself keep that. */
+export const QUICK_RETRY = { env: { RETRY_MS: '200' } }
+
 export interface Pages {
   /** The one that was started last. */
   readonly demo: Demo

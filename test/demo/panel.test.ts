@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { describeInBrowser } from './browser.ts'
-import { expectWhole, lines, runsFrom, untilRead, usePages } from './pages.ts'
+import { expectWhole, lines, QUICK_RETRY, runsFrom, untilRead, usePages } from './pages.ts'
 
 /** How many lines fill the ring and push everything before them out. */
 const RING = 8000
@@ -10,7 +10,7 @@ describeInBrowser('the panel of createStore', () => {
 
   /** A page on a pipe whose readers both count the first ten lines. */
   async function openWithTen() {
-    const demo = await pages.start({ input: 'pipe' })
+    const demo = await pages.start({ input: 'pipe', ...QUICK_RETRY })
     const page = await pages.open()
     for (const panel of page.panels) await panel.waitForState('live')
     demo.send(...lines(1, 10))
