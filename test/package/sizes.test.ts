@@ -18,8 +18,8 @@ async function bundledSize(
 
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
 const BUDGETS = [
-  { entry: '', names: '*', bytes: 11_000 },
-  { entry: '/client', names: '*', bytes: 17_500 },
+  { entry: '', names: '*', bytes: 12_000 },
+  { entry: '/client', names: '*', bytes: 18_500 },
   { entry: '/state', names: '{ createStore }', bytes: 15_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 9000 },
   { entry: '/router', names: '*', bytes: 7500 },

@@ -10,6 +10,8 @@ const FIXTURES = join(ROOT, 'test/types/fixtures')
 const NEEDS_NODE = ['node.ts']
 /** `resolution-mode` is a word of `node16` alone. */
 const NEEDS_NODE16 = ['other-format.ts']
+/** ArkType has no CommonJS build. */
+const NEEDS_ESM = ['schemas.ts']
 
 interface Consumer {
   readonly title: string
@@ -50,6 +52,7 @@ function fixturesFor(consumer: Consumer, nodeTypes: boolean): string[] {
   return fixtures.filter(
     (name) =>
       (nodeTypes || !NEEDS_NODE.includes(name)) &&
+      (consumer.folder === 'esm' || !NEEDS_ESM.includes(name)) &&
       (consumer.resolution === 'node16' || !NEEDS_NODE16.includes(name)),
   )
 }
