@@ -45,7 +45,7 @@ import { BusSubscription, type RetainedEvents } from './subscription.ts'
  * bus.publish({ type: 'chunk', data: 'Hello' })
  * bus.end()
  *
- * for await (const frame of bus.subscribe({ lastEventId: 0 })) {
+ * for await (const frame of bus.subscribe({ lastEventId: 0, onEvicted: 'resume' })) {
  *   if (frame.type === 'chunk') console.log(frame.id, frame.data)
  *   else if (frame.type === 'state_resync_required') console.log('events were lost')
  * }
