@@ -10,6 +10,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import { createRedisBus } from '../../src/redis/index.ts'
 import { copyPrograms, link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { fencesOf, snippetsOf } from '../package/support/readme.ts'
+import { printedWith } from '../support/printed.ts'
 import { separateClient } from '../support/redis-bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { describeInBrowser, faultsOf, launchBrowser } from './browser.ts'
@@ -36,6 +37,7 @@ describeOnRedis('the dashboard of the manual', () => {
         await writeFile(path, text)
         if (file.endsWith('/server.ts')) folder = dirname(path)
       }
+      await writeFile(join(folder, 'jobs.ts'), printedWith('live-state.md', '// jobs.ts'))
       const shared = { bundle: true, format: 'esm', jsx: 'automatic', absWorkingDir: folder } as const
       await build({ ...shared, entryPoints: ['page.tsx'], outfile: 'page.js' })
       // In place of `tsx`.
@@ -79,8 +81,6 @@ describeOnRedis('the dashboard of the manual', () => {
     const shows = (page: Page, name: number) => jobsOf(page, name).first().waitFor(PATIENCE)
     const hasNone = (page: Page, name: number) =>
       expect.poll(() => jobsOf(page, name).count(), PATIENCE).toBe(0)
-    const finished = async (page: Page) =>
-      Number.parseInt((await page.locator('h2').first().textContent())?.split(': ')[1] ?? '', 10)
 
     it('shows the jobs of both servers on each, and none of a server that has ended', async () => {
       const servers = await Promise.all([serve(1), serve(2)])
@@ -96,22 +96,26 @@ describeOnRedis('the dashboard of the manual', () => {
     it('goes on where it was after every server was killed, also if the first events are gone', async () => {
       const first = await serve(1)
       const before = await open(first.url)
-      await expect.poll(() => finished(before.page), PATIENCE).toBeGreaterThan(0)
+      await shows(before.page, 1)
       const bus = await createRedisBus({ client: separateClient(redis().url), key: 'board' })
+      // Only the stored state can know of this job, once its one event has left the log.
+      await bus.publish({ type: 'started', data: { id: 'server 3/long', title: 'server 3: migration' } })
       const unknown = { type: 'progress', data: { id: 'of nobody' } }
       await Promise.all(Array.from({ length: 9500 }, () => bus.publish(unknown)))
       const { lastEventId } = bus
-      const saved = async () => (await bus.loadState('board'))?.lastEventId
+      const saved = async () => (await bus.loadState('jobs'))?.lastEventId
       await expect.poll(saved, PATIENCE).toBeGreaterThanOrEqual(lastEventId)
-      const count = await finished(before.page)
       await first.end('SIGKILL')
       const second = await serve(2)
       const after = await open(second.url)
       await shows(after.page, 1)
       await shows(after.page, 2)
-      expect(await finished(after.page)).toBeGreaterThanOrEqual(count)
+      await shows(after.page, 3)
       await serve(1)
-      await after.page.locator('p', { hasText: 'server 1: 0 %' }).first().waitFor(PATIENCE)
+      await after.page
+        .locator('p', { hasText: /server 1: \w+, 0 %/ })
+        .first()
+        .waitFor(PATIENCE)
       expect(await jobsOf(after.page, 1).count()).toBeLessThanOrEqual(3)
       await bus.close()
       expect([...before.faults, ...after.faults]).toEqual([])

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createStore } from '../../src/state/index.ts'
 import { usePackedProject } from '../package/support/project.ts'
+import { printedWith } from '../support/printed.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
 import { BUILD_MS, describeOnNode24, fencesIn, serve } from './support.ts'
 
@@ -17,6 +18,7 @@ describeOnNode24("the manual's Next.js app", () => {
     const files = (await fencesIn('docs/nextjs.md')).flatMap(({ directive, text }) =>
       directive.kind === 'file' ? [[directive.file, text]] : [],
     )
+    files.push(['lib/create-chat.ts', printedWith('ai-sdk.md', '// create-chat.ts')])
     app = await buildApp(project(), Object.fromEntries(files), ['app', 'components', 'lib'])
     hasBuildOpenedFile = existsSync(join(app, 'events.db'))
   }, BUILD_MS)

@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import ts from 'typescript'
 import { beforeAll, describe, expect, test } from 'vitest'
+import { printedWith } from '../support/printed.ts'
 import { compile, textOf } from './support/compile.ts'
 import { copyPrograms, link, ROOT, run, usePackedProject } from './support/project.ts'
 import { deadLinksOf, fencesOf, mistakesOf, readPages, type Snippet, snippetsOf } from './support/readme.ts'
@@ -67,6 +68,11 @@ beforeAll(async () => {
     await writeFile(sourceOf(snippet), snippet.text)
     if (snippet.run !== 'no') await writeFile(programOf(snippet), await runnable(snippet))
   }
+  // The dashboard tells its reader to copy this file from another page.
+  await writeFile(
+    join(project().directory, 'docs-dashboard-md/jobs.ts'),
+    printedWith('live-state.md', '// jobs.ts'),
+  )
 })
 
 function sourceOf({ file }: Snippet): string {

@@ -17,6 +17,13 @@ export function printedCode(page: string, file: string): string {
   return `${fence.text}\n`
 }
 
+/** The first fence that contains this text. */
+export function printedWith(page: string, text: string): string {
+  const fence = fencesOfPage(page).find((one) => one.text.includes(text))
+  if (!fence) throw new Error(`docs/${page} has no code with ${text}`)
+  return `${fence.text}\n`
+}
+
 /** The SQL fence that begins with this text. */
 export function printedSql(page: string, beginning: string): string {
   const fence = fencesOfPage(page).find(
@@ -32,7 +39,12 @@ export function importPrinted<Exports>(
   file: string,
   modules: Record<string, object> = {},
 ): Exports {
-  const { code } = transformSync(printedCode(page, file), { loader: 'ts', format: 'cjs' })
+  return evaluate(printedCode(page, file), modules)
+}
+
+/** Like `importPrinted`, for code that is not marked as a file. */
+export function evaluate<Exports>(source: string, modules: Record<string, object>): Exports {
+  const { code } = transformSync(source, { loader: 'ts', format: 'cjs' })
   const module = { exports: {} }
   new Function('module', 'require', code)(module, (name: string) => modules[name])
   return module.exports as Exports
