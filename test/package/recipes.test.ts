@@ -3,6 +3,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { transform } from 'esbuild'
+import { compile } from 'svelte/compiler'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { copyPrograms, link, ROOT, run, usePackedProject } from './support/project.ts'
 import { fencesOf } from './support/readme.ts'
@@ -36,8 +37,34 @@ describe('a state that follows the stream', () => {
   const STATE = JSON.stringify({ 1: { title: 'Report', percent: 50 } })
 
   test('is a store in Svelte', async () => {
-    const behind = 'let shown; state.subscribe((value) => (shown = value)); await expectToFollow(() => shown)'
+    const behind =
+      'let shown; liveJobs.subscribe((value) => (shown = value)); await expectToFollow(() => shown)'
     expect(await printed('svelte', '', 'svelte/store', behind)).toBe(STATE)
+  })
+
+  test('renders in a Svelte component that also uses runes', async () => {
+    const code = await recipe('svelte/store')
+    const name = /(\w+) = readable\(/.exec(code)?.[1]
+    const { js, warnings } = compile(
+      `<script>import { ${name} } from './svelte-store.mjs'; let draft = $state('Notes')</script>
+      <p>{$${name}[1].title}</p><input bind:value={draft} />`,
+      { generate: 'server' },
+    )
+    expect(warnings).toEqual([])
+    const { directory } = project()
+    await writeFile(
+      join(directory, 'svelte-store.mjs'),
+      `import { store } from './served-store.mjs'\n${code}`,
+    )
+    await writeFile(join(directory, 'svelte-component.mjs'), js.code)
+    const program = `import { render } from 'svelte/server'
+      import { store } from './served-store.mjs'
+      import Component from './svelte-component.mjs'
+      await store.ready
+      console.log(render(Component).body)
+      process.exit()`
+    const { stdout } = await run(project(), process.execPath, ['--input-type=module', '--eval', program])
+    expect(stdout).toMatch(/<p>Report<\/p>.*value="Notes"/)
   })
 
   test('is a ref in Vue', async () => {
