@@ -23,8 +23,6 @@ const EXCEPTIONS = [
   // Their filter passes only ephemeral events, which are not queued.
   'docs/presence.md: bus.subscribe({',
   'examples/board/presence.mjs: bus.subscribe({',
-  // This one does lose events. Add the option to it, and remove this entry.
-  'docs/reference/bus.md: bus.subscribe({ lastEventId: 41, epoch: bus.epoch, signal })',
   // It demonstrates the eviction.
   'docs/backpressure.md: bus.subscribe()',
 ]
