@@ -8,6 +8,7 @@
 import { EPHEMERAL_EVENT } from '../protocol/stream-params.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { asyncDispose } from '../util/dispose.ts'
+import { blockTypeOf } from './block-type.ts'
 import { FrameBuffer } from './frame-buffer.ts'
 import type { EndDetails } from './last-frame.ts'
 import type { ConnectBusOptions, SseBlock, SseOpen, StreamOptions } from './options.ts'
@@ -90,9 +91,6 @@ export interface BlockReader {
 }
 
 export type ReaderFactory<T> = (buffer: FrameBuffer<T>, reports: BlockReports) => BlockReader
-
-/** The start of a control frame's JSON. The group is its type. */
-const CONTROL_FRAME = /^\{"v":1,"type":"(\w+)"/
 
 export abstract class BaseStream<T> implements SseStream<T> {
   protected readonly options: StreamOptions
@@ -209,8 +207,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
   protected readBlock(id: string | undefined, event: string | undefined, data: string): void {
     if (id === undefined) {
       if (event === EPHEMERAL_EVENT && this.#takeEphemeral(data)) return
-      // The transports of sessions write no event names.
-      const type = event ?? CONTROL_FRAME.exec(data)?.[1]
+      const type = blockTypeOf(event, data)
       if (type === 'state_resync_required') this.#hasCompletedReplay = false
       else if (type === 'replay_complete') {
         if (this.#wasHandedOver && this.#hasCompletedReplay) return

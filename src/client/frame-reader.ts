@@ -3,6 +3,7 @@
 import type { Frame } from '../core/event.ts'
 import { createError } from '../util/errors.ts'
 import type { BlockReader, BlockReports } from './base-stream.ts'
+import { blockTypeOf } from './block-type.ts'
 import { CursorTracker, type ResyncData } from './cursor-tracker.ts'
 import { blockTooLarge } from './errors.ts'
 import { type EndDetails, isLastFrame } from './last-frame.ts'
@@ -27,7 +28,10 @@ export class FrameReader implements BlockReader {
   read(id: string | undefined, event: string | undefined, data: string): void {
     const isSnapshot = event === 'snapshot' && data !== ''
     if (id !== undefined) {
-      if (isSnapshot) this.#tracker.startAt(id)
+      const type = data && blockTypeOf(event, data)
+      // A route on `followBus` sends its control frames with the cursor after them, which may repeat or go back.
+      if (isSnapshot || type === 'state_resync_required') this.#tracker.startAt(id)
+      else if (type === 'replay_complete') this.#tracker.moveTo(id, false)
       else if (!this.#tracker.moveTo(id, data !== '') || !data) return
     }
     let frame: Frame

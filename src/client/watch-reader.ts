@@ -55,8 +55,7 @@ export class WatchReader implements BlockReader, FrameSink {
 
   read(id: string | undefined, event: string | undefined, data: string): void {
     this.#frames.read(id, event, data)
-    const isCursorBlock = id !== undefined && data === ''
-    if (isCursorBlock && this.awaitsPosition) this.#reset()
+    if (id !== undefined && this.awaitsPosition) this.#reset()
   }
 
   skip(id: string | undefined, event: string | undefined): void {

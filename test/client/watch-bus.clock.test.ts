@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Channel, connectChannels, type WatchBusOptions, watchBus } from '../../src/client/index.ts'
-import { EventBus, type EventBusOptions } from '../../src/index.ts'
+import { EventBus, type EventBusOptions, followBus } from '../../src/index.ts'
 import { faultPlans, faultyFetch } from '../../src/testing/index.ts'
 import { type ChannelSource, channelsResponse, sseResponse } from '../../src/web/index.ts'
 import { publish } from '../support/bus.ts'
@@ -259,6 +259,38 @@ test('does not reset before the position has arrived, and resets for an unreadab
   await server.send('id: a:4\ndata: {\n\n', REPLAYED)
   expect(await soon()).toEqual(['reconnecting', 'reset', 'live'])
 })
+
+test.each([true, false])(
+  'reads a route that sends the items of followBus, with event names: %s',
+  async (isNamed) => {
+    const server = new Script()
+    let bus = new EventBus({ epoch: 'a', ringSize: 2 })
+    const serve = async (count: number) => {
+      const items = followBus(bus, { cursor: server.last.headers.get('last-event-id') })
+      const blocks: string[] = []
+      for await (const { cursor, frame } of items) {
+        const name = isNamed ? `event: ${frame.type}\n` : ''
+        if (blocks.push(`id: ${cursor}\n${name}data: ${JSON.stringify(frame)}\n\n`) === count) break
+      }
+      await server.finish(...blocks)
+      await server.untilNext()
+      return soon(0)
+    }
+    const { soon } = watch(ENDPOINT, { fetch: server.fetch, lastEventId: isNamed ? 'nonsense' : undefined })
+    expect(await soon(0)).toEqual(['connecting'])
+    expect(await serve(1)).toEqual(['reset', 'live', 'reconnecting'])
+    publish(bus, 2)
+    expect(await serve(3)).toEqual([1, 2, 'live', 'reconnecting'])
+    publish(bus, 3)
+    expect(await serve(4)).toEqual(['reset', 4, 5, 'live', 'reconnecting'])
+    // The second of these buses reuses the epoch, with IDs below the client's cursor.
+    for (const count of [2, 1]) {
+      bus = new EventBus({ epoch: 'b' })
+      const ids = publish(bus, count)
+      expect(await serve(count + 2)).toEqual(['reset', ...ids, 'live', 'reconnecting'])
+    }
+  },
+)
 
 test('loads once if an ended bus sends no position', async () => {
   const { soon } = watch(ENDPOINT, { fetch: async () => new Response(null, { status: 204 }) })
