@@ -1,6 +1,6 @@
-import { type Arbitrary, constantFrom, nat, record } from 'fast-check'
+import { type Arbitrary, constantFrom, integer, nat, record } from 'fast-check'
 import { EventBus } from '../core/bus.ts'
-import type { PublishInput } from '../core/event.ts'
+import type { BusEvent, PublishInput } from '../core/event.ts'
 import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
@@ -27,6 +27,22 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
   faults?: Arbitrary<readonly Fault[]> | undefined
   /** Options for `sseResponse`, such as `snapshot`. Called once for each bus. Without a snapshot, a new client gets all events. */
   streamOptions?: ((bus: EventBus) => SseStreamOptions) | undefined
+  /**
+   * Makes the ring hold only one to three events, so that the consumer gets `state_resync_required` and has to recover,
+   * from a snapshot or through `respond`. Default: false.
+   */
+  overflow?: boolean | undefined
+  /**
+   * Serves the consumer's other requests, such as the one that reloads its state after a gap. `published` has all events
+   * so far, including those that have left the ring. Return `undefined` for a request of the stream. These responses get
+   * no faults. Default: every request gets the stream.
+   */
+  respond?:
+    | ((
+        request: Request,
+        published: readonly (NoInfer<Events>[number] & { readonly id: number })[],
+      ) => Response | undefined | PromiseLike<Response | undefined>)
+    | undefined
 }
 
 type AnyConsumer = ConsumerSubject<readonly PublishInput[], unknown>
@@ -37,6 +53,8 @@ interface ConsumerScenario {
   /** How many of the events are published after the first connection has opened. */
   readonly liveCount: number
   readonly chunkBytes: number
+  /** Only with `overflow`. */
+  readonly ringSize?: number
 }
 
 const SUBJECT_RULES = {
@@ -45,16 +63,19 @@ const SUBJECT_RULES = {
   expected: { type: 'function', required: true },
   faults: {},
   streamOptions: { type: 'function' },
+  overflow: { type: 'boolean', default: false },
+  respond: { type: 'function' },
 } as const satisfies OptionRules<AnyConsumer>
 
 const RETRY_BLOCK_BYTES = 'retry: 1\n\n'.length
 /** A consumer needs one request after its last fault, and may send one more to learn that the bus has ended. */
 const SPARE_REQUESTS = 5
 const SPARE_READS = 100
+const MAX_OTHER_REQUESTS = 1000
 
 /**
  * Checks that a consumer of an SSE stream computes the right result despite disconnects, gateway errors and split
- * chunks.
+ * chunks. With `overflow`, it must also recover from gaps.
  *
  * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
@@ -82,14 +103,16 @@ export async function checkConsumer<Events extends readonly PublishInput[], Resu
   subject: ConsumerSubject<Events, Result>,
   parameters: CheckParameters = {},
 ): Promise<void> {
-  const { events, faults } = readOptions(check('subject', subject, 'object'), SUBJECT_RULES)
+  const { events, faults, overflow } = readOptions(check('subject', subject, 'object'), SUBJECT_RULES)
   const scenarios = record<ConsumerScenario>({
     faults: checkArbitrary('faults', faults ?? quickFaultPlans()),
     events: checkArbitrary('events', events),
     liveCount: nat(5),
     chunkBytes: constantFrom(Infinity, 1, 7, 64),
+    ...(overflow && { ringSize: integer({ min: 1, max: 3 }) }),
   })
-  const run = (scenario: ConsumerScenario, trial: Trial) => runConsumer(subject, scenario, trial)
+  const run = (scenario: ConsumerScenario, trial: Trial) =>
+    runConsumer(subject as unknown as AnyConsumer, scenario, trial)
   await assertProperty({ name: 'checkConsumer', scenarios, run }, parameters)
 }
 
@@ -103,30 +126,34 @@ function quickFaultPlans(): Arbitrary<Fault[]> {
 }
 
 async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, trial: Trial): Promise<void> {
-  const { events, faults, liveCount, chunkBytes } = scenario
+  const { events, faults, liveCount, chunkBytes, ringSize } = scenario
   if (!Array.isArray(events)) throw wrongType('each value of events', 'an array', events)
-  const bus = new EventBus({ ...busOptionsFor(trial), ringSize: events.length })
+  if (ringSize) trial.step(`create a bus with ringSize ${ringSize}`)
+  const bus = new EventBus({ ...busOptionsFor(trial), ringSize: ringSize ?? events.length })
   trial.defer(() => bus.close({ drain: false }))
   const given = subject.streamOptions?.(bus)
   if (isThenable(given)) throw invalidArgument('streamOptions must be synchronous, but it returned a promise')
   const options: SseStreamOptions = { retryMs: 1, from: given?.snapshot ? undefined : 'earliest', ...given }
   const unpublished = [...events]
+  const published: BusEvent[] = []
   const publish = (count: number) => {
     const inputs = unpublished.splice(0, count)
     if (inputs.length > 0) trial.step(`publish ${show(inputs)}`)
     for (const input of inputs) {
-      if (!bus.publish(input))
-        trial.fail(invalidArgument(`events has an input that publish refuses: ${show(input)}`))
+      const event = bus.publish(input)
+      if (event) published.push(event)
+      else trial.fail(invalidArgument(`events has an input that publish refuses: ${show(input)}`))
     }
   }
   const publishRest = () => {
     publish(Infinity)
     bus.end()
   }
-  const respond = (request: Request) => {
+  const stream = (request: Request) => {
     // Only after the consumer has begun to read. Otherwise a snapshot would hold every event, and its reducer would never run.
     if (!bus.ended) nextTurn().then(publishRest).catch(trial.fail)
     try {
+      if (bus.earliestAvailableId > 1) startAtZero(request, options)
       return sseResponse(bus, request, options)
     } catch (error) {
       // The consumer would take an invalid option for a network error, and retry.
@@ -134,7 +161,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
       throw error
     }
   }
-  const send = faultyFetch(respond, faults, { chunkBytes })
+  const send = faultyFetch(stream, faults, { chunkBytes })
   const maxRequests = faults.length + SPARE_REQUESTS
   let requests = 0
 
@@ -142,7 +169,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
   trial.step(
     `start the consumer${chunkBytes < Infinity ? `, with chunks of ${countOf(chunkBytes, 'byte')}` : ''}`,
   )
-  const result = await subject.consume(async (input, init) => {
+  const fetchStream: typeof fetch = async (input, init) => {
     const fault = faults[requests++]
     if (requests > maxRequests)
       trial.fail(new Violation('hung', 'the consumer keeps reconnecting after the stream has ended'))
@@ -152,12 +179,55 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
     const cursor = new Headers(init?.headers ?? (input as Request).headers).get('last-event-id')
     trial.step(`request ${requests}${cursor ? ` with Last-Event-ID ${cursor}` : ''}: ${describeFault(fault)}`)
     return limitReads(await send(input, init), trial)
-  })
+  }
+  const { respond } = subject
+  const result = await subject.consume(
+    respond
+      ? withOtherRoutes(fetchStream, (request) => respond(request, [...published]), trial)
+      : fetchStream,
+  )
   if (requests === 0)
     throw new Violation('mismatch', 'consume returned without calling the fetch that it was given')
   const expected = await subject.expected(events)
   if (!isEqual(result, expected))
     throw new Violation('mismatch', `expected ${show(expected)}, got ${show(result)}`)
+}
+
+/** `from: 'earliest'` announces no gap, so a client without a cursor could not know that it lacks the first events. */
+function startAtZero({ headers, url }: Request, { from, lastEventIdParam }: SseStreamOptions): void {
+  const hasCursor =
+    headers.get('last-event-id') || new URL(url).searchParams.get(lastEventIdParam || 'lastEventId')
+  if (from === 'earliest' && !hasCursor) headers.set('last-event-id', '0')
+}
+
+function withOtherRoutes(
+  fetchStream: typeof fetch,
+  respond: (request: Request) => Response | undefined | PromiseLike<Response | undefined>,
+  trial: Trial,
+): typeof fetch {
+  let requests = 0
+  return async (input, init) => {
+    const request = new Request(
+      (input as Request)?.headers ? (input as Request).clone() : new URL(`${input}`, 'http://localhost'),
+      init,
+    )
+    let response: Response | undefined
+    try {
+      response = await respond(request)
+    } catch (error) {
+      // The consumer would take it for a network error, and retry.
+      trial.fail(error)
+      throw error
+    }
+    if (response === undefined) return fetchStream(input, init)
+    if (++requests > MAX_OTHER_REQUESTS)
+      trial.fail(new Violation('hung', 'the consumer keeps sending requests'))
+    // Events may be published while the response is on its way.
+    await nextTurn()
+    if (trial.isOver) return new Promise<never>(() => {})
+    trial.step(`respond to ${request.method} ${new URL(request.url).pathname}`)
+    return response
+  }
 }
 
 /** A loop that ignores `done` or a read error never yields to the event loop, so the timeout could not stop it. */

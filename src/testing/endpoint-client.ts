@@ -10,6 +10,12 @@ import { Violation } from './violation.ts'
 export class EndpointClient {
   /** The next `Last-Event-ID`. */
   cursor: string | undefined
+  /** It got `stream_ended` or a 204. */
+  knowsOfEnd = false
+  /** The route may announce a loss although the ring still has the events. */
+  acceptsAnyResync = false
+  /** Its cursor is from before a restart, and no resync or snapshot has said so yet. */
+  isResyncDue = false
   readonly audit: ReplayAudit
   readonly #bus: EventBus
   readonly #published: BusEvent[]
@@ -37,6 +43,14 @@ export class EndpointClient {
         'a snapshot needs an `id:` line with the ID of the last event in its state',
       )
     }
+    if (frame?.type === 'stream_ended') this.knowsOfEnd = true
+    if (frame?.type === 'snapshot' || frame?.type === 'state_resync_required') this.isResyncDue = false
+    if (this.isResyncDue && frame && !isReservedType(frame.type)) {
+      throw new Violation(
+        'silent_gap',
+        `event ${frame.id} of the new bus arrived, and no state_resync_required announced the restart`,
+      )
+    }
     if (frame) this.audit.add([frame])
     else if (Number.isInteger(id)) this.audit.position.id ??= id
     if (block.id !== undefined) this.cursor = block.id || undefined
@@ -59,7 +73,7 @@ export class EndpointClient {
   #checkResync({ reason, earliestAvailableId = 0, snapshot }: Partial<StateResyncRequired['data']>): void {
     const isRefused = reason === 'invalid_cursor' || reason === 'epoch_reset'
     const isNeedless = isRefused ? this.cursor !== '0' : earliestAvailableId > this.#bus.earliestAvailableId
-    if (isNeedless && !snapshot) {
+    if (isNeedless && !snapshot && !this.acceptsAnyResync) {
       throw new Violation(
         'mismatch',
         `the endpoint announced a loss (${reason}) that did not happen, for the cursor ${show(this.cursor)}`,

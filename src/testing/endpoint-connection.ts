@@ -19,15 +19,18 @@ export class EndpointConnection {
   hasEnded = false
   /** Set if the body ended with an error. */
   failure: { readonly cause: unknown } | undefined
-  readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
+  /** The status is 204, which tells `EventSource` to stop. */
+  hasNoContent = false
+  #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
+  #pending: Promise<Response> | undefined
   readonly #parser: BlockParser
   #receiving: Promise<void> | undefined
   #chunks = 0
 
-  constructor(response: Response) {
-    const objection = response.status === 204 ? undefined : whyNoEventStream(response)
-    if (objection) throw new Violation('bad_response', objection)
-    this.#reader = response.body?.getReader()
+  /** Takes a promise if the headers have not arrived yet. */
+  constructor(response: Response | Promise<Response>) {
+    if ('then' in response) this.#pending = response
+    else this.#open(response)
     const onBlock = (id: string | undefined, event: string | undefined, data: string) =>
       void this.blocks.push({ id, event, data })
     this.#parser = new BlockParser({ onBlock, onTooLarge: onBlock, onComment() {}, onRetry() {} }, Infinity)
@@ -41,7 +44,16 @@ export class EndpointConnection {
     return this.#receiving
   }
 
+  #open(response: Response): void {
+    this.hasNoContent = response.status === 204
+    const objection = this.hasNoContent ? undefined : whyNoEventStream(response)
+    if (objection) throw new Violation('bad_response', objection)
+    this.#reader = response.body?.getReader()
+    this.#pending = undefined
+  }
+
   async #receive(): Promise<void> {
+    if (this.#pending) this.#open(await this.#pending)
     while (this.blocks.length === 0 && !this.hasEnded) {
       if (++this.#chunks > MAX_CHUNKS) throw new Violation('hung', 'the response never stops writing')
       // A body that fails is a disconnect like any other.

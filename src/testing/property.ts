@@ -36,6 +36,7 @@ const PARAMETER_RULES = {
 const MIN_SHRINK_TIMEOUT_MS = 50
 /** A longer timer would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1
+const MAX_PATIENCE_MS = 5000
 const MAX_REPORTED_STEPS = 40
 
 /** One execution of a scenario. */
@@ -60,6 +61,13 @@ export class Trial {
     if (this.isOver) throw createError('closed', 'the scenario is over')
     this.steps.push(text)
     this.noteProgress()
+  }
+
+  /** For something that may never come, and whose absence is not a hang. Returns a function that tells the time left. */
+  startWaiting(): () => number {
+    this.noteProgress()
+    const deadline = RealDate.now() + Math.min(this.#timeoutMs / 2, MAX_PATIENCE_MS)
+    return () => (this.isOver ? 0 : deadline - RealDate.now())
   }
 
   /** Calls back when the scenario is over, however it ends. */
@@ -123,11 +131,13 @@ interface Property<Scenario> {
   readonly name: string
   readonly scenarios: Arbitrary<Scenario>
   readonly examples?: readonly Scenario[]
+  /** The rule of a strict check, for the report. */
+  readonly rule?: string
   run(scenario: Scenario, trial: Trial): Promise<void>
 }
 
 export async function assertProperty<Scenario>(
-  { name, scenarios, examples = [], run }: Property<Scenario>,
+  { name, scenarios, examples = [], rule, run }: Property<Scenario>,
   parameters: CheckParameters,
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
@@ -176,7 +186,8 @@ export async function assertProperty<Scenario>(
   const { steps, error, scenario } = failure
   const code = error instanceof Violation ? error.code : 'subject_threw'
   const report = [
-    `${name} failed on run ${numRuns}. Repeat it with { seed: ${seed} }`,
+    `${name} failed ${rule ? 'a strict check' : `on run ${numRuns}`}. Repeat it with { seed: ${seed} }`,
+    ...(rule ? [rule] : []),
     ...steps.slice(0, MAX_REPORTED_STEPS).map((step, index) => `  ${index + 1}. ${step}`),
     `${code}: ${(error as Error | undefined)?.message ?? show(error)}`,
   ]

@@ -1,0 +1,242 @@
+/* One bus, the route under test and one client, with the actions that scenarios are made of. */
+
+import { isLastFrame } from '../client/last-frame.ts'
+import { EventBus } from '../core/bus.ts'
+import type { SubscribeOptions, Subscription } from '../core/bus-like.ts'
+import type { BusEvent, Frame, PublishInput } from '../core/event.ts'
+import { invalidArgument } from '../util/errors.ts'
+import { busOptionsFor } from './bus-options.ts'
+import { EndpointClient } from './endpoint-client.ts'
+import { EndpointConnection } from './endpoint-connection.ts'
+import type { EndpointSubject, Route } from './endpoint-subject.ts'
+import type { StreamExpectations } from './invariants.ts'
+import type { Exchange } from './node-server.ts'
+import { nextTurn, type Trial, waitAtMost } from './property.ts'
+import { type BusStep, sampleEvent } from './scenarios.ts'
+import { countOf, show } from './values.ts'
+import { Violation } from './violation.ts'
+
+/** What all runs of one scenario share. */
+export interface RunContext {
+  readonly subject: EndpointSubject
+  readonly expectations: StreamExpectations
+  readonly events: readonly PublishInput[] | undefined
+  readonly trial: Trial
+}
+
+export interface BusSettings {
+  readonly ringSize: number
+  readonly maxQueued: number
+  readonly epoch?: string
+}
+
+/** How long a `read` step waits for an event that is due. Only the last step has to get it. */
+const READ_PATIENCE_MS = 10
+/** How long a new client waits for its first ID at the end. None may be due, and the route may keep its response open. */
+const FIRST_ID_PATIENCE_MS = 100
+/** Reconnects in a row that may bring nothing. */
+const MAX_FRUITLESS = 2
+
+/** Records every event, also those that the route publishes, and shows when the route reads the head for a snapshot. */
+class ObservedBus extends EventBus {
+  readonly published: BusEvent[] = []
+  onHeadRead: (() => void) | undefined
+  /** The number of `subscribe` calls. */
+  subscriptions = 0
+
+  override get lastEventId(): number {
+    this.onHeadRead?.()
+    return super.lastEventId
+  }
+
+  override subscribe(options?: SubscribeOptions): Subscription<Frame> {
+    this.subscriptions++
+    return super.subscribe(options)
+  }
+
+  override publish(input: PublishInput): BusEvent | undefined {
+    const event = super.publish(input)
+    // By ID, since a nested publish returns first.
+    if (event) this.published[event.id - 1] = event
+    return event
+  }
+}
+
+export class EndpointRun {
+  readonly bus: ObservedBus
+  client: EndpointClient
+  readonly #context: RunContext
+  readonly #trial: Trial
+  #route!: Route
+  #connection: EndpointConnection | undefined
+  #disconnected = new AbortController()
+
+  static async start(context: RunContext, settings: BusSettings): Promise<EndpointRun> {
+    const { subject, trial } = context
+    const stepCount = trial.steps.length
+    const run = new EndpointRun(context, settings)
+    const route = await subject.createRoute(run.bus, trial)
+    if (route) {
+      run.#route = route
+      return run
+    }
+    run.stop()
+    // The detection only belongs in the report if it fails.
+    trial.steps.length = stepCount
+    return EndpointRun.start(context, settings)
+  }
+
+  private constructor(context: RunContext, settings: BusSettings) {
+    const { trial, expectations } = context
+    this.#context = context
+    this.#trial = trial
+    trial.step(`create a bus with ringSize ${settings.ringSize} and maxQueued ${settings.maxQueued}`)
+    this.bus = new ObservedBus({ ...busOptionsFor(trial), ...settings })
+    this.client = new EndpointClient(this.bus, this.bus.published, 0, expectations)
+    trial.defer(() => this.stop())
+  }
+
+  get isConnected(): boolean {
+    return this.#connection !== undefined
+  }
+
+  stop(): void {
+    this.disconnect()
+    this.bus.close({ drain: false })
+  }
+
+  /** Replaces the client with one that has no cursor. */
+  useNewClient(): void {
+    this.client = new EndpointClient(this.bus, this.bus.published, undefined, this.#context.expectations)
+  }
+
+  async take(step: BusStep): Promise<void> {
+    if (step.kind === 'connect') {
+      if (step.from === 'live') this.useNewClient()
+      await this.connect(step.racing)
+    } else if (step.kind === 'publish') this.publish(step.count)
+    else if (!this.#connection) return
+    else if (step.kind === 'read') {
+      this.#trial.step(`read up to ${countOf(step.count, 'frame')}`)
+      for (let left = step.count; left > 0 && (await this.#isReadable()); left--) this.#readBlock()
+    } else {
+      this.#trial.step('disconnect')
+      this.disconnect()
+    }
+  }
+
+  /** One more event exposes a gap at the end, and ending the bus spares waiting for events that will never come. */
+  async finish(mustCatchUp: boolean): Promise<void> {
+    if (!this.#connection) await this.connect()
+    this.publish(1)
+    if (mustCatchUp && this.client.isBehind) {
+      this.#trial.step('read all events while the bus is still open')
+      await this.catchUp()
+    }
+    this.#trial.step('end the bus and read the rest')
+    this.bus.end()
+    await this.catchUp()
+  }
+
+  async catchUp(): Promise<void> {
+    const client = this.client
+    for (let fruitless = 0; ; ) {
+      const before = client.audit.position.id
+      const connection = this.#connection
+      while (this.#connection) {
+        if (client.isBehind) await this.#connection.receive()
+        else if (client.audit.position.id === undefined) {
+          if (!(await waitAtMost(FIRST_ID_PATIENCE_MS, this.#connection.receive()))) break
+        } else if (!(await this.#isReadable())) break
+        this.#readBlock()
+      }
+      fruitless = client.audit.position.id === before ? fruitless + 1 : 0
+      if (!client.isBehind) break
+      if (fruitless > MAX_FRUITLESS) {
+        // The error explains why the events never arrived.
+        if (connection?.failure) throw connection.failure.cause
+        break
+      }
+      await this.connect()
+    }
+    if (client.isBehind || this.bus.ended) client.audit.finish()
+  }
+
+  publish(count: number, when = ''): void {
+    const { events } = this.#context
+    this.#trial.step(`publish ${countOf(count, 'event')}${when}`)
+    for (let left = count; left > 0; left--) {
+      const { length } = this.bus.published
+      const input = events ? (events[length % events.length] as PublishInput) : sampleEvent(length + 1)
+      const event = this.bus.publish(input)
+      if (this.bus.ended) throw new Violation('mismatch', 'the endpoint ended or closed the bus')
+      if (!event) throw invalidArgument(`events has an input that publish refuses: ${show(input)}`)
+    }
+  }
+
+  async connect(isRacing = false): Promise<void> {
+    const { response, begun } = await this.#request(isRacing)
+    await begun
+    this.#connection = new EndpointConnection((await Promise.race([response, undefined])) ?? response)
+  }
+
+  /** Calls the handler, and disconnects before it can continue after its first `await`. */
+  async abandonRequest(): Promise<void> {
+    const { response, begun } = await this.#request(false, () => this.disconnect())
+    await Promise.allSettled([response, begun])
+  }
+
+  async #request(isRacing: boolean, afterCall?: () => void): Promise<Exchange> {
+    const { cursor } = this.client
+    const verb = this.#connection ? 'reconnect' : 'connect'
+    this.#trial.step(`${verb} ${cursor === undefined ? 'as a new client' : `with Last-Event-ID ${cursor}`}`)
+    this.disconnect()
+    this.#disconnected = new AbortController()
+    const headers = { accept: 'text/event-stream', ...(cursor !== undefined && { 'last-event-id': cursor }) }
+    const prepared = this.#route(headers, this.#disconnected.signal)
+    const exchange = (typeof prepared === 'function' ? prepared : await prepared)()
+    afterCall?.()
+    return { ...exchange, begun: Promise.all([exchange.begun, isRacing && this.#race(exchange.begun)]) }
+  }
+
+  /** Publishes at the handler's first `await`, and again at the one after it reads the head, if it does. */
+  async #race(begun: Promise<unknown>): Promise<void> {
+    this.publish(1, ' while the handler runs')
+    const hasReadHead = await new Promise<boolean>((resolve, reject) => {
+      this.bus.onHeadRead = () => resolve(true)
+      begun.then(nextTurn).then(resolve, reject)
+    })
+    if (hasReadHead) this.publish(1, ' after the handler has read lastEventId')
+  }
+
+  disconnect(): void {
+    this.#disconnected.abort()
+    this.#connection = undefined
+  }
+
+  /** Reads until the condition holds or the response ends, but no longer than the trial's patience. */
+  async readUntil(isDone: () => boolean): Promise<void> {
+    const remainingMs = this.#trial.startWaiting()
+    while (this.#connection && !isDone() && remainingMs() > 0) {
+      if (await waitAtMost(remainingMs(), this.#connection.receive())) this.#readBlock()
+    }
+  }
+
+  /** Whether a block or the end of the response arrives soon. */
+  async #isReadable(): Promise<boolean> {
+    if (!this.#connection) return false
+    if (this.#connection.blocks.length > 0) return true
+    const received = this.#connection.receive()
+    if (this.client.isBehind) return waitAtMost(READ_PATIENCE_MS, received)
+    return Promise.race([received.then(() => true), nextTurn()])
+  }
+
+  #readBlock(): void {
+    const { position } = this.client.audit
+    const before = position.id ?? 0
+    const block = this.#connection?.blocks.shift()
+    if (this.#connection?.hasNoContent) this.client.knowsOfEnd = true
+    if (!block || isLastFrame(this.client.take(block)?.type ?? '')) this.disconnect()
+    if ((position.id ?? 0) > before) this.#trial.noteProgress()
+  }
+}

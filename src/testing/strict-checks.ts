@@ -1,0 +1,173 @@
+/* The fixed scenarios that `strict` adds to `checkEndpoint`. Each has a ring that never overflows. */
+
+import { EndpointRun, type RunContext } from './endpoint-run.ts'
+import { nextTurn, waitAtMost } from './property.ts'
+import { countOf } from './values.ts'
+import { Violation } from './violation.ts'
+
+interface StrictCheck {
+  /** Heads the report of a failure. */
+  readonly rule: string
+  run(context: RunContext): Promise<void>
+}
+
+/** The default `ringSize`. */
+const LONG_HISTORY = 8000
+const BURST = 2000
+const BUS = { ringSize: 20_000, maxQueued: 256 }
+/** More than a route would replay to a new client as recent history. */
+const MISSED_EVENTS = 300
+/** A route may keep a few shared subscriptions, but not one for each client. */
+const CLIENTS = 5
+const POLL_MS = 2
+const MAX_RECONNECTS = 3
+
+export const STRICT_CHECKS: readonly StrictCheck[] = [
+  // First, since a silent cap could also fail one of the others, under the wrong rule.
+  {
+    rule: 'A long replay or a burst must arrive in full, unless state_resync_required or a snapshot covers the rest.',
+    run: checkLongHistory,
+  },
+  {
+    rule: 'A cursor from before a restart must get state_resync_required or a snapshot. Put the epoch in each ID, and pass it to subscribe.',
+    run: checkRestart,
+  },
+  {
+    rule: 'A new client must be able to resume before its first event. Send it a cursor when it connects.',
+    run: checkFirstCursor,
+  },
+  {
+    rule: 'A disconnect must end the subscription, even if no further event is published.',
+    run: checkUnsubscribe,
+  },
+  {
+    rule: 'After bus.end(), a client must get stream_ended or a 204. Otherwise it waits or reconnects forever.',
+    run: checkEnd,
+  },
+]
+
+async function checkRestart(context: RunContext): Promise<void> {
+  const before = await EndpointRun.start(context, BUS)
+  const count = countToPublish(context)
+  before.publish(count)
+  await connectAndCatchUp(before, context)
+  const { cursor } = before.client
+  // The filter passed nothing, so the route has issued no cursor.
+  if (cursor === '0') return
+  context.trial.step('restart the server')
+  before.stop()
+  const after = await EndpointRun.start(context, { ...BUS, epoch: 'restarted' })
+  // The old ID is valid on the new bus as well, so only the epoch tells them apart.
+  after.publish(before.bus.lastEventId + count)
+  Object.assign(after.client, { cursor, isResyncDue: true, acceptsAnyResync: true })
+  await after.finish(false)
+}
+
+async function checkFirstCursor(context: RunContext): Promise<void> {
+  const run = await EndpointRun.start(context, BUS)
+  run.useNewClient()
+  await run.connect()
+  context.trial.step('wait for an ID')
+  await run.readUntil(() => run.client.cursor !== undefined)
+  run.client.audit.position.id ??= run.bus.lastEventId
+  await run.take({ kind: 'disconnect' })
+  run.client.acceptsAnyResync = true
+  run.publish(MISSED_EVENTS)
+  await run.finish(false)
+}
+
+async function checkUnsubscribe(context: RunContext): Promise<void> {
+  const run = await EndpointRun.start(context, BUS)
+  const visit = async (): Promise<void> => {
+    await run.connect()
+    await untilSubscribed()
+    run.disconnect()
+  }
+  let subscriptions = 0
+  /** A handler may subscribe after it has responded, or not at all. */
+  async function untilSubscribed(): Promise<void> {
+    await nextTurn()
+    for (let polls = 0; polls < 10 && run.bus.subscriptions === subscriptions; polls++) await pause()
+    subscriptions = run.bus.subscriptions
+  }
+  async function requireRelease(when: string, connectAndLeave: () => Promise<void>): Promise<void> {
+    const baseline = run.bus.subscriberCount
+    const kept = (): number => run.bus.subscriberCount - baseline
+    subscriptions = run.bus.subscriptions
+    const { steps } = context.trial
+    const stepCount = steps.length
+    for (let client = 0; client < CLIENTS; client++) await connectAndLeave()
+    steps.length = stepCount + 1
+    context.trial.step(`disconnect ${when}, and repeat both steps for ${CLIENTS} clients`)
+    const remainingMs = context.trial.startWaiting()
+    await nextTurn()
+    while (kept() >= CLIENTS && remainingMs() > 0) await pause()
+    if (kept() >= CLIENTS)
+      throw new Violation(
+        'mismatch',
+        `${CLIENTS} clients have left, but the bus still has ${countOf(kept(), 'subscriber')} for them`,
+      )
+  }
+  await requireRelease('after the response has begun', visit)
+  run.useNewClient()
+  await requireRelease('after the response has begun', visit)
+  await requireRelease('while the handler runs', () => run.abandonRequest().then(untilSubscribed))
+}
+
+async function checkEnd(context: RunContext): Promise<void> {
+  const run = await EndpointRun.start(context, BUS)
+  const { client } = run
+  run.publish(countToPublish(context))
+  await connectAndCatchUp(run, context)
+  context.trial.step('end the bus')
+  run.bus.end()
+  await requireEnd(run, context)
+  // As if that had been lost in a disconnect.
+  client.knowsOfEnd = false
+  await run.connect()
+  await requireEnd(run, context)
+}
+
+async function requireEnd(run: EndpointRun, { trial }: RunContext): Promise<void> {
+  for (let reconnects = 0; ; reconnects++) {
+    trial.step('read the rest')
+    await run.readUntil(() => run.client.knowsOfEnd)
+    if (run.client.knowsOfEnd) return
+    if (run.isConnected)
+      throw new Violation('mismatch', 'the bus has ended, but the response stays open without stream_ended')
+    if (reconnects === MAX_RECONNECTS)
+      throw new Violation('mismatch', 'the bus has ended, but each response closes without stream_ended')
+    await run.connect()
+  }
+}
+
+async function checkLongHistory(context: RunContext): Promise<void> {
+  const run = await EndpointRun.start(context, BUS)
+  // A route may limit its replay, as long as it says so.
+  run.client.acceptsAnyResync = true
+  run.publish(LONG_HISTORY)
+  await run.finish(false)
+  run.stop()
+
+  const live = await EndpointRun.start(context, BUS)
+  live.client.acceptsAnyResync = true
+  live.publish(1)
+  await connectAndCatchUp(live, context)
+  live.publish(BURST)
+  await live.finish(false)
+}
+
+async function connectAndCatchUp(run: EndpointRun, { trial }: RunContext): Promise<void> {
+  await run.connect()
+  trial.step('read all events')
+  if (run.client.isBehind) await run.catchUp()
+}
+
+/** Enough for some events to pass the filter. */
+function countToPublish({ events, expectations }: RunContext): number {
+  return expectations.filter ? Math.min(events?.length ?? Infinity, MISSED_EVENTS) : 3
+}
+
+function pause(): Promise<boolean> {
+  return waitAtMost(POLL_MS, new Promise(() => {}))
+}

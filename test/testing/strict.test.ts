@@ -1,0 +1,111 @@
+import fc from 'fast-check'
+import { describe, expect, test, vi } from 'vitest'
+import type { BusEvent, EventBus } from '../../src/index.ts'
+import { serveSse } from '../../src/node/index.ts'
+import { createProjection } from '../../src/state/index.ts'
+import { checkEndpoint } from '../../src/testing/index.ts'
+import { type SseStreamOptions, sseResponse } from '../../src/web/index.ts'
+import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
+import { type Flaws, fetchRoute, nodeRoute } from './planted.ts'
+import { counter } from './subjects.ts'
+
+vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
+
+const lenient = { ...runs(10), timeout: 10_000 }
+const strict = { ...lenient, strict: true }
+/** For bugs that show as something that never comes, for which a check waits half of this. */
+const impatient = { ...strict, numRuns: 1, timeout: 2000 }
+
+const KINDS = [
+  ['fetch', fetchRoute],
+  ['Node', nodeRoute],
+] as const
+
+describe.concurrent.each(KINDS)('only strict waits in vain for a %s handler that', (_, route) => {
+  test.each<[Flaws, string, RegExp]>([
+    [{ sendsNoCursor: true }, 'silent_gap', /Send it a cursor.*event 1 is missing/s],
+    [{ staysSubscribed: true }, 'mismatch', /must end the subscription.*still has 5 subscribers/s],
+  ])('has %o', async (flaws, code, message) => {
+    await checkEndpoint(route(flaws), lenient)
+    await expect(checkEndpoint(route(flaws), impatient)).rejects.toMatchObject({
+      code,
+      message: expect.stringMatching(message),
+    })
+  })
+})
+
+describe.each(KINDS)('a %s handler', (_, route) => {
+  test.each<[Flaws, string, RegExp]>([
+    [{ ignoresEpoch: true }, 'silent_gap', /Put the epoch in each ID.*announced the restart/s],
+    [{ hidesEnd: true }, 'mismatch', /stream_ended or a 204.*closes without stream_ended/s],
+    [{ keepsLast: 100 }, 'silent_gap', /A long replay.*publish 8000 events.*event 1 is missing/s],
+    [{ keepsFirst: 256 }, 'silent_gap', /A long replay.*event 257 is missing/s],
+    [{ keepsLast: 1000 }, 'silent_gap', /A long replay.*event 1 is missing/s],
+    [{ maxLag: 1000 }, 'silent_gap', /or a burst.*publish 2000 events.*event 2 is missing/s],
+  ])('with %o fails only with strict', async (flaws, code, message) => {
+    await checkEndpoint(route(flaws), lenient)
+    await expect(checkEndpoint(route(flaws), { ...strict, numRuns: 1 })).rejects.toMatchObject({
+      code,
+      message: expect.stringMatching(message),
+    })
+  })
+
+  test('that announces its cap passes', () =>
+    checkEndpoint(route({ keepsLast: 100, announcesCap: true }), strict))
+})
+
+describe('strict passes', () => {
+  const isForAnn = ({ data }: BusEvent) => data === 'ann'
+  const events = fc.array(
+    fc.record({ type: fc.constant('mail'), data: fc.constantFrom('ann', 'bob', 'eve') }),
+  )
+
+  describe.each<[string, (bus: EventBus) => SseStreamOptions, object]>([
+    ['its defaults', () => ({}), {}],
+    ['a projection', (bus) => ({ snapshot: createProjection(bus, counter) }), { state: counter }],
+    ['a filter', () => ({ filter: isForAnn }), { filter: isForAnn, events }],
+  ])('with %s', (_, optionsFor, expectations) => {
+    test('sseResponse', () =>
+      checkEndpoint(
+        (bus) => {
+          const options = optionsFor(bus)
+          return (request) => sseResponse(bus, request, options)
+        },
+        { ...strict, ...expectations },
+      ))
+
+    test('serveSse', () =>
+      checkEndpoint(
+        (bus) => {
+          const options = optionsFor(bus)
+          return (req, res) => serveSse(bus, req, res, options)
+        },
+        { ...strict, ...expectations },
+      ))
+  })
+})
+
+describe.concurrent('strict fails a route that', () => {
+  test('listens for the disconnect only after an await', () =>
+    expect(
+      checkEndpoint(
+        (bus) => async (req, res) => {
+          await new Promise(setImmediate)
+          await nodeRoute()(bus)(req, res)
+        },
+        impatient,
+      ),
+    ).rejects.toThrow(/disconnect while the handler runs.*still has 5 subscribers/s))
+
+  test('keeps its response open after the end', () =>
+    expect(
+      checkEndpoint(
+        (bus) => (req, res) =>
+          nodeRoute({ hidesEnd: true })(bus)(req, Object.assign(res, { end: () => res })),
+        impatient,
+      ),
+    ).rejects.toThrow('stays open without stream_ended'))
+})
+
+test('strict must be a boolean', () =>
+  expect(checkEndpoint(fetchRoute(), { strict: 'yes' as never })).rejects.toThrow('strict must'))
