@@ -76,6 +76,8 @@ describe('the source', () => {
       file.imports
         .filter((one) => !one.local && !one.target.startsWith('node:'))
         .filter((one) => !(file.unit === 'testing' && one.target === 'fast-check'))
+        // Node's own modules, loaded by a variable and only for a Node handler, so that the entry loads without them.
+        .filter((one) => !(file.path === 'testing/node-server.ts' && one.target === 'id'))
         .map((one) => `${file.path} imports ${one.target}`),
     )
     expect(packages).toEqual(BUNDLED)
