@@ -36,6 +36,8 @@ const READ_PATIENCE_MS = 10
 const FIRST_ID_PATIENCE_MS = 100
 /** Reconnects in a row that may bring nothing. */
 const MAX_FRUITLESS = 2
+/** A long replay that needs only microtasks would starve concurrent checks, which would then fail as hung. */
+const BLOCKS_PER_TURN = 500
 
 /** Records every event, also those that the route publishes, and shows when the route reads the head for a snapshot. */
 class ObservedBus extends EventBus {
@@ -143,7 +145,8 @@ export class EndpointRun {
     for (let fruitless = 0; ; ) {
       const before = client.audit.position.id
       const connection = this.#connection
-      while (this.#connection) {
+      for (let blocks = 1; this.#connection; blocks++) {
+        if (blocks % BLOCKS_PER_TURN === 0) await nextTurn()
         if (client.isBehind) await this.#connection.receive()
         else if (client.audit.position.id === undefined) {
           if (!(await waitAtMost(FIRST_ID_PATIENCE_MS, this.#connection.receive()))) break
@@ -177,6 +180,7 @@ export class EndpointRun {
   async connect(isRacing = false): Promise<void> {
     const { response, begun } = await this.#request(isRacing)
     await begun
+    // The response if it is there, or else its promise: a Node handler may send its headers only with the first event.
     this.#connection = new EndpointConnection((await Promise.race([response, undefined])) ?? response)
   }
 

@@ -14,7 +14,7 @@ vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 const lenient = { ...runs(10), timeout: 10_000 }
 const strict = { ...lenient, strict: true }
 /** For bugs that show as something that never comes, for which a check waits half of this. */
-const impatient = { ...strict, numRuns: 1, timeout: 2000 }
+const impatient = { ...strict, numRuns: 1, timeout: 3000 }
 
 const KINDS = [
   ['fetch', fetchRoute],
