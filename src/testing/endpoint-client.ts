@@ -51,10 +51,25 @@ export class EndpointClient {
         `event ${frame.id} of the new bus arrived, and no state_resync_required announced the restart`,
       )
     }
-    if (frame) this.audit.add([frame])
+    if (frame) this.#addToAudit(frame)
     else if (Number.isInteger(id)) this.audit.position.id ??= id
     if (block.id !== undefined) this.cursor = block.id || undefined
     return frame
+  }
+
+  /** The control frames of `followBus` may have an ID, if it is one that the client can resume from. */
+  #addToAudit(frame: ReceivedFrame): void {
+    const { id, type } = frame
+    const carriesCursor = id !== undefined && (type === 'replay_complete' || type === 'state_resync_required')
+    this.audit.add([carriesCursor ? { ...frame, id: undefined } : frame])
+    if (!carriesCursor) return
+    const { position } = this.audit
+    position.id ??= id
+    if (id >= position.id && id < position.due && id <= this.#bus.lastEventId) return
+    throw new Violation(
+      'altered',
+      `the control frame ${type} has an ID, ${id}, that is not the client's position`,
+    )
   }
 
   /** Accepts whole frames as JSON, and bare payloads with `id:` and `event:` lines. */

@@ -1,6 +1,8 @@
 import fc from 'fast-check'
+import { Hono } from 'hono'
+import { streamSSE } from 'hono/streaming'
 import { describe, expect, test, vi } from 'vitest'
-import type { BusEvent, EventBus } from '../../src/index.ts'
+import { type BusEvent, type EventBus, followBus } from '../../src/index.ts'
 import { serveSse } from '../../src/node/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
@@ -109,3 +111,33 @@ describe.concurrent('strict fails a route that', () => {
 
 test('strict must be a boolean', () =>
   expect(checkEndpoint(fetchRoute(), { strict: 'yes' as never })).rejects.toThrow('strict must'))
+
+describe('a route that sends each item of followBus', () => {
+  const route = (idOf: (cursor: string, isEvent: boolean) => string) => (bus: EventBus) =>
+    new Hono().get('/events', (context) =>
+      streamSSE(context, async (stream) => {
+        const items = followBus(bus, { cursor: context.req.header('last-event-id') })
+        stream.onAbort(() => void items.return())
+        try {
+          for await (const { cursor, frame } of items) {
+            await stream.writeSSE({ id: idOf(cursor, frame.id !== undefined), data: JSON.stringify(frame) })
+          }
+          await stream.writeSSE({ event: 'stream_ended', data: '{}' })
+        } catch {
+          // The check has closed the bus.
+        }
+      }),
+    ).fetch
+
+  test('passes with the cursor as its ID', () =>
+    checkEndpoint(
+      route((cursor) => cursor),
+      strict,
+    ))
+
+  test.each([1, -1])('fails if the ID of a control frame is off by %i', async (offset) => {
+    const shifted = (cursor: string, isEvent: boolean) =>
+      isEvent ? cursor : cursor.replace(/\d+$/, (id) => `${Math.max(0, Number(id) + offset)}`)
+    await expect(checkEndpoint(route(shifted), lenient)).rejects.toMatchObject({ code: 'altered' })
+  })
+})
