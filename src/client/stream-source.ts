@@ -1,6 +1,6 @@
 /* Opens a stream on a URL or on a channel. A program that uses no channels does not bundle their code. */
 
-import type { AnyEvents } from '../core/event.ts'
+import type { EventTypes } from '../core/typed-bus.ts'
 import type { BaseStream, ReaderFactory } from './base-stream.ts'
 import { joinBudget } from './connection-budget.ts'
 import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
@@ -10,13 +10,17 @@ import { ResumingStream, type StreamKind } from './stream.ts'
 
 /**
  * One channel of `connectChannels`. Pass it to `watchBus`, `connectBus`, `connectSse` or `createStore` in place of a URL.
- * It uses no resources until a stream reads it, and several streams may read it. `Events` is its event map, after JSON.
+ * It uses no resources until a stream reads it, and several streams may read it.
  */
-export interface Channel<Events = AnyEvents> {
+export interface Channel {
   /** The name that the server's resolver receives. */
   readonly name: string
+}
+
+/** A channel of `connectChannels<Channels>`. `Events` is its event map, after JSON. */
+export interface TypedChannel<Events> extends Channel {
   /** Never set. It lets the functions that read a channel infer its events. */
-  readonly '~events'?: Events
+  readonly '~types'?: EventTypes<Events>
 }
 
 /** What is behind a `Channel`. */

@@ -3,15 +3,23 @@ import type { JsonEventOf } from '../core/json-view.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
+import { after } from '../util/timer.ts'
+import { backoff } from './backoff.ts'
 import type { BaseStream } from './base-stream.ts'
 import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
-import { type Channel, isRenderingOnServer, openBusStream, pinSource } from './stream-source.ts'
+import {
+  type Channel,
+  isRenderingOnServer,
+  openBusStream,
+  pinSource,
+  type TypedChannel,
+} from './stream-source.ts'
 import { WatchReader, type WatchStep } from './watch-reader.ts'
 
 /**
  * - `'connecting'`: the stream has not been live yet.
- * - `'live'`: `onReset` has finished, missed events have been delivered, and new ones arrive as they are published.
- * - `'reconnecting'`: what the page shows may be stale, until the missed events have arrived or `onReset` has finished.
+ * - `'live'`: `onReset` has succeeded and the stream has caught up, so changes arrive as they are published.
+ * - `'reconnecting'`: what the page shows may be stale, until the missed events have arrived or `onReset` has succeeded.
  * - `'closed'`: the bus has ended, or the stream has failed for good.
  */
 export type WatchStatus = 'connecting' | 'live' | 'reconnecting' | 'closed'
@@ -24,8 +32,10 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
    * Load what you show now: every later change will arrive. Called when the stream has its first position, and after each gap. Not
    * called after a resume without a gap, including one from `lastEventId`.
    *
-   * If it returns a promise, events and the `'live'` status wait until that settles, so a slow load cannot overwrite a newer event.
-   * The loaded data may already include the first events that follow.
+   * If it returns a promise, events wait until that settles, so a slow load cannot overwrite a newer event. If it rejects, events
+   * continue, and it is called again after 1 to 30 seconds. The status is not `'live'` until it has succeeded.
+   *
+   * The loaded data may already include the first events that follow. After a gap, those are all events that the bus still retains.
    */
   onReset?: (() => unknown) | undefined
   /** Called with `'connecting'`, and then with each change. `error` is set only with `'closed'`, if the stream has failed. */
@@ -37,6 +47,9 @@ const WATCH_RULES = {
   onReset: { type: 'function' },
   onStatus: { type: 'function' },
 } as const satisfies OptionRules<Omit<WatchBusOptions, keyof ConnectBusOptions>>
+
+const MIN_RETRY_MS = 1000
+const MAX_RETRY_MS = 30_000
 
 const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, WATCH_RULES)
 
@@ -62,11 +75,11 @@ const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, WATC
  * ```
  */
 export function watchBus<Events extends EventMap<Events> = AnyEvents>(
-  url: string | URL | Channel<Events> | Channel,
+  url: string | URL | Channel | TypedChannel<Events>,
   options: WatchBusOptions<JsonEventOf<Events>>,
 ): () => void {
-  const given = { ...options } as WatchBusOptions
-  readOptions(options, WATCH_RULES, KNOWN_OPTIONS)
+  const given = options as WatchBusOptions
+  readOptions(given, WATCH_RULES, KNOWN_OPTIONS)
   if (isRenderingOnServer(url, given)) return () => {}
   return new Watcher(pinSource(url, given), given).stop
 }
@@ -74,9 +87,17 @@ export function watchBus<Events extends EventMap<Events> = AnyEvents>(
 class Watcher {
   readonly #options: WatchBusOptions
   #stream: BaseStream<WatchStep> | undefined
+  #reader!: WatchReader
   #status: WatchStatus | undefined
+  /** By the steps that were taken so far, no event is missing. */
+  #isCurrent = false
+  /** Rejections of `onReset` in a row. */
+  #failedLoads = 0
+  /** Resets up to this number were due before the last load began, so that load covers them. */
+  #coveredReset = 0
   #isStopped = false
   #forgetSignal = () => {}
+  #cancelRetry = () => {}
 
   constructor(source: string | Channel, options: WatchBusOptions) {
     this.#options = options
@@ -88,6 +109,7 @@ class Watcher {
   readonly stop = (): void => {
     this.#isStopped = true
     this.#forgetSignal()
+    this.#cancelRetry()
     this.#stream?.close()
   }
 
@@ -105,40 +127,51 @@ class Watcher {
   }
 
   async #read(source: string | Channel): Promise<void> {
-    let reader: WatchReader | undefined
     const stream = openBusStream<WatchStep>(source, this.#options, (buffer, reports) => {
-      reader = new WatchReader(buffer, reports)
-      return reader
+      this.#reader = new WatchReader(buffer, reports)
+      return this.#reader
     })
     this.#stream = stream
     // `headers` or `fetch` may have run already, and called `stop`.
     if (this.#isStopped) stream.close()
-    const { onEvent } = this.#options
     for await (const step of stream) {
       if (this.#isStopped) return
-      if (step === 'reset') await this.#reset()
-      else if (step === 'current') this.#setStatus('live')
-      else if (step === 'stale') this.#setStatus('reconnecting')
-      else callSafely(() => onEvent?.(step), report)
+      if (typeof step === 'object') callSafely(() => this.#options.onEvent?.(step), report)
+      else {
+        if (typeof step === 'string') this.#isCurrent = step === 'current'
+        else if (step > this.#coveredReset) await this.#load()
+        if (this.#isCurrent && this.#failedLoads === 0) this.#setStatus('live')
+        else if (this.#status === 'live') this.#setStatus('reconnecting')
+      }
     }
     // A bus that had already ended may send no position, but the page still has to load its data.
-    if (reader?.awaitsPosition && !stream.isCancelled && !this.#isStopped) await this.#reset()
+    if (this.#reader.awaitsPosition && !stream.isCancelled && !this.#isStopped) await this.#load()
   }
 
-  async #reset(): Promise<void> {
-    const { onReset } = this.#options
+  async #load(): Promise<void> {
+    this.#cancelRetry()
+    this.#coveredReset = this.#reader.lastReset
+    let loading: unknown
+    // An exception is a bug in the callback, which a retry would not fix. A rejection is a load that failed.
+    callSafely(() => {
+      loading = this.#options.onReset?.()
+    }, report)
     try {
-      await onReset?.()
+      await loading
+      this.#failedLoads = 0
     } catch (error) {
+      // Cleanup code often aborts the load.
+      if (this.#isStopped) return
       report(error)
+      const delayMs = backoff(MIN_RETRY_MS, MAX_RETRY_MS, this.#failedLoads++)
+      this.#cancelRetry = after(delayMs, () => this.#reader.repeatReset())
     }
   }
 
   #setStatus(status: WatchStatus, error?: Error): void {
     if (this.#isStopped || status === this.#status) return
     this.#status = status
-    const { onStatus } = this.#options
-    callSafely(() => onStatus?.(status, error), report)
+    callSafely(() => this.#options.onStatus?.(status, error), report)
   }
 }
 

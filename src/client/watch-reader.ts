@@ -5,12 +5,16 @@ import type { BlockReader, BlockReports } from './base-stream.ts'
 import type { FrameBuffer } from './frame-buffer.ts'
 import { FrameReader, type FrameSink } from './frame-reader.ts'
 
-/** `reset`: every change from here on will arrive. `current`: no event is missing. `stale`: some may be, until `current`. */
-export type WatchStep = BusEvent | 'reset' | 'current' | 'stale'
+/**
+ * A number is a reset, counted from 1: every change from there on will arrive. `current`: no event is missing. `stale`: some may be,
+ * until `current`.
+ */
+export type WatchStep = BusEvent | number | 'current' | 'stale'
 
 export class WatchReader implements BlockReader, FrameSink {
   /** The server has yet to say where the stream starts. Data that is loaded before that could miss a change. */
   awaitsPosition: boolean
+  lastReset = 0
   #isCurrent = false
   readonly #buffer: FrameBuffer<WatchStep>
   readonly #frames: FrameReader
@@ -33,6 +37,12 @@ export class WatchReader implements BlockReader, FrameSink {
 
   set cursor(cursor: string | undefined) {
     this.#buffer.cursor = cursor
+  }
+
+  /** For a load that has failed. */
+  repeatReset(): void {
+    this.#buffer.put(++this.lastReset)
+    this.#buffer.serveReaders()
   }
 
   onOpen(cursor: string | undefined): void {
@@ -82,7 +92,7 @@ export class WatchReader implements BlockReader, FrameSink {
     const isReplaying = !this.#isCurrent && !this.awaitsPosition
     this.awaitsPosition = false
     this.#setCurrent(false)
-    this.#buffer.put('reset')
+    this.#buffer.put(++this.lastReset)
     this.#setCurrent(!isReplaying)
   }
 

@@ -203,12 +203,34 @@ describe.each(PATHS)('on %s', (path) => {
       throw new Error('broken')
     }
     const watchers = [fail, async () => fail()].map((f) =>
-      site.watch({ onEvent: f, onReset: f, onStatus: f }),
+      site.watch({ onEvent: f, onReset: fail, onStatus: f }),
     )
     await pass(1000)
     publish(site.bus, 2)
     for (const { soon } of watchers) expect(await soon()).toEqual(['connecting', 'reset', 'live', 1, 2])
     expect(reported).toHaveBeenCalledTimes(10)
+  })
+
+  test('retries a load that rejects, delivers events meanwhile, and is live only once it succeeds', async () => {
+    vi.spyOn(console, 'error').mockImplementation(() => {})
+    const site = new Site(path)
+    let failures = 2
+    const { soon } = site.watch({ onReset: () => failures-- > 0 && Promise.reject(new Error('offline')) })
+    const hopeless = site.watch({ onReset: () => Promise.reject(new Error('offline')) })
+    expect(await soon(500)).toEqual(['connecting', 'reset'])
+    publish(site.bus, 1)
+    expect(await soon(60_000)).toEqual([1, 'reset', 'reset', 'live'])
+    expect(await hopeless.soon()).not.toContain('live')
+    hopeless.stop()
+    expect([await hopeless.soon(60_000), await soon()]).toEqual([[], []])
+  })
+
+  test('loads once for gaps that arrive together', async () => {
+    const site = new Site(path)
+    const { soon } = site.watch()
+    await soon()
+    for (const _ of range(1, 100)) site.bus.publish({ type: 'unserializable', data: 1n })
+    expect((await soon()).filter((call) => call === 'reset')).toEqual(['reset'])
   })
 
   test('sends nothing and calls nothing if it is stopped at once, as in StrictMode', async () => {
@@ -312,6 +334,20 @@ test('without onStatus, a failure is reported: in a page as uncaught', async () 
   watchBus(ENDPOINT, { fetch: async () => new Response(null, { status: 401 }), limitConnections: false })
   await pass(1000)
   expect(reportError.mock.calls).toMatchObject([[{ status: 401 }]])
+})
+
+test('callbacks may be methods', async () => {
+  class Page {
+    loads = 0
+    fetch = async () => new Response(null, { status: 204 })
+    onReset() {
+      this.loads++
+    }
+  }
+  const page = new Page()
+  watchBus(ENDPOINT, page)
+  await pass(1000)
+  expect(page.loads).toBe(1)
 })
 
 test('does nothing in server-side rendering', async () => {
