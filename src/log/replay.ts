@@ -85,6 +85,8 @@ export class LogReplay extends Replay {
       this.return()
       return
     }
+    // With `from`, no resync tells the subscriber of an epoch that began while this request was in flight.
+    if (lastEventId === undefined) this.#subscription.epoch = bounds.epoch
     const resync = lastEventId === undefined ? undefined : resyncFor(cursor, epoch, bounds)
     this.#subscription.place(cursor, resync ? head : Math.max(cursor, head))
     this.begin(cursor, resync)

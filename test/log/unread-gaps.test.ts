@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
+import { followBus } from '../../src/index.ts'
 import { createLogBus } from '../../src/log/index.ts'
 import { handleEvents } from '../../src/router/index.ts'
 import { MemoryServer } from '../support/memory-log.ts'
@@ -44,4 +45,16 @@ describe.each(['trimmed', 'deleted'])('when unread events are %s', (loss) => {
     await until(() => second.position === bus.lastEventId)
     expect([second.epoch, onGap.mock.calls.length]).toEqual([bus.epoch, 1])
   })
+})
+
+test('a subscriber with from has the epoch that began before its replay', async () => {
+  const server = new MemoryServer({ hint: () => 'nothing' })
+  const open = () => openNode((options) => createLogBus(server.log(), options), { checkIntervalMs: Infinity })
+  const { bus } = await open()
+  await publish(bus, 1)
+  server.stored = undefined
+  const { bus: writer } = await open()
+  await publish(writer, 2)
+  const { value } = await followBus(bus, { from: 'earliest' }).next()
+  expect(value?.cursor).toBe(`${writer.epoch}:${value?.frame.id ?? 0}`)
 })
