@@ -3,7 +3,7 @@ import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { SseStream } from './base-stream.ts'
 import { FrameReader } from './frame-reader.ts'
 import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
-import { type Channel, openBusStream } from './stream-source.ts'
+import { type Channel, openBusStream, type TypedChannel } from './stream-source.ts'
 
 /**
  * Reads a bus served by `sseResponse` or `serveSse`, or a channel of `connectChannels`. Yields every event exactly once and
@@ -43,7 +43,7 @@ import { type Channel, openBusStream } from './stream-source.ts'
  * ```
  */
 export function connectBus<Events extends EventMap<Events> = AnyEvents>(
-  url: string | URL | Channel<Events> | Channel,
+  url: string | URL | Channel | TypedChannel<Events>,
   options: ConnectBusOptions<EventOf<Events>> = {},
 ): SseStream<Frame<Events>> {
   warnOfMisspelledOptions(options, BUS_STREAM_OPTIONS)

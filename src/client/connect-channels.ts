@@ -15,7 +15,13 @@ import {
   checkStreamOptions,
 } from './options.ts'
 import { checkLastEventId, StreamRequests } from './requests.ts'
-import { type Channel, type ChannelOpener, isRenderingOnServer, OPENER } from './stream-source.ts'
+import {
+  type Channel,
+  type ChannelOpener,
+  isRenderingOnServer,
+  OPENER,
+  type TypedChannel,
+} from './stream-source.ts'
 
 /**
  * The options of the shared connection. The stream of each channel inherits `retryMs`, `maxRetryMs`, `maxRetries`,
@@ -30,13 +36,16 @@ export interface ConnectChannelsOptions
   method?: 'GET' | 'POST' | undefined
 }
 
+/** Without an event map, the reader's own type argument or return type decides. */
+type ChannelOf<Events> = string extends keyof Events ? Channel : TypedChannel<JsonEvents<Events>>
+
 /** A connection that carries channels. `Channels` maps their names to their event maps. Its methods can be called unbound. */
 export interface ChannelConnection<Channels = Record<string, AnyEvents>> {
   /**
    * Returns the channel with this name, for `watchBus`, `connectBus` or `createStore`. Throws a `TypeError` or `RangeError`
    * unless the name is valid Unicode of 1 to 1,024 characters.
    */
-  readonly channel: <Name extends keyof Channels & string>(name: Name) => Channel<JsonEvents<Channels[Name]>>
+  readonly channel: <Name extends keyof Channels & string>(name: Name) => ChannelOf<Channels[Name]>
   /** Completes the streams of all channels, now and in the future, and drops their unread frames. */
   readonly close: () => void
   /** Calls `close`, at the end of a `using` block. */
@@ -73,7 +82,7 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * await Promise.all([follow('inbox'), follow('room:7')])
  * ```
  */
-export function connectChannels<Channels = Record<string, AnyEvents>>(
+export function connectChannels<Channels extends AnyEvents = Record<string, AnyEvents>>(
   url: string | URL,
   options: ConnectChannelsOptions = {},
 ): ChannelConnection<Channels> {

@@ -196,6 +196,3 @@ export interface BusLike {
 /** The union of the events of a bus type, as its event map declares them. */
 export type EventIn<Bus extends BusLike> =
   ReturnType<Bus['subscribe']> extends Subscription<infer F> ? Extract<F, BusEvent> : BusEvent
-
-/** The event map of a bus type. */
-export type EventsOf<Bus extends BusLike> = { [Event in EventIn<Bus> as Event['type']]: Event['data'] }

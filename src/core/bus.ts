@@ -25,7 +25,9 @@ import {
 } from './options.ts'
 import { RingReplay, resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
+import type { SchemaOptions } from './schemas.ts'
 import { BusSubscription, type RetainedEvents } from './subscription.ts'
+import type { EventTypes } from './typed-bus.ts'
 
 /**
  * An in-memory event bus whose subscribers can resume. Each subscriber receives every event once and in order, or a
@@ -52,6 +54,8 @@ import { BusSubscription, type RetainedEvents } from './subscription.ts'
  * ```
  */
 export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events> {
+  /** Never set. It lets the functions that take a bus infer its events. */
+  declare readonly '~types'?: EventTypes<Events>
   readonly #options: CheckedBusOptions
   readonly #ring: EventRing
   readonly #core: BusCore
@@ -73,7 +77,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    *
    * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
    */
-  constructor(options?: EventBusOptions<Events, Inputs>)
+  constructor(options?: EventBusOptions & SchemaOptions<Events, Inputs>)
   constructor(options: EventBusOptions = {}) {
     this.#options = checkBusOptions(options)
     this.#ring = new EventRing(this.#options)

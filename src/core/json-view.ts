@@ -19,7 +19,7 @@ type JsonValue =
 
 type JsonView<Value> = unknown extends Value
   ? Value
-  : Value extends JsonValue
+  : Value extends JsonValue | undefined
     ? Value
     : Value extends { toJSON(): infer Json }
       ? JsonView<Json>
@@ -29,9 +29,11 @@ type JsonView<Value> = unknown extends Value
           ? never
           : Value extends Opaque
             ? Record<string, never>
-            : Value extends readonly unknown[]
-              ? ArrayView<Value>
-              : ObjectView<Value>
+            : Value extends ArrayBufferView
+              ? Record<string, number>
+              : Value extends readonly unknown[]
+                ? ArrayView<Value>
+                : ObjectView<Value>
 
 /** A plain array is written as one, because TypeScript defers that, whereas it would map a recursive one without end. */
 type ArrayView<Items extends readonly unknown[]> = Items[number][] extends Items

@@ -7,12 +7,11 @@ import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-op
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import type { Diagnostic } from './diagnostics.ts'
-import type { AnyEvents } from './event.ts'
 import type { Filter } from './filter-index.ts'
-import { checkSchemas, type EventSchemas } from './schemas.ts'
+import { checkSchemas, type SchemaOptions } from './schemas.ts'
 
 /** Retention, limits and identity of an `EventBus`. Limits are integers, or `Infinity` for none. */
-export interface EventBusOptions<Events = AnyEvents, Inputs = Events> {
+export interface EventBusOptions {
   /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000, as is `Infinity`; 0 disables retention. */
   ringSize?: number | undefined
   /**
@@ -40,14 +39,6 @@ export interface EventBusOptions<Events = AnyEvents, Inputs = Events> {
    * continues its IDs.
    */
   epoch?: string | undefined
-  /**
-   * A Standard Schema for each event type, as of zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.
-   *
-   * `publish`, `publishEphemeral` and `publishIn` take a schema's input, and publish its output. They reject invalid data, an unlisted
-   * type and an asynchronous schema like any invalid event, with `issues` in the diagnostic. Events that are already stored, or come
-   * from another bus or from SQL, are not validated.
-   */
-  schemas?: EventSchemas<Events, Inputs> | undefined
   /** The first event's ID is this value plus one. Default: 0. */
   startAfterId?: number | undefined
   /**
@@ -67,7 +58,7 @@ const BUS_RULES = {
   epoch: { type: 'string' },
   schemas: { type: 'object' },
   startAfterId: { type: 'number', default: 0, min: 0, max: Number.MAX_SAFE_INTEGER },
-} as const satisfies OptionRules<EventBusOptions>
+} as const satisfies OptionRules<EventBusOptions & SchemaOptions>
 
 /** Not a rule table: with `readOptions`, `subscribe` takes about three times as long. */
 const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
@@ -108,7 +99,7 @@ export function checkStoredBusOptions(options: object) {
 }
 
 /** Throws `TypeError` or `RangeError` naming the option. */
-export function checkBusOptions(options: EventBusOptions) {
+export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
   const checked = readOptions(options, BUS_RULES)
   const { epoch = freshEpoch(), maxRingBytes, maxQueuedBytes } = checked
   if (!VALID_EPOCH.test(epoch)) throw outOfRange(`epoch must match ${VALID_EPOCH}`)

@@ -2,7 +2,7 @@
 
 import { isThenable, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { isReservedType } from './event.ts'
+import { type AnyEvents, isReservedType } from './event.ts'
 
 /** A schema of zod, Valibot, ArkType or any other library that implements Standard Schema, version 1. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -25,14 +25,26 @@ interface StandardIssue {
 
 /** One reason why `schemas` rejected an event. */
 export interface SchemaIssue {
-  /** The message of the schema library. It may quote the data. */
+  /** The message of the schema library. It may quote the data, and is truncated to 500 characters. */
   readonly message: string
   /** The keys that lead from the event's `data` to the invalid value. Empty if the issue concerns all of it. */
   readonly path: readonly PropertyKey[]
 }
 
-/** The option `schemas`. TypeScript infers `Events` from the first half, and `Inputs` from the second, which checks nothing. */
-export type EventSchemas<Events, Inputs> = {
+/** An option of every bus. It is apart from the others, which say nothing about the events and so fit a bus of any type. */
+export interface SchemaOptions<Events = AnyEvents, Inputs = Events> {
+  /**
+   * A Standard Schema for each event type, as of zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.
+   *
+   * `publish`, `publishEphemeral` and `publishIn` take a schema's input, and publish its output. They reject invalid data, an unlisted
+   * type and an asynchronous schema like any invalid event, with `issues` in the diagnostic. Events that are already stored, or come
+   * from another bus or from SQL, are not validated.
+   */
+  schemas?: EventSchemas<Events, Inputs> | undefined
+}
+
+/** TypeScript infers `Events` from the first half, and `Inputs` from the second, which checks nothing. */
+type EventSchemas<Events, Inputs> = {
   readonly [Type in keyof Events]?: StandardSchema<unknown, Events[Type]>
 } & { readonly [Type in keyof Inputs]?: StandardSchema<Inputs[Type], unknown> | StandardSchema }
 
@@ -62,6 +74,11 @@ export type Validated =
 
 /** A diagnostic is usually logged, and a list can have an issue for each of its items. */
 const MAX_ISSUES = 100
+/** A message or a key may quote data of any size. */
+const MAX_TEXT_LENGTH = 500
+
+/** Marks the input of an event that this package publishes on a user's bus. Parsed JSON cannot have this key. */
+export const NEEDS_NO_SCHEMA = /* @__PURE__ */ Symbol.for('resumable-bus.needs-no-schema')
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSchemas(schemas: object | undefined): CheckedSchemas | undefined {
@@ -99,13 +116,18 @@ export function validate(schemas: CheckedSchemas, type: string, data: unknown): 
 }
 
 function refusal(reason: 'invalid_type' | 'invalid_input', message: string): Validated {
-  return { reason, issues: [{ message, path: [] }] }
+  return { reason, issues: [plainIssue({ message })] }
 }
 
 /** Libraries attach the whole input to their issues, which must not end up in a log. */
 function plainIssue({ message, path = [] }: StandardIssue): SchemaIssue {
+  const keys = Array.from(path, (segment) => (typeof segment === 'object' ? segment.key : segment))
   return {
-    message,
-    path: Array.from(path, (segment) => (typeof segment === 'object' ? segment.key : segment)),
+    message: truncated(message),
+    path: keys.map((key) => (typeof key === 'string' ? truncated(key) : key)),
   }
+}
+
+function truncated(text: string): string {
+  return text.slice(0, MAX_TEXT_LENGTH)
 }

@@ -1,15 +1,18 @@
 /* A subscription in the shape that the subscriptions of other frameworks need: a text cursor in, and one out with every frame. */
 
-import { hooksOf } from '../core/bus-hooks.ts'
-import type { BusLike, EventIn, SubscribeOptions, Subscription } from '../core/bus-like.ts'
+import { checkAgainst, hooksOf } from '../core/bus-hooks.ts'
+import type { BusLike, SubscribeOptions, Subscription } from '../core/bus-like.ts'
 import {
+  type AnyEvents,
   type BusEvent,
   controlFrame,
+  type EventOf,
   type Frame,
   type ReplayComplete,
   type StateResyncRequired,
 } from '../core/event.ts'
 import { replayComplete } from '../core/replay.ts'
+import type { BusWithEvents } from '../core/typed-bus.ts'
 import { parseCursor } from '../last-event-id/index.ts'
 import { cursorText } from '../protocol/cursor.ts'
 import { checkBus, rejectOptions } from '../util/check.ts'
@@ -88,10 +91,10 @@ const FOLLOW_RULES = {
  * }
  * ```
  */
-export function followBus<Bus extends BusLike>(
-  bus: Bus,
-  options: FollowBusOptions<EventIn<Bus>> = {},
-): BusFollower<EventIn<Bus>> {
+export function followBus<Events = AnyEvents>(
+  bus: BusWithEvents<Events>,
+  options: FollowBusOptions<EventOf<Events>> = {},
+): BusFollower<EventOf<Events>> {
   checkBus(bus)
   const { cursor, from, ...shared } = readOptions(options as FollowBusOptions, FOLLOW_RULES)
   // Ignoring these would lose the events of every disconnect.
@@ -101,6 +104,7 @@ export function followBus<Bus extends BusLike>(
     malformed = value
   })
   const isNewReader = start === undefined && malformed === undefined
+  if (!isNewReader && from !== undefined) checkAgainst(bus, { from })
   const subscription = bus.subscribe({
     ...shared,
     ...(isNewReader ? { from } : { lastEventId: start?.id, epoch: start?.epoch }),
@@ -116,7 +120,7 @@ export function followBus<Bus extends BusLike>(
   }
   const follower = createFollower(bus, subscription, opening, shared.signal)
   if (malformed !== undefined) hooksOf(bus).report({ type: 'invalid_last_event_id', value: malformed })
-  return follower as BusFollower<EventIn<Bus>>
+  return follower as BusFollower<EventOf<Events>>
 }
 
 /** Not an async generator, whose `return()` waits for the pending `next()`. On a quiet bus, that never settles. */

@@ -18,9 +18,12 @@ import {
   type PublishInput,
   type StateResyncRequired,
 } from '../core/event.ts'
+import type { JsonEvents } from '../core/json-view.ts'
 import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../core/options.ts'
 import { resyncFor, startCursor } from '../core/replay.ts'
+import type { SchemaOptions } from '../core/schemas.ts'
 import type { RetainedEvents } from '../core/subscription.ts'
+import type { EventTypes } from '../core/typed-bus.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper } from '../snapshot/state-keeper.ts'
 import { afterTurn } from '../util/after-turn.ts'
@@ -62,7 +65,10 @@ import { LogTail } from './tail.ts'
 export async function createLogBus<
   Events extends EventMap<Events> = AnyEvents,
   Inputs extends EventMap<Inputs> = Events,
->(log: SharedLog, options: LogBusOptions<Events, Inputs> = {}): Promise<LogBus<Events, Inputs>> {
+>(
+  log: SharedLog,
+  options: LogBusOptions & SchemaOptions<Events, Inputs> = {},
+): Promise<LogBus<Events, Inputs>> {
   for (const method of ['sync', 'append', 'read', 'end'] as const) {
     check(`log.${method}`, check('log', log, 'object')[method], 'function')
   }
@@ -87,6 +93,8 @@ export async function createLogBus<
 export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events>
   implements RemoteStateKeeper
 {
+  /** Never set. It lets the functions that take a bus infer its events, which have passed through JSON. */
+  declare readonly '~types'?: EventTypes<JsonEvents<Events>>
   readonly #options: CheckedLogOptions
   readonly #core: BusCore
   readonly #tail: LogTail

@@ -1,7 +1,6 @@
 /* The options of a bus on a shared log, checked, with every default filled in. */
 
 import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
-import type { AnyEvents } from '../core/event.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 
@@ -12,8 +11,7 @@ export type LogDiagnostic = Diagnostic | BackendDiagnostic
  * The options of `createLogBus`, which the Redis and PostgreSQL buses also take. The limits are those of `EventBus`: use the same
  * ring limits in every process. Subscriber limits apply per process. `epoch` and `startAfterId` come from the log.
  */
-export interface LogBusOptions<Events = AnyEvents, Inputs = Events>
-  extends Omit<EventBusOptions<Events, Inputs>, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
+export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /**
    * Receives the diagnostics of `EventBus`, `backend_unavailable` once per outage or refusal, and `backend_available` after it.
    * Exceptions are ignored.

@@ -6,8 +6,8 @@
  */
 
 import type { ServerResponse } from 'node:http'
-import type { EventsOf } from '../core/bus-like.ts'
-import type { AnyEvents, BusLike } from '../index.ts'
+import type { BusWithEvents } from '../core/typed-bus.ts'
+import type { AnyEvents } from '../index.ts'
 import { check, wrongType } from '../util/check.ts'
 import type {
   ChannelResolver,
@@ -97,31 +97,18 @@ const nodeBytes: Bytes = {
  * createServer((req, res) => serveSse(bus, req, res)).listen(3000)
  * ```
  */
-export function serveSse<Bus extends BusLike>(
-  bus: Bus,
-  req: NodeRequest,
-  res: NodeResponse,
-  options?: SseStreamOptions<EventsOf<Bus>>,
-): Promise<void>
-/** Streams the bus as SSE, with callbacks for the event map `Events` instead of the bus's own. */
 export function serveSse<Events = AnyEvents>(
-  bus: BusLike,
+  bus: BusWithEvents<Events>,
   req: NodeRequest,
   res: NodeResponse,
-  options?: SseStreamOptions<Events>,
-): Promise<void>
-export function serveSse(
-  bus: BusLike,
-  req: NodeRequest,
-  res: NodeResponse,
-  options: SseStreamOptions = {},
+  options: SseStreamOptions<Events> = {},
 ): Promise<void> {
   return serve(
     req,
     res,
     () => check('bus', bus, 'object'),
-    (request) => answerSse(bus, request, options, nodeBytes),
-    () => reportGone(bus, options),
+    (request) => answerSse(bus, request, options as SseStreamOptions, nodeBytes),
+    () => reportGone(bus, options as SseStreamOptions),
   )
 }
 

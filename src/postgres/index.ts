@@ -5,6 +5,7 @@
 
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { AnyEvents, EventMap, PublishInput } from '../core/event.ts'
+import type { SchemaOptions } from '../core/schemas.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'
 import type { LogDiagnostic } from '../log/options.ts'
 import { checkPostgresOptions, type PostgresBusOptions } from './options.ts'
@@ -92,7 +93,7 @@ export type PostgresDiagnostic = LogDiagnostic
 export async function createPostgresBus<
   Events extends EventMap<Events> = AnyEvents,
   Inputs extends EventMap<Inputs> = Events,
->(options: PostgresBusOptions<Events, Inputs>): Promise<PostgresBus<Events, Inputs>> {
+>(options: PostgresBusOptions & SchemaOptions<Events, Inputs>): Promise<PostgresBus<Events, Inputs>> {
   const checked = checkPostgresOptions(options)
   const log = new PostgresLog(checked)
   const bus = await createLogBus<Events, Inputs>(log, options)

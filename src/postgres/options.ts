@@ -1,7 +1,6 @@
 /* The options of a bus on PostgreSQL, checked, with every default filled in. */
 
 import { utf8 } from '../core/encoding-cache.ts'
-import type { AnyEvents } from '../core/event.ts'
 import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
@@ -10,8 +9,7 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { checkPool, type PostgresPool } from './pool.ts'
 
 /** The options of `createPostgresBus`: where the log is and when it expires, and all options of `createLogBus`. */
-export interface PostgresBusOptions<Events = AnyEvents, Inputs = Events>
-  extends LogBusOptions<Events, Inputs> {
+export interface PostgresBusOptions extends LogBusOptions {
   /**
    * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
    * sent on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails.

@@ -5,6 +5,7 @@
 
 import { reportOnce } from '../core/bus-hooks.ts'
 import type { AnyEvents, EventMap } from '../core/event.ts'
+import type { SchemaOptions } from '../core/schemas.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'
 import type { LogDiagnostic } from '../log/options.ts'
 import { checkRedisOptions, type RedisBusOptions } from './options.ts'
@@ -52,7 +53,7 @@ export type RedisDiagnostic = LogDiagnostic
 export async function createRedisBus<
   Events extends EventMap<Events> = AnyEvents,
   Inputs extends EventMap<Inputs> = Events,
->(options: RedisBusOptions<Events, Inputs>): Promise<RedisBus<Events, Inputs>> {
+>(options: RedisBusOptions & SchemaOptions<Events, Inputs>): Promise<RedisBus<Events, Inputs>> {
   const log = new RedisLog(checkRedisOptions(options))
   const bus = await createLogBus<Events, Inputs>(log, options)
   // A bus without a callback leaves the warnings to the next one.

@@ -1,6 +1,5 @@
 /* The options of a bus on Redis, checked, with every default filled in. */
 
-import type { AnyEvents } from '../core/event.ts'
 import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
@@ -10,7 +9,7 @@ import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 import { isReservedKey } from './states.ts'
 
 /** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
-export interface RedisBusOptions<Events = AnyEvents, Inputs = Events> extends LogBusOptions<Events, Inputs> {
+export interface RedisBusOptions extends LogBusOptions {
   /**
    * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
    * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected

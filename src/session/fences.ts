@@ -5,6 +5,7 @@
  * Several sessions, in several processes, may share a bus. So a fence carries a random name of its session.
  */
 
+import { NEEDS_NO_SCHEMA } from '../core/schemas.ts'
 import type { BusEvent, BusLike } from '../index.ts'
 import type { Cursor } from '../protocol/cursor.ts'
 import type { ReplyQueue } from './replies.ts'
@@ -32,7 +33,7 @@ export class Fences {
   async publish(sending: number): Promise<void> {
     const data: FenceData = { by: this.#name, sending }
     try {
-      const event = await this.#bus.publish({ type: FENCE, data })
+      const event = await this.#bus.publish({ type: FENCE, data, [NEEDS_NO_SCHEMA]: true })
       if (event) this.#replies.setFence(sending, { epoch: this.#bus.epoch, id: event.id })
     } catch {
       // The bus's backend is away.

@@ -57,7 +57,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
         reporting.diagnostic = undefined
       }
     }
-    super({ ...bus, epoch, startAfterId: lastId, onDiagnostic } as EventBusOptions<Events, Inputs>)
+    super({ ...bus, epoch, startAfterId: lastId, onDiagnostic } as EventBusOptions)
     const core = hooksOf(this as BusLike) as BusCore
     const { ring } = core
     core.flush = () => file.queue.settle()

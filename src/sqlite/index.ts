@@ -1,6 +1,7 @@
 /* A bus whose events are stored in a SQLite file, for one process. Clients resume across restarts. */
 
 import type { AnyEvents, EventMap } from '../core/event.ts'
+import type { SchemaOptions } from '../core/schemas.ts'
 import { SqliteBus } from './bus.ts'
 import { checkSqliteOptions, type SqliteBusOptions } from './options.ts'
 
@@ -33,6 +34,6 @@ export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
 export function createSqliteBus<
   Events extends EventMap<Events> = AnyEvents,
   Inputs extends EventMap<Inputs> = Events,
->(options: SqliteBusOptions<Events, Inputs>): SqliteBus<Events, Inputs> {
+>(options: SqliteBusOptions & SchemaOptions<Events, Inputs>): SqliteBus<Events, Inputs> {
   return new SqliteBus<Events, Inputs>(checkSqliteOptions(options))
 }

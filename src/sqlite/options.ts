@@ -1,7 +1,6 @@
 /* The options of a SQLite bus, checked, with every default filled in. */
 
 import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../core/diagnostics.ts'
-import type { AnyEvents } from '../core/event.ts'
 import { checkStoredBusOptions, type EventBusOptions } from '../core/options.ts'
 import { checkName, wrongType } from '../util/check.ts'
 import { invalidArgument, outOfRange } from '../util/errors.ts'
@@ -16,8 +15,7 @@ export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
  * The options of `createSqliteBus`. Pass either `file` or `database`. The limits are those of `EventBus`, and `ringSize` and
  * `maxRingBytes` also apply on disk. `epoch` and `startAfterId` come from the file.
  */
-export interface SqliteBusOptions<Events = AnyEvents, Inputs = Events>
-  extends Omit<EventBusOptions<Events, Inputs>, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
+export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /**
    * Receives the diagnostics of `EventBus`, `backend_unavailable` when a commit fails after `publish` has returned, and
    * `backend_available` when a retry succeeds. Exceptions are ignored.

@@ -13,12 +13,12 @@
 
 import { backoff } from '../client/internal.ts'
 import { type BusHooks, hooksOf, isDurable, reportOnce } from '../core/bus-hooks.ts'
-import type { BusLike, EventsOf } from '../core/bus-like.ts'
+import type { BusLike } from '../core/bus-like.ts'
 import { envelopeJson } from '../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../core/event.ts'
-import type { JsonEventOf } from '../core/json-view.ts'
 import { lossOf } from '../core/lost-event.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
+import type { WithJsonEvent } from '../core/typed-bus.ts'
 import {
   checkSnapshot,
   type PlacedSnapshot,
@@ -78,19 +78,12 @@ export interface Projection<State> extends ProjectedState<State> {
  * server.on('request', (req, res) => serveSse(bus, req, res, { snapshot: total }))
  * ```
  */
-// Three type parameters, so that a call that names one or two of them means the next overload.
-export function createProjection<State, Bus extends BusLike, Event extends JsonEventOf<EventsOf<Bus>>>(
-  bus: Bus,
-  options: ProjectionOptions<State, Event>,
-): Projection<State>
-/** Derives state from a bus, with a reducer for `Event` instead of the bus's own events. */
 export function createProjection<State, Event = BusEvent>(
-  bus: BusLike,
+  bus: WithJsonEvent<BusLike, Event>,
   options: ProjectionOptions<State, Event>,
-): Projection<State>
-export function createProjection<State>(bus: BusLike, options: ProjectionOptions<State>): Projection<State> {
+): Projection<State> {
   checkBus(bus)
-  const checked = checkProjectionOptions(options)
+  const checked = checkProjectionOptions(options as ProjectionOptions<State>)
   if (checked.storeAs !== undefined && !('keepState' in bus || 'loadState' in bus)) {
     throw invalidArgument('storeAs requires a SQLite, PostgreSQL or Redis bus')
   }

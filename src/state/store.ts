@@ -17,8 +17,8 @@ import {
   openBusStream,
   pinSource,
 } from '../client/internal.ts'
-import type { AnyEvents, BusEvent } from '../core/event.ts'
-import type { JsonEventOf } from '../core/json-view.ts'
+import type { BusEvent } from '../core/event.ts'
+import type { WithJsonEvent } from '../core/typed-bus.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
@@ -116,19 +116,9 @@ export interface StateStore<State> {
  * total.subscribe(() => console.log(total.getSnapshot(), total.status))
  * ```
  */
-// Three type parameters, so that a call that names one or two of them means the next overload.
-export function createStore<State, Events extends AnyEvents, Event extends JsonEventOf<Events>>(
-  url: string | URL | Channel<Events>,
-  options: StoreOptions<State, Event>,
-): StateStore<State>
-/** Mirrors server state on the client, with a reducer for `Event` instead of the channel's own events. */
 export function createStore<State, Event = BusEvent>(
-  url: string | URL | Channel,
+  url: string | URL | WithJsonEvent<Channel, Event>,
   options: StoreOptions<State, Event>,
-): StateStore<State>
-export function createStore<State>(
-  url: string | URL | Channel,
-  options: StoreOptions<State>,
 ): StateStore<State> {
   return new Store(url, options)
 }

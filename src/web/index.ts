@@ -5,8 +5,8 @@
  * in the ring, and nowhere else.
  */
 
-import type { EventsOf } from '../core/bus-like.ts'
-import type { AnyEvents, BusLike } from '../index.ts'
+import type { BusWithEvents } from '../core/typed-bus.ts'
+import type { AnyEvents } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { check, wrongType } from '../util/check.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
@@ -43,20 +43,13 @@ export type { SseTransportOptions } from './transport.ts'
  * }
  * ```
  */
-export function sseResponse<Bus extends BusLike>(
-  bus: Bus,
-  request: Request,
-  options?: SseStreamOptions<EventsOf<Bus>>,
-): Response
-/** Returns an SSE response that streams the bus, with callbacks for the event map `Events` instead of the bus's own. */
 export function sseResponse<Events = AnyEvents>(
-  bus: BusLike,
+  bus: BusWithEvents<Events>,
   request: Request,
-  options?: SseStreamOptions<Events>,
-): Response
-export function sseResponse(bus: BusLike, request: Request, options: SseStreamOptions = {}): Response {
+  options: SseStreamOptions<Events> = {},
+): Response {
   check('bus', bus, 'object')
-  return responseOf(answerSse(bus, sseRequestOf(request), options, webBytes), request)
+  return responseOf(answerSse(bus, sseRequestOf(request), options as SseStreamOptions, webBytes), request)
 }
 
 /**

@@ -192,7 +192,15 @@ export function following({ open, busWith }: World): void {
   it('refuses bad arguments and too many subscribers, and registers nobody', async () => {
     const { bus } = await open({ maxSubscribers: 1 })
     const refusal = (code: string) => expect.objectContaining({ code })
-    for (const options of [null, 'a:1', { lastEventId: 'a:1' }, { filter: 1 }, { signal: {} }, { from: 1 }]) {
+    for (const options of [
+      null,
+      'a:1',
+      { lastEventId: 'a:1' },
+      { filter: 1 },
+      { signal: {} },
+      { from: 1 },
+      { from: 1, cursor: '0' },
+    ]) {
       expect(() => followBus(bus, options as never)).toThrow(refusal('invalid_argument'))
     }
     expect(() => followBus(Promise.resolve(bus) as never)).toThrow(refusal('invalid_argument'))

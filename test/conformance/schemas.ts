@@ -3,6 +3,8 @@ import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import type { StandardSchema } from '../../src/index.ts'
+import { ResumableSession } from '../../src/session/index.ts'
+import { FakeTransport } from '../support/session-transport.ts'
 import { until } from '../support/until.ts'
 import { beforeNext, nextFrame, Reports, type World } from './world.ts'
 
@@ -93,6 +95,26 @@ export function schemas({ open }: World): void {
       issues: [{ message: expect.stringMatching(message), path: [] }],
     }
     expect(await reports.first('event_rejected', 2)).toMatchObject([report, report])
+  })
+
+  it('truncate messages and keys that quote the data', async () => {
+    const reports = new Reports()
+    const { bus } = await open({ schemas: { scores: v.record(v.string(), v.number()) }, ...reports })
+    await bus.publish({ type: 'scores', data: { ['k'.repeat(9000)]: 'v'.repeat(9000) } })
+    const [issue] = (await reports.first('event_rejected'))[0]?.issues ?? []
+    expect([issue?.message.length, issue?.path]).toEqual([500, ['k'.repeat(500)]])
+  })
+
+  it('let a session confirm its replies, but nobody else publish its type', async () => {
+    const { bus } = await open({ schemas: { said: z.string() } })
+    const subscription = bus.subscribe()
+    const session = new ResumableSession({ id: 'a', bus })
+    session.attach(new FakeTransport())
+    session.reply('reply')
+    const fence = await nextFrame(subscription)
+    session.close()
+    expect(await bus.publish(JSON.parse(JSON.stringify(fence)))).toBeUndefined()
+    expect(bus.stats()).toMatchObject({ published: 1, rejected: 1 })
   })
 
   it('have their output measured, not their input', async () => {

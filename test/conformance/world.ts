@@ -3,7 +3,15 @@
  * not come yet: frames are awaited, and that nothing stands before an event is seen by publishing one.
  */
 
-import type { BusEvent, BusLike, Diagnostic, EventBus, EventBusOptions, Frame } from '../../src/index.ts'
+import type {
+  BusEvent,
+  BusLike,
+  Diagnostic,
+  EventBus,
+  EventBusOptions,
+  Frame,
+  SchemaOptions,
+} from '../../src/index.ts'
 import { eventOfSize } from '../support/bus.ts'
 import { DONE, EPOCH, type Notation, notationOf } from '../support/frames.ts'
 import { within } from '../support/until.ts'
@@ -14,7 +22,7 @@ export type ConformingBus = BusLike &
   Partial<Disposable & AsyncDisposable>
 
 export type OpenOptions = Pick<
-  EventBusOptions,
+  EventBusOptions & SchemaOptions,
   'ringSize' | 'maxRingBytes' | 'maxSubscribers' | 'maxQueued' | 'maxQueuedBytes' | 'onDiagnostic' | 'schemas'
 >
 
