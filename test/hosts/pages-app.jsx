@@ -59,14 +59,18 @@ function startQueries(isNaive) {
     }
   }
 
-  function View({ project }) {
-    const { data, isLive } = useHook(events.channel(project), ['version', project], () => load(project))
+  function View({ project, keySuffix }) {
+    const { data, isLive } = useHook(events.channel(project), ['version', project, keySuffix], () =>
+      load(project),
+    )
     useLayoutEffect(() => void report({ kind: 'render', project, version: data?.version, isLive }))
     return null
   }
 
-  window.show = (...projects) => {
-    const views = projects.map((project, position) => <View key={String(position)} project={project} />)
+  window.show = (projects, keySuffix) => {
+    const views = projects.map((project, position) => (
+      <View key={String(position)} project={project} keySuffix={keySuffix} />
+    ))
     const app = <QueryClientProvider client={client}>{views}</QueryClientProvider>
     flushSync(() => root.render(<StrictMode>{app}</StrictMode>))
   }

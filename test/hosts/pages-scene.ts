@@ -25,8 +25,6 @@ interface Query {
   version?: number
 }
 
-export const RING_SIZE = 1000
-
 let scenes = 0
 
 /** One project, whose data is the number of its changes. Other projects never change, and are served without gates. */
@@ -41,7 +39,7 @@ export class Scene {
   shown: Render | undefined
 
   readonly #page: Page
-  readonly #bus = new EventBus({ ringSize: RING_SIZE })
+  readonly #bus: EventBus
   readonly #otherBus = new EventBus()
   readonly #queries: Query[] = []
   #responses = 0
@@ -54,8 +52,9 @@ export class Scene {
   #stream: ServerResponse | undefined
   #isHolding = false
 
-  constructor(page: Page) {
+  constructor(page: Page, ringSize: number) {
     this.#page = page
+    this.#bus = new EventBus({ ringSize })
   }
 
   handle(req: IncomingMessage, res: ServerResponse): void {
@@ -105,16 +104,14 @@ export class Scene {
   }
 
   /** Renders one component for each project, and waits until the page has asked for what they need. */
-  async show(...projects: string[]): Promise<void> {
+  async show(projects: string[], keySuffix = ''): Promise<void> {
     this.#stream = undefined
+    this.#waiting = undefined
     this.shown = undefined
     this.#isOtherLive = false
-    await this.run(`show(...${JSON.stringify(projects)})`)
+    await this.run(`show(${JSON.stringify(projects)}, '${keySuffix}')`)
     if (projects.includes(this.project)) await until(() => this.#waiting !== undefined)
-    else {
-      await until(() => this.#bus.stats().subscribers.length === 0)
-      await this.#observe(() => projects.length === 0 || this.#isOtherLive)
-    }
+    else if (projects.includes(this.other)) await this.#observe(() => this.#isOtherLive)
   }
 
   async disconnect(): Promise<void> {

@@ -15,9 +15,11 @@ import { serveSse } from '../../src/node/index.ts'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { type Project, usePackedProject } from '../package/support/project.ts'
 import { until } from '../support/until.ts'
-import { RING_SIZE, Scene, type Step } from './pages-scene.ts'
+import { Scene, type Step } from './pages-scene.ts'
 import { describeOnNode24, fencesIn } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
+
+const RING_SIZE = 2
 
 async function filesOf(page: string): Promise<Record<string, string>> {
   const files = (await fencesIn(page)).flatMap(({ directive, text }) =>
@@ -87,28 +89,25 @@ describeOnNode24('docs/pages.md', () => {
       server.close().closeAllConnections()
     })
 
-    async function newScene(isNaive = false): Promise<Scene> {
+    async function newScene({ isNaive = false, ringSize = RING_SIZE } = {}): Promise<Scene> {
       await page.evaluate(`startQueries(${isNaive})`)
       scene?.close()
-      scene = new Scene(page)
+      scene = new Scene(page, ringSize)
       handle = scene.handle.bind(scene)
       return scene
     }
 
     async function goLive(scene: Scene): Promise<void> {
-      await scene.show(scene.project)
+      await scene.show([scene.project])
       await scene.finish()
       expect(scene.shown).toMatchObject({ isLive: true, version: 0 })
     }
 
     /** Yields the finished scene for every order of one commit and the steps that are possible after `prepare`. */
-    async function* everyOrder(
-      prepare: (scene: Scene) => Promise<void>,
-      { isNaive = false, mayFail = false },
-    ) {
+    async function* everyOrder(prepare: (scene: Scene) => Promise<void>, mayFail: boolean) {
       const untried: Step[][] = [[]]
       for (let start = untried.pop(); start; start = untried.pop()) {
-        const scene = await newScene(isNaive)
+        const scene = await newScene()
         await prepare(scene)
         scene.steps.length = 0
         for (const step of start) await scene.take(step)
@@ -126,7 +125,7 @@ describeOnNode24('docs/pages.md', () => {
       }
     }
 
-    const firstLoad = (scene: Scene) => scene.show(scene.project)
+    const firstLoad = (scene: Scene) => scene.show([scene.project])
 
     const SITUATIONS: Record<string, (scene: Scene) => Promise<void>> = {
       'the first load': firstLoad,
@@ -151,20 +150,20 @@ describeOnNode24('docs/pages.md', () => {
       },
       async 'a switch back to a cached project'(scene) {
         await goLive(scene)
-        await scene.show(scene.other)
+        await scene.show([scene.other])
         scene.commit(1)
-        await scene.show(scene.project)
+        await scene.show([scene.project])
       },
       async 'a remount with cached data and a request of the previous mount'(scene) {
         await goLive(scene)
         for (const step of ['commit', 'deliver', 'read'] as const) await scene.take(step)
-        await scene.show()
+        await scene.show([])
         scene.commit(1)
-        await scene.show(scene.project)
+        await scene.show([scene.project])
       },
       async 'a later mount on a connection that is already open'(scene) {
-        await scene.show(scene.other)
-        await scene.show(scene.other, scene.project)
+        await scene.show([scene.other])
+        await scene.show([scene.other, scene.project])
         await scene.take('read')
       },
     }
@@ -181,7 +180,7 @@ describeOnNode24('docs/pages.md', () => {
         'never shows stale data as live, whenever a change is committed around %s',
         async (situation, prepare) => {
           const orders = new Set<string>()
-          for await (const scene of everyOrder(prepare, { mayFail: situation.includes('fail') })) {
+          for await (const scene of everyOrder(prepare, situation.includes('fail'))) {
             const order = scene.steps.join(', ')
             orders.add(order)
             expect(scene.faults).toEqual([])
@@ -190,18 +189,31 @@ describeOnNode24('docs/pages.md', () => {
             const expected = hasFailed ? { isLive: false } : { isLive: true, version: scene.version }
             expect(scene.shown, order).toMatchObject(expected)
           }
-          console.log('ORDERS', situation, orders.size)
           expect(orders.size).toBeGreaterThan(1)
         },
       )
 
       test('is needed, since invalidateQueries alone joins the first request', async () => {
-        const scene = await newScene(true)
+        const scene = await newScene({ isNaive: true })
         await firstLoad(scene)
         for (const step of ['read', 'commit', 'subscribe', 'respond'] as const) await scene.take(step)
         expect(scene.possibleSteps).toEqual([])
         expect(scene.shown).toMatchObject({ isLive: true, version: 0 })
         expect(scene.faults).toContain('version 0 of 1 is live after read, commit, subscribe, respond')
+      })
+
+      test('does not trust an old request when the query key changes back on the same channel', async () => {
+        const scene = await newScene()
+        await goLive(scene)
+        for (const step of ['commit', 'deliver', 'read'] as const) await scene.take(step)
+        await scene.show([scene.project], 'page 2')
+        for (const step of ['read', 'respond', 'subscribe', 'read', 'respond'] as const)
+          await scene.take(step)
+        for (const step of ['commit', 'deliver', 'read', 'respond'] as const) await scene.take(step)
+        await scene.show([scene.project])
+        await scene.finish()
+        expect(scene.shown).toMatchObject({ isLive: true, version: 2 })
+        expect(scene.faults).toEqual([])
       })
 
       test('is not live while a refetch is paused offline', async () => {
@@ -219,7 +231,7 @@ describeOnNode24('docs/pages.md', () => {
       })
 
       test('sends two requests for a burst of 1,000 events', async () => {
-        const scene = await newScene()
+        const scene = await newScene({ ringSize: 8000 })
         await goLive(scene)
         const before = scene.requests
         scene.commit(1000)
