@@ -281,12 +281,13 @@ describeOnNode24('docs/pages.md', () => {
         expect(requests).toEqual(['/projects/website/events', '/projects/website/tasks'])
       })
 
-      test('says that a load has failed', async () => {
+      test('retries a load that has failed', async () => {
         const { load } = await mount()
+        handle = (_req, res) => void res.end(JSON.stringify([task('a')]))
         load.writeHead(500).end()
-        await expect
-          .poll(() => page.textContent('main'), { timeout: 10_000 })
-          .toBe('Could not load the tasks.')
+        await page.locator('[aria-busy=false] li').waitFor()
+        expect(await page.locator('li').allTextContents()).toEqual(['<b>a</b>'])
+        expect(errors.splice(0)).toMatchObject([{ message: 'HTTP 500' }])
       })
     })
 

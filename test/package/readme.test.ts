@@ -53,7 +53,7 @@ const TYPES = [
 ]
 
 /** The programs of these pages need their framework's own build, which test/hosts runs. */
-const HOST_PAGES = ['docs/nextjs.md', 'docs/nestjs.md']
+const HOST_PAGES = ['docs/nextjs.md', 'docs/nestjs.md', 'docs/tutorial.md', 'docs/pages.md']
 
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))
