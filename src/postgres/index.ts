@@ -8,14 +8,15 @@ import type { AnyEvents, EventMap, PublishInput } from '../core/event.ts'
 import type { SchemaOptions } from '../core/schemas.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'
 import type { LogDiagnostic } from '../log/options.ts'
+import type { OrmTransaction, PostgresClient } from './clients.ts'
 import { checkPostgresOptions, type PostgresBusOptions } from './options.ts'
 import { PostgresLog } from './postgres-log.ts'
-import { type PostgresClient, publishIn } from './publish-in.ts'
+import { publishIn } from './publish-in.ts'
 
 export { BackendUnavailableError } from '../log/errors.ts'
+export type { OrmTransaction, PostgresClient } from './clients.ts'
 export type { PostgresBusOptions } from './options.ts'
 export type { PostgresPool } from './pool.ts'
-export type { PostgresClient } from './publish-in.ts'
 export { POSTGRES_SCHEMA_SQL } from './schema.ts'
 
 /**
@@ -28,14 +29,16 @@ export interface PostgresBus<
 > extends LogBus<Events, Inputs> {
   /**
    * Adds an event to the transaction that is open on `client`. Subscribers in every process receive it if and only if that
-   * transaction commits. Without a transaction, it commits immediately. It gets its ID at the commit, and works even if this bus is
-   * closed or disconnected.
+   * transaction commits. It gets its ID at the commit, and works even if this bus is closed or disconnected.
+   *
+   * `client` is the `tx` of Drizzle, Kysely or Prisma, or a client of `pg`, TypeORM or pg-promise. If such a client has no open
+   * transaction, the event commits immediately.
    *
    * Resolves with true, or with false if the log has ended. An event is also dropped if the log ends before the commit.
    *
    * Rejects without sending a query if `client` is not supported (`code: 'invalid_client'`), if `publish` would refuse the input
-   * (`code: 'invalid_event'`, with the `issues` of `schemas`) and above `maxEventBytes` (`code: 'event_too_large'`). Also rejects with any error of the query, which
-   * aborts the transaction.
+   * (`code: 'invalid_event'`, with the `issues` of `schemas`) and above `maxEventBytes` (`code: 'event_too_large'`). Also rejects
+   * with any error of the query, which aborts the transaction.
    *
    * @example
    * ```ts
@@ -58,7 +61,7 @@ export interface PostgresBus<
    * }
    * ```
    */
-  publishIn(client: PostgresClient, input: PublishInput<Inputs>): Promise<boolean>
+  publishIn(client: PostgresClient | OrmTransaction, input: PublishInput<Inputs>): Promise<boolean>
 }
 
 /**
@@ -99,6 +102,7 @@ export async function createPostgresBus<
   const bus = await createLogBus<Events, Inputs>(log, options)
   for (const warning of log.takeWarnings()) reportOnce(bus, warning)
   return Object.assign(bus, {
-    publishIn: (client: PostgresClient, input: PublishInput<Inputs>) => publishIn(client, input, checked),
+    publishIn: (client: PostgresClient | OrmTransaction, input: PublishInput<Inputs>) =>
+      publishIn(client, input, checked),
   })
 }

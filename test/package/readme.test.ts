@@ -22,7 +22,6 @@ const FRAMEWORKS = [
   'redis',
   'pg',
   'drizzle-orm',
-  'kysely',
   'libsql',
   'ws',
   '@agentclientprotocol/sdk',
@@ -53,11 +52,22 @@ const TYPES = [
 ]
 
 /** The programs of these pages need their framework's own build, which test/hosts runs. */
-const HOST_PAGES = ['docs/nextjs.md', 'docs/nestjs.md', 'docs/tutorial.md', 'docs/pages.md']
+const HOST_PAGES = [
+  'docs/nextjs.md',
+  'docs/nestjs.md',
+  'docs/tutorial.md',
+  'docs/pages.md',
+  'docs/sveltekit-and-nuxt.md',
+]
+
+/** This one imports a generated client, which test/hosts generates. */
+const PRISMA_FILE = 'docs-postgres-md/say-with-prisma.ts'
 
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))
-const snippets = snippetsOf(fences).filter(({ page }) => !HOST_PAGES.includes(page))
+const snippets = snippetsOf(fences).filter(
+  ({ page, file }) => !HOST_PAGES.includes(page) && file !== PRISMA_FILE,
+)
 const project = usePackedProject()
 
 beforeAll(async () => {

@@ -1,14 +1,11 @@
-import * as drizzleOrm from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import * as pgCore from 'drizzle-orm/pg-core'
-import * as kysely from 'kysely'
 import type pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
 import * as lastEventId from '../../src/last-event-id/index.ts'
 import { serveSse } from '../../src/node/index.ts'
-import type { PostgresBus } from '../../src/postgres/index.ts'
-import * as postgres from '../../src/postgres/index.ts'
+import { POSTGRES_SCHEMA_SQL, type PostgresBus } from '../../src/postgres/index.ts'
 import { createProjection, createStore } from '../../src/state/index.ts'
 import { range } from '../support/frames.ts'
 import { serve } from '../support/http-server.ts'
@@ -24,11 +21,8 @@ interface Message {
 type Say = (text: string) => Promise<unknown>
 
 const modules = {
-  'drizzle-orm': drizzleOrm,
   'drizzle-orm/pg-core': pgCore,
-  kysely,
   'resumable-bus/last-event-id': lastEventId,
-  'resumable-bus/postgres': postgres,
 }
 const recipe = <Exports>(file: string) => importPrinted<Exports>('postgres.md', file, modules)
 const sayWith = (library: string, ...args: unknown[]): Say => {
@@ -38,8 +32,7 @@ const sayWith = (library: string, ...args: unknown[]): Say => {
 
 const writers: Record<string, (pool: pg.Pool, bus: PostgresBus) => Say | Promise<Say>> = {
   pg: (pool, bus) => sayWith('pg', pool, bus),
-  Drizzle: (pool) => sayWith('drizzle', drizzle(pool)),
-  Kysely: (pool) => sayWith('kysely', new kysely.Kysely({ dialect: new kysely.PostgresDialect({ pool }) })),
+  Drizzle: (pool, bus) => sayWith('drizzle', drizzle(pool), bus),
   async 'a trigger'(pool) {
     await pool.query(printedSql('postgres.md', 'create function announce_message'))
     return (text) => pool.query('insert into messages (text) values ($1)', [text])
@@ -75,12 +68,13 @@ describeWithDatabases('the recipes of the guide', (databases) => {
     expect(follower.events.map(({ type }) => type)).toEqual(['said', 'said'])
   })
 
-  it('let an ORM publish on a new database before any bus has opened', async () => {
+  it('let a trigger publish on a new database before any bus has opened', async () => {
     const url = await databases.create()
     const pool = poolOf(url)
     await pool.query('create table messages (id serial primary key, text text not null)')
-    await recipe<{ installSchema(pool: pg.Pool): Promise<void> }>('install-schema.ts').installSchema(pool)
-    await sayWith('drizzle', drizzle(pool))('first')
+    await pool.query(POSTGRES_SCHEMA_SQL)
+    await pool.query(printedSql('postgres.md', 'create function announce_message'))
+    await pool.query("insert into messages (text) values ('first')")
     const { bus } = await node(url, { key: 'room:42' })
     expect(await heard(new Follower(bus, { lastEventId: 0 }), 1)).toEqual([{ id: 1, text: 'first' }])
   })

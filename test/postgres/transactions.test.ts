@@ -346,10 +346,10 @@ describeWithDatabases('an event in a transaction', (databases) => {
     const send = () => expect.unreachable()
     it.each([
       ['nothing', undefined],
-      ['Drizzle', { query: {}, execute: send }],
+      ['Drizzle on MySQL', { query: {}, execute: send, rollback: send }],
+      ['Drizzle with Effect', { query: {}, execute: () => ({ pipe: send }), setTransaction: send }],
       ['Knex', Object.assign(() => send(), { raw: send })],
       ['postgres.js', Object.assign(() => send(), { unsafe: send })],
-      ['Prisma', { $queryRaw: send }],
       ['Sequelize', { query: send, getQueryInterface: send }],
     ])('rejects %s as a client before it sends anything', async (_, client) => {
       const { bus } = await room()

@@ -17,8 +17,15 @@ import { readdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ROOT } from './project.ts'
 
-/** The languages of programs, and the extension of their files. */
-export const CODE: Record<string, string> = { ts: 'mts', tsx: 'tsx', js: 'mjs', cjs: 'cjs' }
+/** The languages of programs, and the extension of their files. Components are for pages that test/hosts builds. */
+export const CODE: Record<string, string> = {
+  ts: 'mts',
+  tsx: 'tsx',
+  js: 'mjs',
+  cjs: 'cjs',
+  svelte: 'svelte',
+  vue: 'vue',
+}
 
 /** The languages of fences that are not compiled. Any other language, or none, is a mistake in the page. */
 export const PROSE = ['sh', 'sql', 'text', 'json', 'html', 'http', 'nginx', 'yaml', 'dockerfile']

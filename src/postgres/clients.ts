@@ -1,0 +1,74 @@
+/* Runs a statement on the client or transaction of a database library, which is recognized by its public members. */
+
+import { isThenable, wrongType } from '../util/check.ts'
+import { createError } from '../util/errors.ts'
+
+/** A client of `pg`, an `EntityManager` or `QueryRunner` of TypeORM, or a transaction of pg-promise. */
+export interface PostgresClient {
+  /** Runs one statement with `$1` parameters, in the open transaction. May also resolve with the array of rows. */
+  query(text: string, values: string[]): PromiseLike<{ rows: unknown[] }>
+}
+
+/**
+ * The `tx` that Drizzle, Kysely or Prisma passes to the callback of a transaction. The database object itself is not one, since its
+ * statements run outside the transaction.
+ */
+export type OrmTransaction = DrizzleTransaction | KyselyTransaction | PrismaTransaction
+
+interface DrizzleTransaction {
+  execute(query: unknown): PromiseLike<unknown>
+  /** Drizzle has this only on transactions, and not on those of MySQL or SQLite. */
+  setTransaction(config: never): unknown
+}
+
+interface KyselyTransaction {
+  executeQuery(query: unknown): PromiseLike<unknown>
+  readonly isTransaction: true
+}
+
+interface PrismaTransaction {
+  $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>
+  /** Prisma removes this from the client of a transaction. */
+  readonly $connect?: undefined
+}
+
+type AnyClient = PostgresClient & DrizzleTransaction & KyselyTransaction & PrismaTransaction
+
+/** Runs one statement with `$1` parameters, and resolves with its rows or with an object that has them. */
+type Send = (sql: string, params: string[]) => PromiseLike<unknown>
+
+/** @throws TypeError with the code `invalid_client` if the client is not supported. */
+export function senderOf(given: unknown): Send {
+  const client = Object(given) as AnyClient
+  // The `query` of Sequelize takes options instead of values. The statement would fail, and abort the transaction.
+  if (typeof client.query === 'function' && !('getQueryInterface' in client)) {
+    return (sql, params) => client.query(sql, params)
+  }
+  if (typeof client.$queryRawUnsafe === 'function' && !client.$connect) {
+    return (sql, params) => client.$queryRawUnsafe(sql, ...params)
+  }
+  if (typeof client.executeQuery === 'function' && client.isTransaction) {
+    return (sql, parameters) => {
+      // Kysely's `CompiledQuery`. Its loggers and plugins read `query` and `queryId`.
+      const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] }
+      return client.executeQuery({ sql, parameters, query, queryId: { queryId: 'publishIn' } })
+    }
+  }
+  if (typeof client.execute === 'function' && 'setTransaction' in client) {
+    return (sql, params) => {
+      // Drizzle takes parameters only from an `SQLWrapper`, and calls no other methods of it than these.
+      const result = client.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) })
+      // Its Effect drivers return an effect, which sends nothing unless it is run.
+      if (!isThenable(result)) throw invalidClient(given)
+      return result
+    }
+  }
+  throw invalidClient(given)
+}
+
+function invalidClient(client: unknown): Error {
+  const expected =
+    'a client of pg, TypeORM or pg-promise, or the transaction (tx, not db) of Drizzle, Kysely or Prisma ' +
+    '(with other libraries, select resumable_bus.publish instead)'
+  return createError('invalid_client', wrongType('client', expected, client).message, { type: TypeError })
+}
