@@ -27,6 +27,8 @@ export function userEnvironment(): NodeJS.ProcessEnv {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
     PATH: [dirname(runtime('node-24')), ...path].join(delimiter),
     NEXT_TELEMETRY_DISABLED: '1',
+    NUXT_TELEMETRY_DISABLED: '1',
+    NO_UPDATE_NOTIFIER: '1',
     YARN_DISABLE_SELF_UPDATE_CHECK: 'true',
     NO_COLOR: '1',
   }
