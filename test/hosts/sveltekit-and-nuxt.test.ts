@@ -43,11 +43,10 @@ const FRAMEWORKS = [
   },
   {
     name: 'Nuxt',
-    printed: /^(app|server)\//,
+    printed: /^(app\/|server\/|nuxt)/,
     chat: 'server/utils/chat.ts',
     files: {
       'package.json': JSON.stringify({ type: 'module' }),
-      'nuxt.config.ts': 'export default { sourcemap: false, compatibilityDate: "2026-01-01" }',
       'app/app.vue': '<template><NuxtLink to="/other">Leave</NuxtLink><NuxtPage /></template>',
       'app/pages/other.vue': '<template>Other</template>',
       'server/routes/control.ts': `
