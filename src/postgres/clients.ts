@@ -16,17 +16,21 @@ export interface PostgresClient {
 export type OrmTransaction = DrizzleTransaction | KyselyTransaction | PrismaTransaction
 
 interface DrizzleTransaction {
+  /** Runs a statement with Drizzle. */
   execute(query: unknown): PromiseLike<unknown>
   /** Drizzle has this only on transactions, and not on those of MySQL or SQLite. */
   setTransaction(config: never): unknown
 }
 
 interface KyselyTransaction {
+  /** Runs a statement with Kysely. */
   executeQuery(query: unknown): PromiseLike<unknown>
+  /** Distinguishes a transaction of Kysely from its database object. */
   readonly isTransaction: true
 }
 
 interface PrismaTransaction {
+  /** Runs a statement with Prisma. The event is passed as a parameter. */
   $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>
   /** Prisma removes this from the client of a transaction. */
   readonly $connect?: undefined
