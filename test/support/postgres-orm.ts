@@ -2,7 +2,7 @@
 
 import { beforeAll, expect, it } from 'vitest'
 import { z } from 'zod'
-import type { OrmTransaction, PostgresBusOptions } from '../../src/postgres/index.ts'
+import type { OrmTransaction } from '../../src/postgres/index.ts'
 import { range } from './frames.ts'
 import { type Databases, heard, node, sql, uniqueName } from './postgres-bus.ts'
 import { Follower } from './shared-bus.ts'
@@ -39,7 +39,7 @@ export function itPublishesWith<Transaction extends OrmTransaction>(
     await sql(url, MESSAGES_TABLE)
   })
 
-  async function scene(options: Partial<PostgresBusOptions> = {}) {
+  async function scene(options = {}) {
     await sql(url, 'delete from messages')
     const orm = connect(url)
     const { bus } = await node(url, { key: `${uniqueName()} it's "$2"`, ...options })
