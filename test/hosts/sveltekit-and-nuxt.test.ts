@@ -109,7 +109,7 @@ describeOnNode24('the recipe of the manual', () =>
         const { server, proxy, page, say, subscribers } = await scene()
         const faults = faultsOf(page, (text, url) => /net::ERR_/.test(text) || url.endsWith('/favicon.ico'))
 
-        expect(await (await fetch(server.url)).text()).toContain('not loaded')
+        expect(await (await fetch(server.url)).text()).toContain('connecting')
         expect(await subscribers()).toBe(0)
 
         // The first message is only in the loaded data. The second is in the data and in the stream.
@@ -156,7 +156,7 @@ describeOnNode24('the recipe of the manual', () =>
         expect(await server.exited).toBe(0)
         proxy.target = (await serve(project().directory, start)).port
         await reported
-        expect(await page.textContent('[role=status]')).toBe('not loaded')
+        expect(await page.textContent('[role=status]')).toBe('reconnecting')
       })
     })
   }),
