@@ -31,6 +31,7 @@ const FRAMEWORKS = [
   'ai',
   '@ai-sdk/react',
   '@ag-ui/client',
+  '@tanstack/ai',
   '@tanstack/ai-client',
   'openai',
   'svelte',
@@ -55,6 +56,7 @@ const TYPES = [
 const HOST_PAGES = [
   'docs/nextjs.md',
   'docs/nestjs.md',
+  'docs/subscriptions.md',
   'docs/tutorial.md',
   'docs/pages.md',
   'docs/sveltekit-and-nuxt.md',
