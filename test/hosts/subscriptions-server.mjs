@@ -37,6 +37,7 @@ const COMMANDS = {
   /** Calls of `subscribe`. A WebSocket client retries without a new connection. */
   attempts: () => attempts,
   subscribers: () => bus.stats().subscribers.length,
+  isDelivering: () => bus.stats().subscribers.some(({ queued, maxQueued }) => queued < maxQueued),
 }
 
 process.on('message', async ({ id, command, input }) => {

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { usePackedProject } from '../package/support/project.ts'
 import { drawFrom, type Fate, type Way } from '../support/chaos-plan.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
-import { cutsOf } from '../support/chaos-scene.ts'
+import { cutsOf, SEED } from '../support/chaos-scene.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { until, untilAsync } from '../support/until.ts'
 import { buildApp, type Framework, Remote, Server } from './subscriptions-app.ts'
@@ -85,6 +85,7 @@ describeOnNode24('the subscription recipes', () => {
         const first = published + 1
         published += count
         await server.call('publish', { first, count, padding })
+        return published
       },
       async expectCalls(...expected: string[]) {
         // On a timeout, the comparison says more than the error.
@@ -92,7 +93,7 @@ describeOnNode24('the subscription recipes', () => {
         expect(calls).toEqual(expected)
       },
       /** Keeps the client disconnected while `during` runs. */
-      async outage(during: () => Promise<void>) {
+      async outage(during: () => Promise<unknown>) {
         const { route } = gateway
         gateway.route = () => 'reset'
         network.cut()
@@ -102,7 +103,7 @@ describeOnNode24('the subscription recipes', () => {
       },
       /** Publishes while every connection fails at a random byte, and checks that every event arrives. */
       async publishThroughDisconnects(...servers: Server[]) {
-        const draw = drawFrom(Number(process.env.CHAOS_SEED ?? 1))
+        const draw = drawFrom(SEED)
         const ways: Way[] = name === 'watchWebSocket' ? ['reset', 'end'] : ['reset', 'end', 'clean end']
         nextFate = () => ({
           place: 'anywhere',
@@ -121,8 +122,10 @@ describeOnNode24('the subscription recipes', () => {
       },
       /** Unsubscribes on a quiet bus. */
       async stop() {
+        const { length } = calls
         await page.call('stop', watcher)
         await untilNoSubscribers()
+        expect(calls.slice(length)).toEqual([])
       },
     }
     return scene
@@ -181,6 +184,22 @@ describeOnNode24('the subscription recipes', () => {
       await scene.expectCalls('load', 'invalid_cursor', 'load')
       await scene.outage(() => scene.publish(1))
       await scene.expectCalls('load', 'invalid_cursor', 'load', ...texts(3, 3))
+      await scene.stop()
+    })
+
+    test('stops buffering for a client that does not read, and reports the gap', async () => {
+      const scene = await setUp(recipe, { ringSize: 10, maxQueued: 64 })
+      await scene.watch()
+      const resume = scene.gateway.stall()
+      await untilAsync(async () => {
+        await scene.publish(10, a, 50_000)
+        return !(await a.call('isDelivering'))
+      }, 'the server to pause or drop the client')
+      const last = await scene.publish(20)
+      resume()
+      await until(() => scene.calls.includes('ring_evicted'))
+      const before = texts(1, scene.calls.indexOf('ring_evicted') - 1)
+      await scene.expectCalls('load', ...before, 'ring_evicted', 'load', ...texts(last - 9, last))
       await scene.stop()
     })
 
