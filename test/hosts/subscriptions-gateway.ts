@@ -5,8 +5,8 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { onTestFinished } from 'vitest'
 
 const BAD_GATEWAY = 'HTTP/1.1 502 Bad Gateway\r\nconnection: close\r\ncontent-length: 0\r\n\r\n'
-const LAST_CHUNK = Buffer.from('0\r\n\r\n')
-const NORMAL_CLOSURE = Buffer.from([0x88, 0x02, 0x03, 0xe8])
+const LAST_CHUNK = '0\r\n\r\n'
+const NORMAL_CLOSURE = '\x88\x02\x03\xe8'
 
 export interface Gateway {
   readonly port: number
@@ -16,7 +16,7 @@ export interface Gateway {
   route: () => number | 'reset' | 502
   /** Edits what servers send. It must keep the length. */
   rewrite: (text: string) => string
-  /** Ends each quiet stream as its protocol prescribes. */
+  /** Ends each stream as its protocol prescribes, in the same packet as the next bytes from its server. */
   finish(): void
   /** Stops reading from the servers, and returns the function that continues. */
   stall(): () => void
@@ -24,7 +24,7 @@ export interface Gateway {
 
 export async function startGateway(target: number): Promise<Gateway> {
   const sockets = new Set<Socket>()
-  const streams = new Set<{ client: Socket; upstream: Socket; ending: Buffer }>()
+  const streams = new Set<{ upstream: Socket; isFinishing: boolean }>()
   const track = (socket: Socket) => {
     sockets.add(socket)
     return socket.on('error', () => {}).on('close', () => sockets.delete(socket))
@@ -36,11 +36,16 @@ export async function startGateway(target: number): Promise<Gateway> {
     if (route === 'reset') return void client.resetAndDestroy()
     if (route === 502) return void client.end(BAD_GATEWAY)
     const upstream = track(connect({ port: route, host: '127.0.0.1', noDelay: true }))
-    const stream = { client, upstream, ending: /websocket/i.test(`${request}`) ? NORMAL_CLOSURE : LAST_CHUNK }
+    const ending = /websocket/i.test(`${request}`) ? NORMAL_CLOSURE : LAST_CHUNK
+    const stream = { upstream, isFinishing: false }
     streams.add(stream)
     upstream.write(request)
     client.pipe(upstream).on('close', () => client.end())
-    upstream.on('data', (data) => client.write(gateway.rewrite(data.toString('latin1')), 'latin1'))
+    upstream.on('data', (data) => {
+      const text = gateway.rewrite(data.toString('latin1'))
+      if (stream.isFinishing) client.end(text + ending, 'latin1')
+      else client.write(text, 'latin1')
+    })
     client.on('close', () => {
       streams.delete(stream)
       upstream.destroy()
@@ -62,7 +67,7 @@ export async function startGateway(target: number): Promise<Gateway> {
     route: () => target,
     rewrite: (text) => text,
     finish() {
-      for (const { client, ending } of streams) client.end(ending)
+      for (const stream of streams) stream.isFinishing = true
     },
     stall() {
       const paused = Array.from(streams, ({ upstream }) => upstream.pause())

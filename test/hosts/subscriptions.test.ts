@@ -206,11 +206,11 @@ describeOnNode24('the subscription recipes', () => {
     test('resumes after a proxy ends the stream cleanly', async () => {
       const scene = await setUp(recipe)
       await scene.watch()
-      await scene.publish(2)
-      await scene.expectCalls('load', ...texts(1, 2))
-      scene.gateway.finish()
-      await scene.publish(2)
-      await scene.expectCalls('load', ...texts(1, 4))
+      for (const count of [1, 20, 1]) {
+        scene.gateway.finish()
+        const last = await scene.publish(count)
+        await scene.expectCalls('load', ...texts(1, last))
+      }
       await scene.stop()
     })
 
