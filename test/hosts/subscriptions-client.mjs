@@ -30,7 +30,11 @@ const COMMANDS = {
       signal: controllers.get(watcher).signal,
     })
   },
-  stop: (watcher) => controllers.get(watcher).abort(),
+  stop(watcher) {
+    // Node's fetch can miss an abort once its Request has been collected.
+    globalThis.gc()
+    controllers.get(watcher).abort()
+  },
 }
 
 process.on('message', ({ id, command, input }) => process.send({ id, result: COMMANDS[command](input) }))

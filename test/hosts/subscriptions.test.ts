@@ -48,7 +48,7 @@ describeOnNode24('the subscription recipes', () => {
     await buildApp(project())
     a = new Server(project())
     b = new Server(project())
-    page = new Remote(project(), 'page.bundle.js')
+    page = new Remote(project(), '--expose-gc', 'page.bundle.js')
     await Promise.all([a.start(), b.start()])
   })
   afterAll(() => Promise.all([a, b, page].map((remote) => remote?.kill())))
