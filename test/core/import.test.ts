@@ -116,6 +116,7 @@ describe('the core entry', () => {
     expect(code.match(/\bprocess\b.*/g)).toEqual([
       'process?.getBuiltinModule?.("async_hooks")?.AsyncResource;',
     ])
-    for (const input of inputs) expect(input).toMatch(/^src\/(index|core\/|registry\/|util\/|protocol\/)/)
+    for (const input of inputs)
+      expect(input).toMatch(/^src\/(index|core\/|follow\/|last-event-id\/|registry\/|util\/|protocol\/)/)
   })
 })
