@@ -114,7 +114,12 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
   })
   for (const { rule, run } of STRICT_CHECKS) {
     await assertProperty(
-      { name: 'checkEndpoint', rule, scenarios, run: ({ events }, trial) => run(contextOf(events, trial)) },
+      {
+        name: 'checkEndpoint',
+        rule,
+        scenarios,
+        run: ({ events }, trial) => run({ ...contextOf(events, trial), isStrict: true }),
+      },
       // The steps are fixed, so there is nothing to repeat or shrink.
       { ...parameters, numRuns: 1, path: '', endOnFailure: true },
     )

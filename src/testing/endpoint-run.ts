@@ -22,6 +22,8 @@ export interface RunContext {
   readonly expectations: StreamExpectations
   readonly events: readonly PublishInput[] | undefined
   readonly trial: Trial
+  /** The client stops for good at `stream_ended` or a 204, as real ones do, so neither may come early. */
+  readonly isStrict?: boolean
 }
 
 export interface BusSettings {
@@ -226,6 +228,12 @@ export class EndpointRun {
     }
   }
 
+  /** Reads what the route sends without delay. */
+  async readAvailable(): Promise<void> {
+    while (this.#connection && (await waitAtMost(READ_PATIENCE_MS, this.#connection.receive())))
+      this.#readBlock()
+  }
+
   /** Whether a block or the end of the response arrives soon. */
   async #isReadable(): Promise<boolean> {
     if (!this.#connection) return false
@@ -242,5 +250,13 @@ export class EndpointRun {
     if (this.#connection?.hasNoContent) this.client.knowsOfEnd = true
     if (!block || isLastFrame(this.client.take(block)?.type ?? '')) this.disconnect()
     if ((position.id ?? 0) > before) this.#trial.noteProgress()
+    if (this.#context.isStrict && this.client.knowsOfEnd) this.#checkEndIsDue()
+  }
+
+  #checkEndIsDue(): void {
+    const told = 'the client was told that the stream has ended, and will not reconnect'
+    if (this.client.isBehind) throw new Violation('silent_gap', `${told}, but it lacks events`)
+    if (!this.bus.ended || this.bus.closed)
+      throw new Violation('mismatch', `${told}, but bus.end() was not called`)
   }
 }

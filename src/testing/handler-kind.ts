@@ -9,8 +9,9 @@ import type { EventBus } from '../core/bus.ts'
 import { faultyFetch, type RequestHandler } from './faulty-fetch.ts'
 import type { NodeHandler, NodeRequest } from './handlers.ts'
 import { loadNodeModules, type NodeModules, sendToNode } from './node-server.ts'
-import type { Trial } from './property.ts'
+import { type Trial, waitAtMost } from './property.ts'
 
+const PATIENCE_MS = 20
 const HEADERS = { accept: 'text/event-stream' }
 
 /** Resolves with Node's modules if the handler needs them. Its bus is of no further use. */
@@ -24,12 +25,10 @@ export async function detectNodeHandler(
   const disconnected = new AbortController()
   const { signal } = disconnected
   trial.defer(() => disconnected.abort())
-  // Otherwise a handler might wait for an event before it writes or returns.
-  bus.end()
   const { req, res, handle } = await sendToNode(node, HEADERS, signal)
   addRequestMembers(req, signal)
   const result = (async () => (handler as NodeHandler)(req, res))()
-  const isFetchHandler = await Promise.race([
+  const verdict = Promise.race([
     handle(() => {}).begun.then(() => false),
     result.then(isResponse, () => {
       if (res.headersSent || res.getHeaderNames().length > 0) return false
@@ -37,6 +36,9 @@ export async function detectNodeHandler(
       return send('/events', { headers: HEADERS, signal }).then(isResponse, () => false)
     }),
   ])
+  // A handler may wait for an event before it writes or returns. One that publishes needs the bus open.
+  if (!(await waitAtMost(PATIENCE_MS, verdict))) bus.end()
+  const isFetchHandler = await verdict
   disconnected.abort()
   return isFetchHandler ? undefined : node
 }

@@ -98,6 +98,11 @@ export async function sendToNode(
   }
 }
 
+/** Not `queueMicrotask`, which Jest's fake timers replace. */
+function soon(task: () => void): void {
+  void Promise.resolve().then(task)
+}
+
 /** Two connected streams with backpressure, and the members of a socket that SSE routes commonly use. */
 function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
   const blockedWrites: ((() => void) | undefined)[] = []
@@ -110,7 +115,7 @@ function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
       },
       write(chunk, _encoding, done) {
         // Not synchronously: a socket never calls its reader from within a write.
-        queueMicrotask(() => {
+        soon(() => {
           // A copy, since the writer may reuse its buffer.
           if (chunk.length === 0 || sockets[peer].push(new Uint8Array(chunk))) done()
           else blockedWrites[own] = done
@@ -122,7 +127,7 @@ function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
       },
       destroy(error, done) {
         // The client may still read what was sent before.
-        queueMicrotask(() => (own === 0 ? sockets[peer].destroy() : sockets[peer].push(null)))
+        soon(() => (own === 0 ? sockets[peer].destroy() : sockets[peer].push(null)))
         done(error)
       },
     })

@@ -51,6 +51,9 @@ async function checkRestart(context: RunContext): Promise<void> {
   const count = countToPublish(context)
   before.publish(count)
   await connectAndCatchUp(before, context)
+  context.trial.step('close the bus, as in a deploy')
+  before.bus.close()
+  await before.readAvailable()
   const { cursor } = before.client
   // The filter passed nothing, so the route has issued no cursor.
   if (cursor === '0') return

@@ -157,6 +157,18 @@ describe('a fetch handler with more parameters passes if it', () => {
   test('is Hono’s', () =>
     checkEndpoint((bus) => new Hono().get('/events', ({ req }) => sseResponse(bus, req.raw)).fetch, seeded))
 
+  test('needs an open bus for its first request', () => {
+    let isFirst = true
+    return checkEndpoint((bus) => {
+      const mustBeOpen = isFirst
+      isFirst = false
+      return (request, _env?: unknown) => {
+        if (mustBeOpen && !bus.publish({ type: 'joined' })) throw new Error('not published')
+        return sseResponse(bus, request.clone())
+      }
+    }, seeded)
+  })
+
   test('copies its request', () =>
     checkEndpoint(
       (bus) => (request, _env?: unknown, _context?: unknown) => {

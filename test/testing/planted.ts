@@ -48,7 +48,8 @@ async function* blocksFor(bus: EventBus, header: unknown, signal: AbortSignal, f
     if (id > head && bus.lastEventId - id > (flaws.maxLag ?? Infinity)) continue
     yield formatSseFrame(frame, { epoch })
   }
-  if (bus.ended && !flaws.hidesEnd) yield formatSseFrame({ v: 1, type: 'stream_ended', data: {} })
+  if (bus.ended && !bus.closed && !flaws.hidesEnd)
+    yield formatSseFrame({ v: 1, type: 'stream_ended', data: {} })
 }
 
 export const fetchRoute =

@@ -3,7 +3,9 @@ import { Hono } from 'hono'
 import { streamSSE } from 'hono/streaming'
 import { describe, expect, test, vi } from 'vitest'
 import { type BusEvent, type EventBus, followBus } from '../../src/index.ts'
+import { parseCursor } from '../../src/last-event-id/index.ts'
 import { serveSse } from '../../src/node/index.ts'
+import { formatSseFrame } from '../../src/sse/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
 import { type SseStreamOptions, sseResponse } from '../../src/web/index.ts'
@@ -111,6 +113,33 @@ describe.concurrent('strict fails a route that', () => {
 
 test('strict must be a boolean', () =>
   expect(checkEndpoint(fetchRoute(), { strict: 'yes' as never })).rejects.toThrow('strict must'))
+
+test.each([
+  ['end', 'silent_gap', /will not reconnect, but it lacks events/],
+  ['resume', 'mismatch', /close the bus.*bus.end\(\) was not called/s],
+] as const)(
+  'only strict fails a route that reports the end after any loop with onEvicted: %s',
+  async (onEvicted, code, message) => {
+    const route = (bus: EventBus) =>
+      new Hono().get('/events', (context) =>
+        streamSSE(context, async (stream) => {
+          const cursor = parseCursor(context.req.header('last-event-id'))
+          const frames = bus.subscribe({ lastEventId: cursor?.id, epoch: cursor?.epoch, onEvicted })
+          stream.onAbort(() => void frames.return())
+          for await (const frame of frames) {
+            if (frame.type !== 'client_evicted')
+              await stream.write(formatSseFrame(frame, { epoch: frames.epoch }))
+          }
+          await stream.writeSSE({ event: 'stream_ended', data: '{}' })
+        }),
+      ).fetch
+    await checkEndpoint(route, lenient)
+    await expect(checkEndpoint(route, strict)).rejects.toMatchObject({
+      code,
+      message: expect.stringMatching(message),
+    })
+  },
+)
 
 describe('a route that sends each item of followBus', () => {
   const route = (idOf: (cursor: string, isEvent: boolean) => string) => (bus: EventBus) =>
