@@ -8,7 +8,7 @@
 import { EPHEMERAL_EVENT } from '../protocol/stream-params.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { asyncDispose } from '../util/dispose.ts'
-import { blockTypeOf } from './block-type.ts'
+import { controlTypeOf } from './control-type.ts'
 import { FrameBuffer } from './frame-buffer.ts'
 import type { EndDetails } from './last-frame.ts'
 import type { ConnectBusOptions, SseBlock, SseOpen, StreamOptions } from './options.ts'
@@ -207,7 +207,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
   protected readBlock(id: string | undefined, event: string | undefined, data: string): void {
     if (id === undefined) {
       if (event === EPHEMERAL_EVENT && this.#takeEphemeral(data)) return
-      const type = blockTypeOf(event, data)
+      const type = controlTypeOf(event, data)
       if (type === 'state_resync_required') this.#hasCompletedReplay = false
       else if (type === 'replay_complete') {
         if (this.#wasHandedOver && this.#hasCompletedReplay) return

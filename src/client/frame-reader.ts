@@ -3,7 +3,7 @@
 import type { Frame } from '../core/event.ts'
 import { createError } from '../util/errors.ts'
 import type { BlockReader, BlockReports } from './base-stream.ts'
-import { blockTypeOf } from './block-type.ts'
+import { controlTypeOf } from './control-type.ts'
 import { CursorTracker, type ResyncData } from './cursor-tracker.ts'
 import { blockTooLarge } from './errors.ts'
 import { type EndDetails, isLastFrame } from './last-frame.ts'
@@ -28,7 +28,7 @@ export class FrameReader implements BlockReader {
   read(id: string | undefined, event: string | undefined, data: string): void {
     const isSnapshot = event === 'snapshot' && data !== ''
     if (id !== undefined) {
-      const type = data && blockTypeOf(event, data)
+      const type = data && controlTypeOf(event, data)
       // A route on `followBus` sends its control frames with the cursor after them, which may repeat or go back.
       if (isSnapshot || type === 'state_resync_required') this.#tracker.startAt(id)
       else if (type === 'replay_complete') this.#tracker.moveTo(id, false)

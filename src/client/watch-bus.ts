@@ -33,12 +33,16 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
    * called after a resume without a gap, including one from `lastEventId`.
    *
    * If it returns a promise, events wait until that settles, so a slow load cannot overwrite a newer event. If it rejects, events
-   * continue, and it is called again after 1 to 30 seconds. The status is not `'live'` until it has succeeded.
+   * continue, and it is called again after 1 to 30 seconds. The status is not `'live'` until it has succeeded. An exception
+   * that it throws synchronously is only reported.
    *
    * The loaded data may already include the first events that follow. After a gap, those are all events that the bus still retains.
    */
   onReset?: (() => unknown) | undefined
-  /** Called with `'connecting'`, and then with each change. `error` is set only with `'closed'`, if the stream has failed. */
+  /**
+   * Called with `'connecting'`, and then with each change. `error` is set only with `'closed'`: if the stream has failed, or has ended
+   * before `onReset` could be retried.
+   */
   onStatus?: ((status: WatchStatus, error: Error | undefined) => unknown) | undefined
 }
 
@@ -93,6 +97,8 @@ class Watcher {
   #isCurrent = false
   /** Rejections of `onReset` in a row. */
   #failedLoads = 0
+  /** Why the last load has failed. */
+  #loadError: Error | undefined
   /** Resets up to this number were due before the last load began, so that load covers them. */
   #coveredReset = 0
   #isStopped = false
@@ -118,7 +124,7 @@ class Watcher {
     if (this.#isStopped) return
     try {
       await this.#read(source)
-      this.#setStatus('closed')
+      this.#setStatus('closed', this.#loadError)
     } catch (error) {
       if (!this.#options.onStatus && !this.#isStopped) report(error)
       this.#setStatus('closed', error as Error)
@@ -136,8 +142,11 @@ class Watcher {
     if (this.#isStopped) stream.close()
     for await (const step of stream) {
       if (this.#isStopped) return
-      if (typeof step === 'object') callSafely(() => this.#options.onEvent?.(step), report)
-      else {
+      if (typeof step === 'object') {
+        // This event may be older than the loaded data, so a later gap needs its own load.
+        this.#coveredReset = 0
+        callSafely(() => this.#options.onEvent?.(step), report)
+      } else {
         if (typeof step === 'string') this.#isCurrent = step === 'current'
         else if (step > this.#coveredReset) await this.#load()
         if (this.#isCurrent && this.#failedLoads === 0) this.#setStatus('live')
@@ -159,10 +168,12 @@ class Watcher {
     try {
       await loading
       this.#failedLoads = 0
+      this.#loadError = undefined
     } catch (error) {
       // Cleanup code often aborts the load.
       if (this.#isStopped) return
       report(error)
+      this.#loadError = error as Error
       const delayMs = backoff(MIN_RETRY_MS, MAX_RETRY_MS, this.#failedLoads++)
       this.#cancelRetry = after(delayMs, () => this.#reader.repeatReset())
     }

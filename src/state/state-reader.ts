@@ -12,6 +12,7 @@ import {
   type BlockReader,
   type BlockReports,
   blockTooLarge,
+  controlTypeOf,
   type FrameBuffer,
   FrameReader,
   type FrameSink,
@@ -76,8 +77,12 @@ export class StateReader implements BlockReader, FrameSink {
   }
 
   read(id: string | undefined, event: string | undefined, data: string): void {
-    // A cursor block. On a quiet bus, nothing else tells that no snapshot will come.
-    if (this.phase === 'waiting' && id !== undefined && !data) this.#handler.onFailure(noSnapshot())
+    // A cursor without a state. On a quiet bus, nothing else tells that no snapshot will come.
+    const lacksState =
+      this.phase === 'waiting' &&
+      id !== undefined &&
+      (!data || controlTypeOf(event, data) === 'replay_complete')
+    if (lacksState) this.#handler.onFailure(noSnapshot())
     else this.#frames.read(id, event, data)
     if (this.phase === 'incomplete') this.#reports.startOver()
   }

@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Channel, connectChannels, type WatchBusOptions, watchBus } from '../../src/client/index.ts'
 import { EventBus, type EventBusOptions, followBus } from '../../src/index.ts'
+import { createStore } from '../../src/state/index.ts'
 import { faultPlans, faultyFetch } from '../../src/testing/index.ts'
 import { type ChannelSource, channelsResponse, sseResponse } from '../../src/web/index.ts'
 import { publish } from '../support/bus.ts'
@@ -233,6 +234,26 @@ describe.each(PATHS)('on %s', (path) => {
     expect((await soon()).filter((call) => call === 'reset')).toEqual(['reset'])
   })
 
+  test('loads again for a gap that follows an event, which may have overwritten the first load', async () => {
+    const site = new Site(path)
+    const { soon } = site.watch()
+    await soon()
+    for (const data of [1n, 'older', 1n]) site.bus.publish({ type: 'changed', data })
+    expect((await soon()).filter((call) => call === 'reset' || call === 2)).toEqual(['reset', 2, 'reset'])
+  })
+
+  test('closes with the error of a load that it cannot retry', async () => {
+    vi.spyOn(console, 'error').mockImplementation(() => {})
+    const site = new Site(path)
+    site.bus.end()
+    const error = new Error('offline')
+    expect(await site.watch({ onReset: () => Promise.reject(error) }).soon()).toEqual([
+      'connecting',
+      'reset',
+      error,
+    ])
+  })
+
   test('sends nothing and calls nothing if it is stopped at once, as in StrictMode', async () => {
     const site = new Site(path)
     const watchers = [site.watch(), site.watch({ signal: AbortSignal.abort() })]
@@ -282,23 +303,26 @@ test('does not reset before the position has arrived, and resets for an unreadab
   expect(await soon()).toEqual(['reconnecting', 'reset', 'live'])
 })
 
-test.each([true, false])(
-  'reads a route that sends the items of followBus, with event names: %s',
-  async (isNamed) => {
+test.each(['its type', 'update', undefined])(
+  'reads a route that sends the items of followBus, under the event name %s',
+  async (eventName) => {
     const server = new Script()
     let bus = new EventBus({ epoch: 'a', ringSize: 2 })
     const serve = async (count: number) => {
       const items = followBus(bus, { cursor: server.last.headers.get('last-event-id') })
       const blocks: string[] = []
       for await (const { cursor, frame } of items) {
-        const name = isNamed ? `event: ${frame.type}\n` : ''
+        const name = eventName ? `event: ${eventName === 'its type' ? frame.type : eventName}\n` : ''
         if (blocks.push(`id: ${cursor}\n${name}data: ${JSON.stringify(frame)}\n\n`) === count) break
       }
       await server.finish(...blocks)
       await server.untilNext()
       return soon(0)
     }
-    const { soon } = watch(ENDPOINT, { fetch: server.fetch, lastEventId: isNamed ? 'nonsense' : undefined })
+    const { soon } = watch(ENDPOINT, {
+      fetch: server.fetch,
+      lastEventId: eventName === 'its type' ? 'nonsense' : undefined,
+    })
     expect(await soon(0)).toEqual(['connecting'])
     expect(await serve(1)).toEqual(['reset', 'live', 'reconnecting'])
     publish(bus, 2)
@@ -313,6 +337,16 @@ test.each([true, false])(
     }
   },
 )
+
+test('the first item of followBus is a position, but no state for a store', async () => {
+  const fetch = async () =>
+    new Response(`id: a:3\n${REPLAYED}data: {"v":1,"type":"stream_ended","data":{}}\n\n`, {
+      headers: { 'content-type': 'text/event-stream' },
+    })
+  const store = createStore(ENDPOINT, { fetch, initial: 0, reduce: (count) => count + 1 })
+  expect(await watch(ENDPOINT, { fetch }).soon()).toEqual(['connecting', 'reset', 'live', 'closed'])
+  expect(store.error).toMatchObject({ code: 'no_snapshot' })
+})
 
 test('loads once if an ended bus sends no position', async () => {
   const { soon } = watch(ENDPOINT, { fetch: async () => new Response(null, { status: 204 }) })
