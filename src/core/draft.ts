@@ -6,7 +6,7 @@
 import type { Diagnostic, RejectionReason } from './diagnostics.ts'
 import { cacheJson, keysAfterData, stamp } from './encoding-cache.ts'
 import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from './event.ts'
-import { type CheckedSchemas, NEEDS_NO_SCHEMA, validate } from './schemas.ts'
+import { type CheckedSchemas, validate } from './schemas.ts'
 
 /** An event whose id is still 0, and which is not frozen. */
 export type Draft = { -readonly [Key in keyof BusEvent]: BusEvent[Key] }
@@ -26,8 +26,8 @@ let acceptedType = 'message'
 export function draftOf(input: unknown, measured: boolean, schemas?: CheckedSchemas): Draft | Rejection {
   const read = readInput(input)
   if (read.id === undefined) return read
-  if (schemas && !Object.hasOwn(input as object, NEEDS_NO_SCHEMA)) {
-    const result = validate(schemas, read.type, read.data)
+  if (schemas) {
+    const result = validate(schemas, read, input as object)
     if (result.issues) return { ...rejection(result.reason, read.type), issues: result.issues }
     read.data = result.value
   }

@@ -2,7 +2,7 @@
 
 import { isThenable, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
-import { type AnyEvents, isReservedType } from './event.ts'
+import { type AnyEvents, type BusEvent, isReservedType } from './event.ts'
 
 /** A schema of zod, Valibot, ArkType or any other library that implements Standard Schema, version 1. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -36,9 +36,9 @@ export interface SchemaOptions<Events = AnyEvents, Inputs = Events> {
   /**
    * A Standard Schema for each event type, as of zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.
    *
-   * `publish`, `publishEphemeral` and `publishIn` take a schema's input, and publish its output. They reject invalid data, an unlisted
-   * type and an asynchronous schema like any invalid event, with `issues` in the diagnostic. Events that are already stored, or come
-   * from another bus or from SQL, are not validated.
+   * `publish`, `publishEphemeral` and `publishIn` take a schema's input, and publish its output. Invalid data, an unlisted type and an
+   * asynchronous schema make an event invalid: `publishIn` rejects, and the others return undefined and report `event_rejected`,
+   * with `issues`. Events that are already stored, or come from another bus or from SQL, are not validated.
    */
   schemas?: EventSchemas<Events, Inputs> | undefined
 }
@@ -99,9 +99,10 @@ export function checkSchemas(schemas: object | undefined): CheckedSchemas | unde
 }
 
 /** Returns the output of the type's schema, or why there is none. Never throws. */
-export function validate(schemas: CheckedSchemas, type: string, data: unknown): Validated {
-  if (!Object.hasOwn(schemas, type)) return refusal('invalid_type', 'schemas does not list this type')
+export function validate(schemas: CheckedSchemas, { type, data }: BusEvent, input: object): Validated {
   try {
+    if (Object.hasOwn(input, NEEDS_NO_SCHEMA)) return { value: data }
+    if (!Object.hasOwn(schemas, type)) return refusal('invalid_type', 'schemas does not list this type')
     const result = (schemas[type] as StandardSchema)['~standard'].validate(data)
     if (isThenable(result)) {
       result.then(undefined, () => {})

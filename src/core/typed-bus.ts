@@ -6,7 +6,7 @@ import type { JsonEventOf } from './json-view.ts'
 /** The type of `'~types'`, a member of buses and channels that is never set. */
 export interface EventTypes<Events> {
   /** The event map, as subscribers in this process receive it. A loose copy, so that it does not decide which buses are assignable. */
-  readonly events: { [Type in keyof Events]?: Events[Type] }
+  readonly events: { [Type in keyof Events]?: readonly [Events[Type]] }
   /** The union of the events after JSON. */
   readonly json: JsonEventOf<Events>
 }
@@ -17,7 +17,9 @@ export interface EventTypes<Events> {
  */
 export type BusWithEvents<Events> =
   | BusLike
-  | (BusLike & { readonly '~types'?: { readonly events: { [Type in keyof Events]?: Events[Type] } } })
+  | (BusLike & {
+      readonly '~types'?: { readonly events: { [Type in keyof Events]?: readonly [Events[Type]] } }
+    })
 
 /** Any `Source`. If it has an event map, its events after JSON are inferred as `Event`. */
 export type WithJsonEvent<Source, Event> =

@@ -34,6 +34,8 @@ export interface PostgresBus<
    * `client` is the `tx` of Drizzle, Kysely or Prisma, or a client of `pg`, TypeORM or pg-promise. If such a client has no open
    * transaction, the event commits immediately.
    *
+   * Await it inside the transaction. Clients of `pg` and Drizzle stay usable after a rollback, so a late call would commit by itself.
+   *
    * Resolves with true, or with false if the log has ended. An event is also dropped if the log ends before the commit.
    *
    * Rejects without sending a query if `client` is not supported (`code: 'invalid_client'`), if `publish` would refuse the input

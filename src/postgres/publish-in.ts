@@ -1,4 +1,4 @@
-import { draftOf } from '../core/draft.ts'
+import { draftOf, type Rejection } from '../core/draft.ts'
 import { storedJsonOf } from '../log/entries.ts'
 import { createError } from '../util/errors.ts'
 import { type OrmTransaction, type PostgresClient, senderOf } from './clients.ts'
@@ -16,7 +16,7 @@ export async function publishIn(
   if (draft.id === undefined) {
     const { reason, issues } = draft
     const details = { type: TypeError, reason, ...(issues && { issues }) }
-    throw createError('invalid_event', `the event was rejected: ${reason}`, details)
+    throw createError('invalid_event', `the event was rejected: ${reason}${describeIssue(draft)}`, details)
   }
   const json = storedJsonOf(draft, maxEventBytes)
   try {
@@ -27,4 +27,10 @@ export async function publishIn(
   } catch (error) {
     throw explain(error)
   }
+}
+
+/** Error pages and logs often show only the message. */
+function describeIssue({ eventType, issues: [issue] = [] }: Rejection): string {
+  if (!issue) return ''
+  return ` (${JSON.stringify(eventType)} at ${['data', ...issue.path].map(String).join('.')}: ${issue.message})`
 }

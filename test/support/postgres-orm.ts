@@ -115,6 +115,7 @@ export function itPublishesWith<Transaction extends OrmTransaction>(
     await orm.transaction(async (tx) => {
       await expect(bus.publishIn(tx, { type: 'said', data: 1 })).rejects.toMatchObject({
         code: 'invalid_event',
+        message: expect.stringContaining('"said" at data: Invalid input'),
         issues: [expect.anything()],
       })
       await say(tx, 'valid')
