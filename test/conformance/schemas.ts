@@ -1,7 +1,7 @@
 import { type } from 'arktype'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
-import { z } from 'zod'
+import * as z from 'zod'
 import type { StandardSchema } from '../../src/index.ts'
 import { ResumableSession } from '../../src/session/index.ts'
 import { FakeTransport } from '../support/session-transport.ts'
