@@ -108,7 +108,7 @@ class Watcher {
   constructor(source: string | Channel, options: WatchBusOptions) {
     this.#options = options
     this.#forgetSignal = onAbort(options.signal, this.stop)
-    // Deferred, so that an effect that StrictMode cleans up at once sends no request.
+    // Deferred, so that an effect that StrictMode cleans up at once sends no request. `runSoon` would lose the async context.
     void Promise.resolve().then(() => this.#run(source))
   }
 

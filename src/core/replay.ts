@@ -3,6 +3,7 @@
  * retained events after the cursor, then `replay_complete`.
  */
 
+import type { Cursor } from '../protocol/cursor.ts'
 import {
   type BusEvent,
   controlFrame,
@@ -43,6 +44,11 @@ export function resyncFor(
     epoch,
     ...(isOtherEpoch && { detail: 'epoch_mismatch' }),
   })
+}
+
+/** The position of a reader that has been told of this gap. */
+export function cursorAfterGap({ data }: StateResyncRequired): Required<Cursor> {
+  return { id: data.earliestAvailableId - 1, epoch: data.epoch }
 }
 
 /** The cursor that a subscriber starts from. Undefined: it gets live events alone. */

@@ -13,7 +13,7 @@ export interface EventTypes<Events> {
 
 /**
  * Any bus. If it has an event map, that is inferred as `Events`. TypeScript ranks an inference through a mapped type last, so options
- * that name another map still decide.
+ * that name another map still decide. An alias shared with `EventTypes` would be matched directly, and lose that rank.
  */
 export type BusWithEvents<Events> =
   | BusLike

@@ -11,7 +11,7 @@ import {
   type ReplayComplete,
   type StateResyncRequired,
 } from '../core/event.ts'
-import { replayComplete } from '../core/replay.ts'
+import { cursorAfterGap, replayComplete } from '../core/replay.ts'
 import type { BusWithEvents } from '../core/typed-bus.ts'
 import { parseCursor } from '../last-event-id/index.ts'
 import { cursorText } from '../protocol/cursor.ts'
@@ -184,7 +184,8 @@ function readItem(subscription: Subscription): Promise<FollowedItem | undefined>
 function cursorAfter(frame: Frame, subscription: Subscription): string {
   if (frame.id !== undefined) return cursorText(frame.id, subscription.epoch)
   if (frame.type !== 'state_resync_required') return positionOf(subscription)
-  return cursorText(frame.data.earliestAvailableId - 1, frame.data.epoch)
+  const { id, epoch } = cursorAfterGap(frame)
+  return cursorText(id, epoch)
 }
 
 function positionOf({ position, epoch }: Subscription): string {

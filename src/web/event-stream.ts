@@ -13,7 +13,7 @@
 
 import { hooksOf, isDurable, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
-import { replayComplete } from '../core/replay.ts'
+import { cursorAfterGap, replayComplete } from '../core/replay.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
@@ -390,7 +390,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
           break
         }
         // In the middle of a stream. Without a cursor block, a client that reconnects would get this frame again.
-        if (!this.#replay) return this.#encodeText(frame, cursorAfter(frame as StateResyncRequired))
+        if (!this.#replay) return this.#encodeText(frame, cursorAfterGap(frame as StateResyncRequired))
     }
     return this.#encodeText(frame)
   }
@@ -467,8 +467,4 @@ class ReplayTally {
   get completion(): Frame {
     return replayComplete(this.#count, this.#lastId)
   }
-}
-
-function cursorAfter({ data }: StateResyncRequired): Required<Cursor> {
-  return { id: data.earliestAvailableId - 1, epoch: data.epoch }
 }

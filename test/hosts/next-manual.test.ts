@@ -7,7 +7,7 @@ import { createStore } from '../../src/state/index.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { printedWith } from '../support/printed.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
-import { BUILD_MS, describeOnNode24, fencesIn, serve } from './support.ts'
+import { BUILD_MS, describeOnNode24, filesIn, serve } from './support.ts'
 
 describeOnNode24("the manual's Next.js app", () => {
   const project = usePackedProject()
@@ -15,11 +15,9 @@ describeOnNode24("the manual's Next.js app", () => {
   let hasBuildOpenedFile: boolean
 
   beforeAll(async () => {
-    const files = (await fencesIn('docs/nextjs.md')).flatMap(({ directive, text }) =>
-      directive.kind === 'file' ? [[directive.file, text]] : [],
-    )
-    files.push(['lib/create-chat.ts', printedWith('ai-sdk.md', '// create-chat.ts')])
-    app = await buildApp(project(), Object.fromEntries(files), ['app', 'components', 'lib'])
+    const files = await filesIn('docs/nextjs.md')
+    files['lib/create-chat.ts'] = printedWith('ai-sdk.md', '// create-chat.ts')
+    app = await buildApp(project(), files, ['app', 'components', 'lib'])
     hasBuildOpenedFile = existsSync(join(app, 'events.db'))
   }, BUILD_MS)
 

@@ -16,23 +16,16 @@ import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { type Project, usePackedProject } from '../package/support/project.ts'
 import { until } from '../support/until.ts'
 import { Scene, type Step } from './pages-scene.ts'
-import { describeOnNode24, fencesIn } from './support.ts'
+import { describeOnNode24, fencesIn, filesIn } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
 
 const RING_SIZE = 2
-
-async function filesOf(page: string): Promise<Record<string, string>> {
-  const files = (await fencesIn(page)).flatMap(({ directive, text }) =>
-    directive.kind === 'file' ? [[directive.file, text]] : [],
-  )
-  return Object.fromEntries(files)
-}
 
 async function bundle(project: Project): Promise<string> {
   await install(project, 'react', 'react-dom', '@types/react', '@tanstack/react-query', 'vue', 'svelte')
   const [vue, svelte] = (await fencesIn('docs/pages.md')).filter(({ language }) => language === 'html')
   const files = {
-    ...(await filesOf('docs/pages.md')),
+    ...(await filesIn('docs/pages.md')),
     'Inbox.vue': compileScript(parse(`${vue?.text}`).descriptor, { id: 'inbox', inlineTemplate: true })
       .content,
     'Inbox.svelte': compileSvelte(`${svelte?.text}`, {}).js.code,
@@ -169,10 +162,10 @@ describeOnNode24('docs/pages.md', () => {
     }
 
     test('has TypeScript that compiles, and the hook of the tutorial', async () => {
-      const files = await filesOf('docs/pages.md')
+      const files = await filesIn('docs/pages.md')
       const options = ['--strict', '--noEmit', '--skipLibCheck', '--module', 'nodenext', '--jsx', 'react-jsx']
       await typeCheck(project(), ...options, ...Object.keys(files))
-      expect((await filesOf('docs/tutorial.md'))['use-live-query.ts']).toBe(files['use-live-query.ts'])
+      expect((await filesIn('docs/tutorial.md'))['use-live-query.ts']).toBe(files['use-live-query.ts'])
     })
 
     describe('useLiveQuery', () => {

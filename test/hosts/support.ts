@@ -53,6 +53,14 @@ export async function fencesIn(page: string): Promise<Fence[]> {
   return fencesOf(page, await readFile(join(ROOT, page), 'utf8'))
 }
 
+/** The fences of a page that are marked as files, by their paths. */
+export async function filesIn(page: string): Promise<Record<string, string>> {
+  const files = (await fencesIn(page)).flatMap(({ directive, text }) =>
+    directive.kind === 'file' ? [[directive.file, text]] : [],
+  )
+  return Object.fromEntries(files)
+}
+
 /** Runs a server on a free loopback port until the test ends. `exited` resolves with its exit code or signal. */
 export async function serve(cwd: string, args: string[], env: NodeJS.ProcessEnv = {}) {
   const anyPort = join(ROOT, 'test/package/programs/any-port.mjs')
