@@ -216,7 +216,7 @@ describeOnNode24('the tutorial', () => {
 
         await alice.add('One', 'bob')
         expect(await alice.page.getByRole('alert').textContent()).toContain('Could not add the task')
-        expect(first.output()).toContain('violates unique constraint')
+        await eventually(async () => first.output()).toContain('violates unique constraint')
         // An event of the failed transaction would arrive before this one.
         await assign('After the rollback')
         await expectBobToShowEverything()
