@@ -6,6 +6,8 @@
  * chain of 10,000 nested publishes does not overflow the stack.
  */
 
+import { callSafely } from '../util/call-safely.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import type { BusHooks } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
@@ -15,6 +17,7 @@ import { SubscriberLimitExceededError } from './errors.ts'
 import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
 import { lossOf } from './lost-event.ts'
+import { printDiagnostic } from './print-diagnostic.ts'
 import type { EventRing, RingBudget } from './ring.ts'
 import type { CheckedSchemas } from './schemas.ts'
 
@@ -33,13 +36,18 @@ export interface CoreOptions {
   readonly onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined
 }
 
+type DiagnosticHandler = (diagnostic: Diagnostic | BackendDiagnostic) => unknown
+
 export class BusCore implements BusHooks {
   flush: () => void = nothingToFlush
   /** Called when `hasReaders` may have changed. */
   onReadersChange: (() => void) | undefined
   isStale: (() => boolean) | undefined
+  readRange: BusHooks['readRange']
+  /** The diagnostic that the handlers are being called with. */
+  reporting: Diagnostic | BackendDiagnostic | undefined
   readonly subscribers = new Set<Subscriber>()
-  readonly counts = { rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
+  readonly counts = { rejected: 0, refused: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */
   fannedOutId = 0
   /** The bus was closed with `drain: false`: no subscription, also none that was evicted before, hands out what it buffers. */
@@ -54,6 +62,9 @@ export class BusCore implements BusHooks {
   readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
   readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   readonly #options: CoreOptions
+  #handlers: readonly DiagnosticHandler[]
+  /** Its name in a registry. */
+  #name: string | undefined
   #ring: EventRing
   #budget: RingBudget | undefined
   #leaveBudget: (() => void) | undefined
@@ -63,6 +74,8 @@ export class BusCore implements BusHooks {
 
   constructor(options: CoreOptions, ring: EventRing) {
     this.#options = options
+    // A bus that has a backend says in its options that its owner hears of that, too.
+    this.#handlers = options.onDiagnostic ? [options.onDiagnostic as DiagnosticHandler] : []
     this.#ring = ring
   }
 
@@ -89,8 +102,14 @@ export class BusCore implements BusHooks {
     this.#leaveBudget = budget.add(this.#ring)
   }
 
+  register(name: string, onDiagnostic: DiagnosticHandler | undefined): void {
+    this.#name ??= name
+    if (onDiagnostic) this.#handlers = [...this.#handlers, onDiagnostic]
+  }
+
   hasSmallReplay(afterId: number, maxBytes: number): boolean {
     const ring = this.#ring
+    ring.expire()
     if (afterId + 1 < ring.earliestId || afterId > ring.lastId) return false
     let bytes = 0
     for (const event of ring.eventsAfter(afterId)) {
@@ -127,6 +146,7 @@ export class BusCore implements BusHooks {
   checkLimit(count: number = this.subscribers.size): void {
     const limit = this.#options.maxSubscribers
     if (count < limit) return
+    this.counts.refused++
     this.report({ type: 'subscriber_rejected', limit })
     throw new SubscriberLimitExceededError(limit)
   }
@@ -217,14 +237,16 @@ export class BusCore implements BusHooks {
 
   /** Hands a diagnostic to the bus's owner, after the fan-out under way. */
   report(diagnostic: Diagnostic | BackendDiagnostic): void {
-    const { onDiagnostic } = this.#options
     this.inTurn(() => {
-      try {
-        // A bus that has a backend says in its options that its owner hears of that, too.
-        onDiagnostic?.(diagnostic as Diagnostic)
-      } catch {
-        // There is no other place to report an error of `onDiagnostic`.
+      if (this.#handlers.length === 0) printDiagnostic(diagnostic, this.#name)
+      this.reporting = diagnostic
+      for (const handler of this.#handlers) {
+        callSafely(
+          () => handler(diagnostic),
+          (error) => printUnhandled('onDiagnostic failed', error),
+        )
       }
+      this.reporting = undefined
     })
   }
 

@@ -1,10 +1,10 @@
 /* What adapters need from a bus beyond its public API. */
 
 import type { BusLike, SubscribeOptions, Subscription } from './bus-like.ts'
-import type { Diagnostic } from './diagnostics.ts'
+import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
 import type { EncodingCache } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
-import type { RingBudget } from './ring.ts'
+import type { EventRing, RingBudget } from './ring.ts'
 
 export interface BusHooks {
   /**
@@ -24,6 +24,15 @@ export interface BusHooks {
   onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
   /** Passes a diagnostic to the bus's `onDiagnostic`. */
   report(diagnostic: Diagnostic): void
+  /** Tells the bus its name in a registry, and passes its diagnostics to the registry's handler too. Missing on a wrapper. */
+  register?(
+    name: string,
+    onDiagnostic: ((diagnostic: Diagnostic | BackendDiagnostic) => unknown) | undefined,
+  ): void
+  /** The events in memory. Missing on a wrapper. */
+  readonly ring?: EventRing
+  /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */
+  readonly readRange?: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
   /** Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
   checkLimit(count: number): void
   /** Delivers events that a bus holds back until the end of the event loop turn. */

@@ -10,6 +10,7 @@ import type {
   PublishInput,
   StateResyncRequired,
 } from './event.ts'
+import type { TrimOptions } from './trim.ts'
 
 /** Where a subscription starts, which events it receives, and what happens when it falls behind. */
 export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
@@ -187,6 +188,11 @@ export interface BusLike {
    * Every bus of this package has it; a custom one may not.
    */
   publishEphemeral?(input: PublishInput): EphemeralEvent | undefined
+  /**
+   * Deletes the retained events up to `toId`, which defaults to `lastEventId`. On a shared log, returns a promise. Every bus of this
+   * package has it; a custom one may not.
+   */
+  trim?(toId?: number, options?: TrimOptions): void | Promise<void>
   /** Stops accepting events. Subscriptions complete after their queues drain, and replay remains available. */
   end(): void | Promise<void>
   /** Closes this instance and its subscriptions. Queued frames stay readable unless `drain` is false. */

@@ -27,6 +27,7 @@ import { RingReplay, resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
 import type { SchemaOptions } from './schemas.ts'
 import { BusSubscription, type RetainedEvents } from './subscription.ts'
+import { checkTrim, type TrimOptions } from './trim.ts'
 import type { EventTypes } from './typed-bus.ts'
 
 /**
@@ -64,7 +65,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
     covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
     replayTo: (subscriber, cursor, options) => {
       subscriber.skipTo(this.lastEventId)
-      return this.#replay(subscriber, cursor, options, resyncFor(cursor, this.epoch, this))
+      return this.#replay(subscriber, cursor, options, resyncFor(cursor, this.epoch, this), false)
     },
   }
   #ended = false
@@ -97,6 +98,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
 
   /** The oldest retained ID, or the next ID if nothing is retained. */
   get earliestAvailableId(): number {
+    this.#ring.expire()
     return this.#ring.earliestId
   }
 
@@ -173,13 +175,26 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
     const subscription = new BusSubscription(this.#core, checked, this.lastEventId, this.#retained)
     const cursor = startCursor(checked, this)
     if (cursor !== undefined) {
-      const resync = resyncFor(cursor, epoch, this)
-      subscription.resume(cursor, this.#replay(subscription, cursor, checked, resync))
+      const hasNoCursor = checked.lastEventId === undefined
+      const resync = hasNoCursor ? undefined : resyncFor(cursor, epoch, this)
+      subscription.resume(cursor, this.#replay(subscription, cursor, checked, resync, hasNoCursor))
       // Announced only now: whoever hears of it may publish, and that is live for this subscriber.
       if (resync && !isOver) this.#core.announce('resyncs', resync, label)
     }
     if (isOver || this.#ended) subscription.close({ drain: !isOver })
     return subscription as Subscription<Frame<Events>>
+  }
+
+  /**
+   * Deletes the retained events up to and including `toId`, or all of them. IDs and the epoch continue. A subscriber that needs a
+   * deleted event gets `state_resync_required`, even in the middle of a replay. Live events that are already queued stay readable.
+   *
+   * Also works after `end()`. Throws with `code: 'invalid_argument'` unless `toId` is an integer from 0, and with `'bus_closed'` after
+   * `close()`.
+   */
+  trim(toId: number = this.lastEventId, options: TrimOptions = {}): void {
+    checkTrim(this, toId, options)
+    this.#ring.trim(toId)
   }
 
   /**
@@ -212,11 +227,13 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    * Returns the current counters, ring usage and subscriber backlogs. Takes time in proportion to the number of
    * subscribers.
    */
-  stats(): BusStats {
+  stats(): Required<BusStats> {
     const { lastEventId, earliestAvailableId } = this
     return {
       ...this.#core.counts,
       published: lastEventId - this.#options.startAfterId,
+      received: 0,
+      backendAvailable: true,
       lastEventId,
       earliestAvailableId,
       ringEvents: this.#ring.size,
@@ -233,9 +250,14 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
   #replay(
     subscriber: BusSubscription,
     cursor: number,
-    { filter }: CheckedSubscribeOptions,
+    { filter, label }: CheckedSubscribeOptions,
     resync: StateResyncRequired | undefined,
+    hasNoCursor: boolean,
   ): RingReplay {
-    return new RingReplay(this.#ring.view(), cursor, this.lastEventId, resync, filter && subscriber)
+    return new RingReplay(this.#ring, this.epoch, cursor, resync, {
+      subscriber: filter && subscriber,
+      hasNoCursor,
+      announce: (gap) => this.#core.announce('resyncs', gap, label),
+    })
   }
 }

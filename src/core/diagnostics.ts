@@ -15,7 +15,7 @@ export type RejectionReason =
   | 'ids_exhausted'
   /** It exceeds `maxEventBytes` on a shared log, or 64 KiB as an ephemeral event. */
   | 'too_large'
-  /** The SQLite file cannot be written, or the backend rejects ephemeral events. `error` has the cause. */
+  /** The SQLite file cannot be written, the bus is read-only, or the backend rejects ephemeral events. `error` has the cause. */
   | 'not_stored'
 
 /** A control frame sent to a subscriber, with the subscriber's `label` if set. */
@@ -78,10 +78,22 @@ export interface SubscriberStats {
   readonly label?: string
 }
 
-/** The result of a bus's `stats()`. Counters start at 0 when the bus is created, and never decrease. */
+/**
+ * The result of a bus's `stats()`. Counters start at 0 when the bus is created, and never decrease. Every bus of this package has the
+ * optional fields too.
+ */
 export interface BusStats {
   /** Events that `publish` accepted. */
   readonly published: number
+  /** Events of other writers that this bus has delivered: of other processes, other buses with its key, SQL and `publishIn`. */
+  readonly received?: number
+  /** Subscriptions, streams and channels that were refused at `maxSubscribers`. */
+  readonly refused?: number
+  /**
+   * Whether the backend is reachable and stores events, as far as the bus knows without asking it. Always true in memory. On a shared
+   * log, `catchUp()` asks.
+   */
+  readonly backendAvailable?: boolean
   /** Inputs reported as `event_rejected`. Calls after the bus has ended do not count. */
   readonly rejected: number
   /** Subscribers that were ended with `client_evicted`. */

@@ -20,6 +20,11 @@ export interface EventBusOptions {
    */
   maxRingBytes?: number | undefined
   /**
+   * Milliseconds after which an event is no longer replayed or paged. It is deleted about a second later, also on a quiet bus.
+   * Default: no limit. 0 means never, as does `Infinity`. `ringSize` and `maxRingBytes` still apply, and may drop it earlier.
+   */
+  maxAgeMs?: number | undefined
+  /**
    * Maximum concurrent subscribers. Default: 4096. Beyond it, `subscribe` throws with
    * `code: 'subscriber_limit_exceeded'`.
    */
@@ -43,7 +48,8 @@ export interface EventBusOptions {
   startAfterId?: number | undefined
   /**
    * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused
-   * it. Without it, they are not logged anywhere. Exceptions are ignored.
+   * it. Without a handler here or on its registry, errors and rejected events are printed with `console.error`, once per kind and
+   * minute. So are the handler's own exceptions.
    */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }
@@ -51,6 +57,7 @@ export interface EventBusOptions {
 const BUS_RULES = {
   ringSize: { type: 'number', default: 8000, min: 0 },
   maxRingBytes: { type: 'number', default: Infinity },
+  maxAgeMs: { type: 'number', default: 0, min: 0 },
   maxSubscribers: { type: 'number', default: 4096 },
   maxQueued: { type: 'number', default: 256 },
   maxQueuedBytes: { type: 'number', default: Infinity },
@@ -90,6 +97,8 @@ export type CheckedBusOptions = ReturnType<typeof checkBusOptions>
 export type CheckedSubscribeOptions = ReturnType<typeof checkSubscribeOptions>
 
 const MAX_RING_SIZE = 1_000_000
+/** About 300 years. A longer age is no limit, so that every backend can compute with it. */
+const LONGEST_AGE_MS = 1e13
 const VALID_EPOCH = /^[\w-]{1,64}$/
 const ON_EVICTED = /^(end|resume|end-at-gap)$/
 
@@ -101,12 +110,13 @@ export function checkStoredBusOptions(options: object) {
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
   const checked = readOptions(options, BUS_RULES)
-  const { epoch = freshEpoch(), maxRingBytes, maxQueuedBytes } = checked
+  const { epoch = freshEpoch(), maxRingBytes, maxAgeMs, maxQueuedBytes } = checked
   if (!VALID_EPOCH.test(epoch)) throw outOfRange(`epoch must match ${VALID_EPOCH}`)
   return {
     epoch,
     ringSize: Math.min(checked.ringSize, MAX_RING_SIZE),
     maxRingBytes,
+    maxAgeMs: maxAgeMs === 0 || maxAgeMs > LONGEST_AGE_MS ? Infinity : maxAgeMs,
     maxSubscribers: checked.maxSubscribers,
     maxQueued: checked.maxQueued,
     maxQueuedBytes,

@@ -12,7 +12,7 @@ import {
   type StateResyncRequired,
 } from './event.ts'
 import { lossOf } from './lost-event.ts'
-import type { RingView } from './ring.ts'
+import type { EventRing, RingView } from './ring.ts'
 import type { ReplayRun } from './subscription.ts'
 
 /** The subscriber, where it has a filter. */
@@ -67,6 +67,16 @@ export function replayComplete(replayedCount: number, lastReplayedEventId: numbe
   )
 }
 
+/** Who reads a replay. */
+export interface ReplayReader {
+  /** Set if it has a filter. */
+  readonly subscriber: FilteringSubscriber | undefined
+  /** It has asked for whatever is retained, with `from`. Events that go before it has read one are no gap. */
+  readonly hasNoCursor: boolean
+  /** Called with each gap that the replay finds after it has begun. */
+  announce(resync: StateResyncRequired): void
+}
+
 /**
  * The order of a replay's frames, for every backend. A subclass supplies the events.
  *
@@ -77,13 +87,15 @@ export abstract class Replay implements ReplayRun {
   done = false
   /** Read before the next event. */
   protected unreadResync: StateResyncRequired | undefined
-  readonly #subscriber: FilteringSubscriber | undefined
+  /** The next event. It has passed the filter, but `mayServe` holds it back. */
+  protected withheld: BusEvent | undefined
+  readonly #reader: ReplayReader
   #replayedCount = 0
   #lastReplayedEventId = 0
 
-  constructor(cursor: number, subscriber: FilteringSubscriber | undefined) {
+  constructor(cursor: number, reader: ReplayReader) {
     this.position = cursor
-    this.#subscriber = subscriber
+    this.#reader = reader
   }
 
   abstract next(): IteratorResult<Frame, undefined>
@@ -98,10 +110,37 @@ export abstract class Replay implements ReplayRun {
   /** Sets `done` and releases the events, since the subscription holds on to its replay. */
   protected abstract finish(): void
 
-  /** The next frame of a replay that ends with the event `head`. Undefined if it is done, or `takeEvent` returned nothing. */
-  protected nextFrame(head: number): Frame | undefined {
+  /** The last ID that must no longer be served. It may rise while the replay is read. */
+  protected abstract trimmedId(): number
+
+  /** False while `trimmedId` may be out of date. */
+  protected mayServe(): boolean {
+    return true
+  }
+
+  /** Continues after `id`, and tells the reader that the events up to there are gone. */
+  protected skipTo(id: number, epoch: string): void {
+    const unread = this.unreadResync
+    this.withheld = undefined
+    if (!unread && this.#reader.hasNoCursor && this.#replayedCount === 0) {
+      this.position = id
+      return
+    }
+    const gap = unread?.data ?? ({ reason: 'ring_evicted', lastDeliveredId: this.position } as const)
+    this.unreadResync = controlFrame('state_resync_required', { ...gap, earliestAvailableId: id + 1, epoch })
+    if (!unread) this.#reader.announce(this.unreadResync)
+  }
+
+  /** The next frame of a replay that ends with the event `head`. Undefined if it is done, or the next event is not at hand. */
+  protected nextFrame(head: number, epoch: string): Frame | undefined {
+    const { subscriber } = this.#reader
     while (!this.done) {
       const resync = this.unreadResync
+      const trimmedId = Math.min(this.trimmedId(), head)
+      if (trimmedId > (resync ? resync.data.earliestAvailableId - 1 : this.position)) {
+        this.skipTo(trimmedId, epoch)
+        continue
+      }
       if (resync) {
         this.unreadResync = undefined
         this.position = resync.data.earliestAvailableId - 1
@@ -111,16 +150,19 @@ export abstract class Replay implements ReplayRun {
         this.finish()
         return replayComplete(this.#replayedCount, this.#lastReplayedEventId)
       }
-      const event = this.takeEvent(this.position + 1)
+      const { withheld } = this
+      const event = withheld ?? this.takeEvent(this.position + 1)
       if (!event) break
       const loss = lossOf(event)
       if (loss) {
         this.position = event.id
         return loss
       }
-      const passed = this.#subscriber === undefined || this.#subscriber.passes(event)
+      const passed = subscriber === undefined || withheld !== undefined || subscriber.passes(event)
       // The filter is user code, and may have ended the subscription. Then this event was not delivered.
       if (this.done) break
+      this.withheld = passed && !this.mayServe() ? event : undefined
+      if (this.withheld) break
       this.position = event.id
       if (!passed) continue
       this.#replayedCount++
@@ -131,22 +173,26 @@ export abstract class Replay implements ReplayRun {
   }
 }
 
-/** A replay from memory. It is complete however slowly it is read, since its view of the ring does not change. */
+/** A replay from memory. However slowly it is read, it loses only events that are trimmed or expire, since its view does not change. */
 export class RingReplay extends Replay {
-  #ring: RingView | undefined
+  readonly #ring: EventRing
+  #view: RingView | undefined
   readonly #head: number
+  readonly #epoch: string
 
-  /** Replays the events after `cursor` up to `head`, led by `resync` where there is one. */
+  /** Replays the events after `cursor` that the ring has now, led by `resync` where there is one. */
   constructor(
-    ring: RingView,
+    ring: EventRing,
+    epoch: string,
     cursor: number,
-    head: number,
     resync: StateResyncRequired | undefined,
-    subscriber: FilteringSubscriber | undefined,
+    reader: ReplayReader,
   ) {
-    super(cursor, subscriber)
+    super(cursor, reader)
     this.#ring = ring
-    this.#head = head
+    this.#view = ring.view()
+    this.#head = ring.lastId
+    this.#epoch = epoch
     this.unreadResync = resync
   }
 
@@ -155,16 +201,21 @@ export class RingReplay extends Replay {
   }
 
   next(): IteratorResult<Frame, undefined> {
-    const value = this.nextFrame(this.#head)
+    const value = this.nextFrame(this.#head, this.#epoch)
     return value ? { value, done: false } : { value, done: true }
   }
 
   protected takeEvent(id: number): BusEvent {
-    return (this.#ring as RingView)(id)
+    return (this.#view as RingView)(id)
+  }
+
+  protected trimmedId(): number {
+    this.#ring.expire()
+    return this.#ring.trimmedId
   }
 
   protected finish(): void {
     this.done = true
-    this.#ring = undefined
+    this.#view = undefined
   }
 }

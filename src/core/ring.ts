@@ -1,5 +1,5 @@
 /*
- * The ring: the last events of a bus, without a hole, bounded by count and by bytes.
+ * The ring: the last events of a bus, without a hole, bounded by count, bytes and age.
  *
  * It is a circular array, cut into chunks, that every subscriber shares. A reader takes the list of chunks by reference.
  * When the ring next writes into a chunk that a reader may hold, it writes into a copy. So a resume costs the same on a ring
@@ -9,6 +9,7 @@
 
 import { sizeOf } from './encoding-cache.ts'
 import type { BusEvent } from './event.ts'
+import { EventAges } from './event-ages.ts'
 
 /** Events in neighbouring slots. A slot whose event was evicted is undefined. */
 type Chunk = (BusEvent | undefined)[]
@@ -19,6 +20,7 @@ export type RingView = (id: number) => BusEvent
 export interface RingOptions {
   readonly ringSize: number
   readonly maxRingBytes: number
+  readonly maxAgeMs?: number
   readonly startAfterId: number
 }
 
@@ -29,6 +31,9 @@ export class EventRing {
   size = 0
   /** Their bytes; 0 where events are not measured. */
   bytes = 0
+  /** Events up to this ID were trimmed or have expired. A view may still have them, but its reader must not serve them. */
+  trimmedId = 0
+  readonly #ages: EventAges | undefined
   readonly #ringSize: number
   readonly #maxBytes: number
   /** log2 of a chunk's length. About the root of the ring's, which balances copying a chunk with copying the list of them. */
@@ -44,9 +49,10 @@ export class EventRing {
   /** How many views were taken, and how many when each chunk was made: a later one holds the chunk. */
   #viewCount = 0
   readonly #chunkMadeAt: number[] = []
-  #watcher: ((appendedBytes: number) => void) | undefined
+  #watcher: ((appendedBytes?: number) => void) | undefined
 
-  constructor({ ringSize, maxRingBytes, startAfterId }: RingOptions) {
+  constructor({ ringSize, maxRingBytes, maxAgeMs = Infinity, startAfterId }: RingOptions) {
+    this.#ages = maxAgeMs < Infinity ? new EventAges(this, maxAgeMs) : undefined
     this.#ringSize = ringSize
     this.#maxBytes = maxRingBytes
     this.#shift = Math.ceil(Math.log2(ringSize + 1) / 2)
@@ -65,10 +71,10 @@ export class EventRing {
   }
 
   /**
-   * Measures the events from now on, those that are retained included, and calls back after each `append` and `clear`. There is
-   * one watcher at a time. Returns a function that removes it.
+   * Measures the events from now on, those that are retained included, and calls back after each `append`, `trim` and `clear`.
+   * There is one watcher at a time. Returns a function that removes it.
    */
-  watch(watcher: (appendedBytes: number) => void): () => void {
+  watch(watcher: (appendedBytes?: number) => void): () => void {
     // The first measurement calls `toJSON`, which may publish or close the bus. So the ring is read again for the sum.
     for (const event of this.eventsAfter(0)) sizeOf(event)
     let bytes = 0
@@ -83,8 +89,9 @@ export class EventRing {
   /**
    * Retains an event, whose id must be the next one. `measuredBytes` is its `sizeOf`, or 0 on a bus that does not measure. An event
    * larger than the byte cap empties the ring. Returns `earliestId` as it was before the watcher could drop more.
+   * Its age counts from `storedAt`, a time of `Date.now()`, or from now.
    */
-  append(event: BusEvent, measuredBytes: number): number {
+  append(event: BusEvent, measuredBytes: number, storedAt?: number): number {
     const watcher = this.#watcher
     const bytes = watcher ? sizeOf(event) : measuredBytes
     this.lastId = event.id
@@ -97,6 +104,7 @@ export class EventRing {
     this.#openChunk[at] = event
     this.bytes += bytes
     while (this.bytes > this.#maxBytes) this.dropOldest()
+    this.#ages?.note(storedAt)
     const { earliestId } = this
     watcher?.(bytes)
     return earliestId
@@ -108,17 +116,31 @@ export class EventRing {
     if (slot < 0) slot += this.#ringSize
     const chunk = this.#writableChunk(slot)
     const at = slot & this.#mask
-    this.bytes -= sizeOf(chunk[at] as BusEvent)
+    if (this.bytes > 0) this.bytes -= sizeOf(chunk[at] as BusEvent)
     chunk[at] = undefined
     const isLastOfChunk = at === this.#mask || slot === this.#ringSize - 1
     // Unless the newest events have wrapped around into it.
     if (isLastOfChunk && this.size + at < this.#ringSize) this.#setChunk(slot >> this.#shift, undefined)
   }
 
+  /** Deletes the events up to an ID, also for the replays in progress. */
+  trim(toId: number): void {
+    this.trimmedId = Math.max(this.trimmedId, Math.min(toId, this.lastId))
+    if (this.earliestId > this.trimmedId) return
+    while (this.earliestId <= this.trimmedId) this.dropOldest()
+    this.#watcher?.()
+  }
+
+  /** Trims the events that have reached `maxAgeMs`. A timer does that too, but may be late, so call it before serving any. */
+  expire(): void {
+    this.#ages?.expire()
+  }
+
   clear(): void {
+    this.#ages?.stop()
     this.#chunks = this.#openChunk = []
     this.size = this.bytes = 0
-    this.#watcher?.(0)
+    this.#watcher?.()
   }
 
   /** The retained events after an id, as they are at the first `next`. */
@@ -126,6 +148,16 @@ export class EventRing {
     const { earliestId, lastId } = this
     const eventAt = this.view()
     for (let next = Math.max(id + 1, earliestId); next <= lastId; next++) yield eventAt(next)
+  }
+
+  /** The retained events with `afterId < id <= toId`. */
+  slice(afterId: number, toId: number): BusEvent[] {
+    const events: BusEvent[] = []
+    for (const event of this.eventsAfter(afterId)) {
+      if (event.id > toId) break
+      events.push(event)
+    }
+    return events
   }
 
   /** The events that are retained now, however far the ring moves on. */

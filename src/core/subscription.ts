@@ -21,9 +21,8 @@
 
 import type { AsyncContext } from '../util/async-context.ts'
 import { callSafely } from '../util/call-safely.ts'
-import { isThenable } from '../util/check.ts'
+import { checkVerdict } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
-import { invalidArgument } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import type { BusCore } from './bus-core.ts'
 import type { CloseOptions, FrameBatches, Subscription } from './bus-like.ts'
@@ -259,11 +258,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     try {
       // Callers have looked whether there is a filter, which is cheaper than this call.
       const verdict: unknown = (this.#options.filterContext as AsyncContext)(filter as Filter, event)
-      if (typeof verdict === 'boolean') return verdict
-      if (!isThenable(verdict)) return Boolean(verdict)
-      // A promise is truthy, so an async permission check would let every event through.
-      Promise.resolve(verdict).catch(() => {})
-      throw invalidArgument('filter must be synchronous, but it returned a promise')
+      return typeof verdict === 'boolean' ? verdict : checkVerdict(verdict)
     } catch (error) {
       this.#core.report({ type: 'callback_error', error })
       return false

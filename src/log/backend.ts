@@ -30,7 +30,7 @@ export class Backend {
 
   classify(error: unknown): LogErrorKind {
     if (error === undefined) return 'unknown'
-    if (hasCode(error, 'invalid_log')) return 'fatal'
+    if (hasCode(error, 'invalid_log') || hasCode(error, 'backend_unsupported')) return 'fatal'
     return this.log.classify?.(error) ?? 'unknown'
   }
 

@@ -16,13 +16,13 @@ import {
   type EventOf,
   type Frame,
   type PublishInput,
-  type StateResyncRequired,
 } from '../core/event.ts'
 import type { JsonEvents } from '../core/json-view.ts'
 import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../core/options.ts'
 import { resyncFor, startCursor } from '../core/replay.ts'
 import type { SchemaOptions } from '../core/schemas.ts'
 import type { RetainedEvents } from '../core/subscription.ts'
+import { checkTrim, type TrimOptions } from '../core/trim.ts'
 import type { EventTypes } from '../core/typed-bus.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper } from '../snapshot/state-keeper.ts'
@@ -35,13 +35,15 @@ import { after } from '../util/timer.ts'
 import { Backend } from './backend.ts'
 import { storedJsonOf } from './entries.ts'
 import { EphemeralRelay } from './ephemeral-relay.ts'
-import { invalidLog } from './errors.ts'
+import { invalidLog, readOnlyError, unsupported } from './errors.ts'
 import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
 import { PublishQueue } from './publish-queue.ts'
+import { readRange } from './read-range.ts'
 import { LogReplay } from './replay.ts'
 import type { SharedLog } from './shared-log.ts'
 import { LogSubscription } from './subscription.ts'
 import { LogTail } from './tail.ts'
+import { trimLog } from './trim.ts'
 
 /**
  * Opens a bus on a shared log, for a backend of your own. The bus owns `log` from then on: closing the bus closes it, as does a
@@ -49,7 +51,7 @@ import { LogTail } from './tail.ts'
  *
  * Rejects with a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid argument, with `BackendUnavailableError`
  * (`code: 'backend_unavailable'`) if the backend does not respond within `timeoutMs`, with `code: 'invalid_log'` if the driver
- * breaks its contract, and with any fatal error of the driver.
+ * breaks its contract, with `'backend_unsupported'` if it lacks what `maxAgeMs` or `readOnly` needs, and with any fatal error of the driver.
  *
  * @example
  * ```ts
@@ -73,6 +75,7 @@ export async function createLogBus<
     check(`log.${method}`, check('log', log, 'object')[method], 'function')
   }
   const checked = checkLogOptions(options)
+  if (checked.readOnly && !log.inspect) throw unsupported('readOnly', 'a log with inspect')
   const tail = new LogTail(new Backend(log, checked.timeoutMs), checked)
   try {
     if (log.watch) log.watch(tail)
@@ -87,7 +90,7 @@ export async function createLogBus<
 
 /**
  * A bus on a log that several processes share. All of them see the same events under the same IDs, so a client can resume on any.
- * The API is that of `EventBus`, except that `publish`, `end` and `close` return promises. Open one with `createRedisBus`,
+ * The API is that of `EventBus`, except that `publish`, `trim`, `end` and `close` return promises. Open one with `createRedisBus`,
  * `createPostgresBus` or `createLogBus`, and await `close()` before the process exits.
  */
 export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events>
@@ -109,14 +112,17 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       const resync = resyncFor(cursor, subscription.liveEpoch, this)
       subscription.liveEpoch = this.epoch
       subscription.skipTo(this.lastEventId)
-      const replay = this.#replay(subscription, cursor, options)
+      const replay = this.#replay(subscription, cursor, options, false)
       replay.begin(cursor, resync)
       // A moment later, since `onDiagnostic` may end this subscription.
       if (resync) runSoon(() => this.#core.announce('resyncs', resync, options.label))
       return replay
     },
   }
+  /** Each makes one projection store its state. */
+  readonly #stateSavers = new Set<() => Promise<void>>()
   #published = 0
+  #received = 0
   /** By the last diagnostic about the backend; true before the first one. */
   #isAvailable = true
   #ended = false
@@ -139,8 +145,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     this.#ended = tail.hasEnded
     core.onReadersChange = () => tail.setIdle(this.#ended || !core.hasReaders)
     core.isStale = () => tail.isStale
+    core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
     tail.listener = {
-      onEvent(event, bytes, dedupKey) {
+      onEvent: (event, bytes, dedupKey) => {
+        if (!queue.isOwn(dedupKey)) this.#received++
         core.deliver(event, bytes)
         queue.onEvent(event, dedupKey)
       },
@@ -203,6 +211,11 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return this.#closed
   }
 
+  /** Whether the bus was opened with `readOnly`. */
+  get readOnly(): boolean {
+    return this.#options.readOnly
+  }
+
   /**
    * Appends an event to the log. Events are stored in call order, at most once each.
    *
@@ -213,8 +226,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend does not confirm within
    * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. Rejects immediately if the backend is
    * unavailable and 10,000 publishes are pending. The event may still be stored, so retry only if duplicates are
-   * harmless. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, and with a fatal error of
-   * the driver, such as a missing permission.
+   * harmless. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, with `'read_only'`, and with a fatal
+   * error of the driver, such as a missing permission.
    *
    * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
    */
@@ -228,9 +241,11 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   /**
    * Like `EventBus.publishEphemeral`. Subscribers of this bus get the event immediately, and those in other processes at most
    * once: it is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses
-   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`.
+   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`. So is each call on a
+   * read-only bus, which returns undefined.
    */
   publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
+    if (this.readOnly) return void this.#refuseWrite('publishEphemeral')
     if (this.#isEnding) return undefined
     const event = this.#core.publishEphemeral(input)
     if (event) void this.#ephemeralRelay().send(event)
@@ -258,7 +273,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     const subscription = new LogSubscription(this.#core, checked, this.#tail, this.#retained)
     const cursor = startCursor(checked, this)
     if (cursor !== undefined) {
-      const replay = this.#replay(subscription, cursor, checked)
+      const replay = this.#replay(subscription, cursor, checked, checked.lastEventId === undefined)
       subscription.resume(cursor, replay)
       if (!isOver) void replay.place()
     }
@@ -276,13 +291,41 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   /**
+   * Deletes the events up to and including `toId` from the log. IDs and the epoch continue. Once it resolves, no process starts to
+   * replay or page them. Other processes drop them from memory and from replays in progress as soon as they are notified, and
+   * a subscriber that needs one gets `state_resync_required`. Live events that are already on their way to a subscriber still arrive.
+   *
+   * The default is this bus's `lastEventId` at the call. Pass `Infinity` to include what it has yet to read.
+   *
+   * Projections with `storeAs` survive: those of this bus store their states first, and those of other processes get three seconds to
+   * do so. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and deletes nothing; see `force`.
+   *
+   * Also rejects with the codes `invalid_argument`, `bus_closed`, `read_only` and `backend_unsupported`, with a fatal error of the
+   * driver, and with `BackendUnavailableError` if a step takes longer than `timeoutMs`. The events may then be deleted or not, and
+   * it is safe to repeat.
+   */
+  async trim(toId: number = this.lastEventId, options: TrimOptions = {}): Promise<void> {
+    const force = checkTrim(this, toId, options)
+    if (this.readOnly) throw readOnlyError('trim')
+    const saveStates = () => Promise.all(Array.from(this.#stateSavers, (save) => save()))
+    const trimming = trimLog(this.#tail, toId, force, saveStates)
+    this.stayOpenFor(trimming)
+    await trimming
+  }
+
+  /**
    * Ends the bus in every process. The end is recorded after this bus's earlier publishes, and each bus sets `ended`
    * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
    *
    * If the backend does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open,
-   * though the end may still be recorded. Also rejects with a fatal error of the driver. Idempotent.
+   * though the end may still be recorded. Also rejects with `code: 'read_only'`, and with a fatal error of the driver. Idempotent.
    */
   end(): Promise<void> {
+    if (this.readOnly) {
+      const refusal = Promise.reject(readOnlyError('end'))
+      refusal.catch((error) => this.#core.report({ type: 'callback_error', error }))
+      return refusal
+    }
     this.#ending ??= this.#end().finally(() => {
       this.#ending = undefined
     })
@@ -294,7 +337,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * Closes the bus in this process only. Queued frames stay readable unless `drain` is false. Replays in progress deliver
    * the events in memory and report the rest as a gap.
    *
-   * Resolves when pending publishes, `end` and projection saves have settled and the connections are released. Never
+   * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. Never
    * rejects, but throws a `TypeError` for an invalid option.
    */
   close(options: CloseOptions = {}): Promise<void> {
@@ -322,6 +365,12 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return saving
   }
 
+  /** @internal Use `storeAs` of `createProjection`, for which this makes `trim` store the state first. */
+  beforeTrim(save: () => Promise<void>): () => void {
+    this.#stateSavers.add(save)
+    return () => void this.#stateSavers.delete(save)
+  }
+
   /** @internal Use `save` of `createProjection`, for which this makes `close` wait up to `timeoutMs`. */
   stayOpenFor(saving: Promise<void>): void {
     const over = new Promise<void>((resolve) => {
@@ -332,11 +381,13 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   /** Returns the statistics of this bus, without a request. `published` counts its own publishes, and `ringBytes` the events in memory. */
-  stats(): BusStats {
+  stats(): Required<BusStats> {
     const { lastEventId, earliestAvailableId } = this
     return {
       ...this.#core.counts,
       published: this.#published,
+      received: this.#received,
+      backendAvailable: this.#tail.isHealthy && !this.#queue.isFailing,
       lastEventId,
       earliestAvailableId,
       ringEvents: lastEventId + 1 - earliestAvailableId,
@@ -362,6 +413,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   async #saveState(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<void> {
+    if (this.readOnly) throw readOnlyError('saveState')
     const log = this.#stateStore()
     const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
     const { backend, window } = this.#tail
@@ -369,12 +421,30 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     await backend.confirm('saveState', () => log.saveState(name, state, position))
   }
 
-  #replay(subscription: LogSubscription, cursor: number, options: CheckedSubscribeOptions): LogReplay {
-    const announce = (resync: StateResyncRequired) => this.#core.announce('resyncs', resync, options.label)
-    return new LogReplay(this.#tail, subscription, options, cursor, announce)
+  #replay(
+    subscription: LogSubscription,
+    cursor: number,
+    options: CheckedSubscribeOptions,
+    hasNoCursor: boolean,
+  ): LogReplay {
+    return new LogReplay(this.#tail, subscription, options, cursor, {
+      subscriber: options.filter && subscription,
+      hasNoCursor,
+      announce: (gap) => this.#core.announce('resyncs', gap, options.label),
+    })
+  }
+
+  /** Reports the error too, since the caller may not be waiting for it. */
+  #refuseWrite(operation: string): Error {
+    const error = readOnlyError(operation)
+    const { reporting } = this.#core
+    // An `onDiagnostic` that publishes what went wrong would hear of that for ever.
+    if (!reporting) this.#core.reject({ ...rejection('not_stored'), error })
+    return error
   }
 
   async #publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
+    if (this.readOnly) throw this.#refuseWrite('publish')
     if (this.#isEnding) return undefined
     const draft = draftOf(input, true, this.#options.schemas)
     // Getters and `toJSON` have run, and may have ended the bus.

@@ -36,6 +36,15 @@ export function eventTooLarge(bytes: number, limit: number): RangeError {
   return createError('event_too_large', message, { type: RangeError })
 }
 
+/** A driver lacks the optional part of `SharedLog` that a feature needs. */
+export function unsupported(feature: string, requirement: string): Error {
+  return createError('backend_unsupported', `${feature} requires ${requirement}`)
+}
+
+export function readOnlyError(operation: string): Error {
+  return createError('read_only', `${operation} is not allowed on a bus that was opened with readOnly`)
+}
+
 /** A driver broke the contract of `SharedLog`. */
 export function invalidLog(message: string): TypeError {
   return createError('invalid_log', message, { type: TypeError })

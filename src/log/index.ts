@@ -4,6 +4,8 @@ export { createLogBus, type LogBus } from './bus.ts'
 export { BackendUnavailableError } from './errors.ts'
 export type { LogBusOptions, LogDiagnostic } from './options.ts'
 export type {
+  InspectedLog,
+  ListedState,
   LogBatch,
   LogBounds,
   LogEntry,

@@ -14,7 +14,7 @@ export type LogDiagnostic = Diagnostic | BackendDiagnostic
 export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /**
    * Receives the diagnostics of `EventBus`, `backend_unavailable` once per outage or refusal, and `backend_available` after it.
-   * Exceptions are ignored.
+   * Without a handler here or on its registry, errors, rejected events and outages are printed, as on `EventBus`.
    */
   onDiagnostic?: BackendDiagnosticCallback | undefined
   /**
@@ -33,21 +33,31 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
    * change is then found with the next event, resume or `catchUp`.
    */
   checkIntervalMs?: number | undefined
+  /**
+   * Opens the log only to read it: this bus never creates, trims, renews or reconfigures it. Writes fail with `code: 'read_only'`, and
+   * projections load their stored states but save none. A log that does not exist reads as empty until it does. `ringSize` and
+   * `maxAgeMs` only limit what this bus serves, and `ringSize` defaults to all that is stored. Default: false.
+   */
+  readOnly?: boolean | undefined
 }
 
 const LOG_RULES = {
   timeoutMs: { type: 'number', default: 10_000, min: 0 },
   maxEventBytes: { type: 'number', default: 16_777_216 },
   checkIntervalMs: { type: 'number', default: 1000, min: 100 },
+  readOnly: { type: 'boolean', default: false },
 } as const satisfies OptionRules<Omit<LogBusOptions, keyof EventBusOptions>>
 
 export type CheckedLogOptions = ReturnType<typeof checkLogOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkLogOptions(options: LogBusOptions) {
-  const { timeoutMs, maxEventBytes, checkIntervalMs } = readOptions(options, LOG_RULES)
-  const { epoch, startAfterId, ...shared } = checkStoredBusOptions(options)
-  return { ...shared, timeoutMs: timeoutMs || Infinity, maxEventBytes, checkIntervalMs }
+  const { timeoutMs, maxEventBytes, checkIntervalMs, readOnly } = readOptions(options, LOG_RULES)
+  const readsAll = readOnly && options.ringSize === undefined
+  const { epoch, startAfterId, ...shared } = checkStoredBusOptions(
+    readsAll ? { ...options, ringSize: Infinity } : options,
+  )
+  return { ...shared, timeoutMs: timeoutMs || Infinity, maxEventBytes, checkIntervalMs, readOnly }
 }
 
 /** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */

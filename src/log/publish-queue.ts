@@ -79,6 +79,16 @@ export class PublishQueue {
     return this.#pending.size
   }
 
+  /** Whether publishes are waiting because the backend does not store them. */
+  get isFailing(): boolean {
+    return this.#pending.size > 0 && this.#lastError !== undefined
+  }
+
+  /** Whether this bus published the event that has this dedup key. */
+  isOwn(dedupKey: string): boolean {
+    return dedupKey?.startsWith(this.#publisher)
+  }
+
   /**
    * Appends an event, given as JSON without its ID. Resolves with the event once the bus has delivered it, or with undefined if
    * the log has ended. Rejects with `BackendUnavailableError` or a fatal error of the driver.
@@ -216,7 +226,7 @@ export class PublishQueue {
     const { log } = this.#tail.backend
     const { epoch, dedupKey, publishes, sentAfter: afterId, isRepeat } = batch
     if (publishes[0]?.json === undefined) return log.end(epoch)
-    const { ringSize, maxRingBytes: maxBytes } = this.#options
+    const { ringSize, maxRingBytes: maxBytes, maxAgeMs } = this.#options
     const events = publishes.map(({ json }) => json as string)
     return log.append({
       epoch,
@@ -226,6 +236,7 @@ export class PublishQueue {
       events,
       maxEntries: maxEntriesOf(ringSize),
       maxBytes,
+      ...(maxAgeMs < Infinity && { maxAgeMs }),
     })
   }
 

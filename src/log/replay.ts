@@ -6,10 +6,10 @@
  * request is in flight.
  */
 
-import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
+import type { BusEvent, Frame, StateResyncRequired } from '../core/event.ts'
 import type { CheckedSubscribeOptions } from '../core/options.ts'
 import { WAITING } from '../core/queue.ts'
-import { Replay, type RetainedRange, resyncFor } from '../core/replay.ts'
+import { Replay, type ReplayReader, type RetainedRange, resyncFor } from '../core/replay.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { checkPage, readEntry } from './entries.ts'
 import type { WindowView } from './event-window.ts'
@@ -27,10 +27,14 @@ export class LogReplay extends Replay {
   readonly #tail: LogTail
   readonly #subscription: LogSubscription
   readonly #options: CheckedSubscribeOptions
-  readonly #announce: (resync: StateResyncRequired) => void
+  readonly #announce: ReplayReader['announce']
   /** The events in memory. The replay ends with the last of them. */
   #view: WindowView
   #hasBegun = false
+  /** It has begun without asking the log, which another process may have trimmed. */
+  #isUnchecked = false
+  /** The bus was closed when events were about to expire, and can no longer find out which. */
+  #isRestExpired = false
   /** Events from the log that are read next. None is missing between them. */
   #page: BusEvent[] = []
   #isWaiting = false
@@ -40,19 +44,18 @@ export class LogReplay extends Replay {
   /** A fatal error of the driver, which the next read rejects with. */
   #error: unknown
 
-  /** `announce` is called with each gap that the replay finds. */
   constructor(
     tail: LogTail,
     subscription: LogSubscription,
     options: CheckedSubscribeOptions,
     cursor: number,
-    announce: (resync: StateResyncRequired) => void,
+    reader: ReplayReader,
   ) {
-    super(cursor, options.filter && subscription)
+    super(cursor, reader)
     this.#tail = tail
     this.#subscription = subscription
     this.#options = options
-    this.#announce = announce
+    this.#announce = reader.announce
     this.#view = tail.window.view()
   }
 
@@ -68,8 +71,9 @@ export class LogReplay extends Replay {
   async place(): Promise<void> {
     const tail = this.#tail
     const { epoch: startEpoch, head: startHead, isStale } = tail
-    // An ended log no longer changes, so a cursor within it needs no request.
-    if (!tail.hasEnded || this.#subscription.isHeld || this.#options.epoch !== tail.epoch) {
+    // An ended log no longer grows, so a replay that has no event to serve needs no request.
+    this.#isUnchecked = tail.hasEnded && !this.#subscription.isHeld && this.#options.epoch === tail.epoch
+    if (!this.#isUnchecked) {
       await this.#request((signal) => (isStale ? tail.catchUp(signal) : tail.sync(signal)))
       if (this.done || this.#error) return
     }
@@ -100,9 +104,9 @@ export class LogReplay extends Replay {
       throw this.#error
     }
     if (this.#hasBegun) {
-      const value = this.nextFrame(this.#view.head)
+      const value = this.nextFrame(this.#view.head, this.#view.epoch)
       if (value) return { value, done: false }
-      if (!this.done) void this.#loadPage()
+      if (!this.done) void (this.withheld ? this.#checkLog() : this.#loadPage())
     }
     return this.done ? DONE : this.#wait()
   }
@@ -118,11 +122,32 @@ export class LogReplay extends Replay {
     this.done = true
     this.#view = NO_EVENTS
     this.#page = []
+    this.withheld = undefined
     this.#pending?.abort()
   }
 
   protected takeEvent(id: number): BusEvent | undefined {
-    return id < this.#view.earliestId ? this.#page.shift() : this.#view.event(id)
+    if (id >= this.#view.earliestId) return this.#view.event(id)
+    // The replay may have skipped trimmed events since the page was read.
+    while ((this.#page[0]?.id ?? id) < id) this.#page.shift()
+    return this.#page.shift()
+  }
+
+  protected trimmedId(): number {
+    return this.#isRestExpired ? Infinity : this.#tail.trimmedIdOf(this.#view.epoch)
+  }
+
+  protected override mayServe(): boolean {
+    return !this.#isUnchecked && !this.#tail.expiry?.isDue
+  }
+
+  /** Finds out which events the log has deleted. */
+  async #checkLog(): Promise<void> {
+    const tail = this.#tail
+    await this.#request((signal) => tail.sync(signal))
+    this.#isUnchecked = false
+    this.#isRestExpired = tail.backend.isClosed && tail.expiry?.isDue === true
+    this.#wake()
   }
 
   /** The part of the log that can be replayed, by the last sync. */
@@ -155,15 +180,7 @@ export class LogReplay extends Replay {
       })
     }
     const nextId = events[0]?.id ?? view.earliestId
-    if (nextId > this.position + 1) {
-      this.unreadResync = controlFrame('state_resync_required', {
-        reason: 'ring_evicted',
-        lastDeliveredId: this.position,
-        earliestAvailableId: nextId,
-        epoch: view.epoch,
-      })
-      this.#announce(this.unreadResync)
-    }
+    if (nextId > this.position + 1) this.skipTo(nextId - 1, view.epoch)
     // Events after a further gap are read again, after that gap was announced.
     this.#page = events.filter(({ id }, at) => id === nextId + at)
     this.#wake()

@@ -41,6 +41,17 @@ export interface LogBounds {
   readonly firstIdWithinBytes?: number | undefined
   /** The `dedupKey` of entry `lastId`. Lets a bus detect a restored backup before it has read an event. */
   readonly lastDedupKey?: string | undefined
+  /**
+   * The age of entry `firstId` in milliseconds by the backend's clock, or 0 if nothing is stored. Return it when given `maxAgeMs`:
+   * without it, the bus refuses that option with `code: 'backend_unsupported'`.
+   */
+  readonly oldestAgeMs?: number | undefined
+}
+
+/** The state of a log as `inspect` returns it. */
+export interface InspectedLog extends LogBounds {
+  /** Whether the log has `seen.epoch` but has lost events, so that `sync` would start a new epoch. */
+  readonly hasLost: boolean
 }
 
 /** Events that `append` stores atomically. A batch may arrive more than once, and must be stored at most once. */
@@ -59,6 +70,8 @@ export interface LogBatch {
   readonly maxEntries: number
   /** So may those beyond this many bytes, except for the entries of this batch. `Infinity` if there is no limit. */
   readonly maxBytes: number
+  /** Set if the bus has `maxAgeMs`. Record the backend's time with these entries. */
+  readonly maxAgeMs?: number | undefined
 }
 
 /** The state of a projection, and the last event in it. */
@@ -69,6 +82,12 @@ export interface LogState {
   readonly epoch: string
   /** The ID of the last event in the state, or 0. */
   readonly lastEventId: number
+}
+
+/** A saved state without its JSON, as `listStates` returns it. */
+export interface ListedState extends Omit<LogState, 'json'> {
+  /** The name that it was saved under. */
+  readonly name: string
 }
 
 /**
@@ -107,8 +126,16 @@ export interface SharedLog {
    * events: its last ID is below `seen.lastId`, or that entry has another `dedupKey`. A trimmed entry is no loss.
    * The new epoch keeps the remaining entries, and the end if there is one. A backend may choose another unique name for it.
    * `maxBytes` is for `firstIdWithinBytes`.
+   *
+   * With `maxAgeMs`, it first deletes the entries that have reached that age by the backend's clock, and returns `oldestAgeMs`.
+   * Entries without a recorded time count from now. A driver that does not support the option ignores it.
    */
-  sync(seen: LogPosition, freshEpoch: string, maxBytes: number): Promise<LogBounds>
+  sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs?: number): Promise<LogBounds>
+  /**
+   * For `readOnly`, which calls it instead of `sync` and then never writes. Returns what `sync` would, with `firstId` past the entries
+   * that have expired, but changes nothing. Returns null if the log does not exist.
+   */
+  inspect?(seen: LogPosition, maxBytes: number, maxAgeMs?: number): Promise<InspectedLog | null>
   /**
    * Appends all events or none, with consecutive IDs, and returns the last ID. If the batch is already stored, returns its
    * last ID and appends nothing. Returns `'epoch'` if the log is gone or has another epoch, and `'ended'` if it has ended.
@@ -125,6 +152,13 @@ export interface SharedLog {
   read(afterId: number, toId: number): Promise<readonly LogEntry[]>
   /** Marks the log as ended, unless it is gone or has another epoch. Idempotent. */
   end(epoch: string): Promise<'epoch' | 'ended'>
+  /**
+   * For `trim`. Deletes the entries up to `toId`, even from an ended log, and calls `onChange` of every follower. The last ID and the
+   * epoch stay. Returns `'epoch'`, and does nothing, if the log is gone or has another epoch. Idempotent.
+   *
+   * Also deletes the saved states whose `lastEventId` is below `toId`. For one of another epoch, that ID counts as at most `inheritedId`.
+   */
+  trim?(epoch: string, toId: number): Promise<'epoch' | 'trimmed'>
   /** Called once, first. Without it, events of other processes arrive with the next safety check. */
   watch?(follower: LogFollower): void
   /**
@@ -151,6 +185,8 @@ export interface SharedLog {
    * `state.epoch` is not the log's epoch, or if `sync(seen)` would start a new one.
    */
   saveState?(name: string, state: LogState, seen: LogPosition): Promise<void>
+  /** For `trim`, which waits for states that still need the events. Without it, only projections of the trimming bus are protected. */
+  listStates?(): Promise<readonly ListedState[]>
   /** Called once, last. Releases what this handle holds; the log itself stays. */
   close?(): void | Promise<void>
 }

@@ -14,11 +14,12 @@ import { freshEpoch } from '../core/options.ts'
 import { afterTurn } from '../util/after-turn.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { after, now } from '../util/timer.ts'
+import { AgeLimit } from './age-limit.ts'
 import { type Backend, retryDelay } from './backend.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
 import { EventWindow } from './event-window.ts'
 import type { CheckedLogOptions } from './options.ts'
-import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
+import type { InspectedLog, LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
 import { joinSweep, leaveSweep } from './sweep.ts'
 
 const MAX_BURST = 64
@@ -65,6 +66,8 @@ export class LogTail implements LogFollower {
   bounds: LogBounds | undefined
   window: EventWindow
   listener: TailListener | undefined
+  /** Set with `maxAgeMs`. */
+  readonly expiry: AgeLimit | undefined
   readonly #options: CheckedLogOptions
   /** Events delivered without yielding. They arrive hundreds at a time, which must not evict a fast subscriber. */
   readonly #burst: number
@@ -79,6 +82,8 @@ export class LogTail implements LogFollower {
   /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
   #isInterrupted = false
   #failures = 0
+  /** Stands in for a log that a read-only bus does not find. */
+  #missingLog: InspectedLog | undefined
   #cancelRetry: (() => void) | undefined
 
   constructor(backend: Backend, options: CheckedLogOptions) {
@@ -86,6 +91,8 @@ export class LogTail implements LogFollower {
     this.#options = options
     this.#burst = Math.max(1, Math.min(MAX_BURST, Math.floor(options.maxQueued / 4)))
     this.window = new EventWindow(options, { epoch: '', inheritedId: 0 }, 0)
+    const { maxAgeMs } = options
+    this.expiry = maxAgeMs < Infinity ? new AgeLimit(maxAgeMs, () => this.onChange()) : undefined
   }
 
   get epoch(): string {
@@ -104,6 +111,18 @@ export class LogTail implements LogFollower {
   /** The oldest ID that a new subscriber may get, by the last sync. The log keeps more than that, for buses that lag. */
   get earliestId(): number {
     return Math.max(this.#earliestIdIn(this.bounds as LogBounds), this.window.firstIdWithinBytes)
+  }
+
+  /** Whether the backend is connected, and the last request to follow the log succeeded. */
+  get isHealthy(): boolean {
+    return this.isFollowing && this.#failures === 0
+  }
+
+  /** The last event of an epoch that the log has deleted, by the last sync. */
+  trimmedIdOf(epoch: string): number {
+    const { bounds } = this
+    if (!bounds) return 0
+    return Math.min(bounds.firstId - 1, bounds.epoch === epoch ? Infinity : bounds.inheritedId)
   }
 
   onEntries(entries: readonly LogEntry[]): void {
@@ -172,6 +191,7 @@ export class LogTail implements LogFollower {
     this.listener = undefined
     this.#cancelRetry?.()
     this.setIdle(true)
+    this.expiry?.stop()
     this.window.ring.clear()
     return this.backend.close()
   }
@@ -252,6 +272,8 @@ export class LogTail implements LogFollower {
     } catch (error) {
       const { backend } = this
       backend.lastError = error
+      // Only the backend knows which events have expired. Those that have not can be read from it again.
+      if (this.expiry?.isDue) this.window.ring.trim(this.head)
       if (backend.classify(error) === 'fatal') this.#stopFollowing(error)
       else if (backend.isAvailable)
         this.#cancelRetry = after(retryDelay(this.#failures++), () => this.onChange())
@@ -260,24 +282,28 @@ export class LogTail implements LogFollower {
   }
 
   async #sync(): Promise<void> {
+    const sentAt = now()
     let bounds = await this.#boundsSince(this.window.position)
     // A backup has brought back an epoch whose later IDs clients may hold. Claiming to have seen more starts a new one.
-    if (this.#pastEpochs.includes(bounds.epoch)) {
+    if (this.#pastEpochs.includes(bounds.epoch) && !this.#options.readOnly) {
       bounds = await this.#boundsSince({ epoch: bounds.epoch, lastId: Number.MAX_SAFE_INTEGER, dedupKey: '' })
     }
     this.backend.lastError = undefined
+    const isSameLog = bounds.epoch === this.epoch && !bounds.hasLost
     // They may hold events that the log has already trimmed.
-    if (bounds.epoch === this.epoch) await this.#deliverHints()
+    if (isSameLog) await this.#deliverHints()
     this.#checkAvailable()
+    this.expiry?.onSync(bounds, sentAt, isSameLog ? this.head : 0)
 
-    const { epoch, firstId, firstIdWithinBytes = firstId, lastId, ended } = bounds
+    const { firstId, firstIdWithinBytes = firstId, lastId, ended } = bounds
     const earliestId = this.#earliestIdIn(bounds)
     if (!this.bounds) {
       const head = ended ? Math.max(lastId - ENDED_LOG_PRELOAD, earliestId - 1) : lastId
       this.window = new EventWindow(this.#options, bounds, head)
-    } else if (epoch !== this.epoch) this.#restart('epoch_reset', bounds, earliestId)
+    } else if (!isSameLog) this.#restart('epoch_reset', bounds, earliestId)
     else if (firstId > this.head + 1) this.#restart('ring_evicted', bounds, firstId)
     this.bounds = bounds
+    this.window.ring.trim(firstId - 1)
     // Unread events are still delivered, even if they exceed the byte limit.
     this.window.firstRetainedId = Math.max(firstId, Math.min(firstIdWithinBytes, this.head + 1))
     if (this.head === lastId) this.window.dedupKey ||= bounds.lastDedupKey ?? ''
@@ -286,9 +312,15 @@ export class LogTail implements LogFollower {
     this.listener?.onFollowing()
   }
 
-  async #boundsSince(seen: LogPosition): Promise<LogBounds> {
+  async #boundsSince(seen: LogPosition): Promise<LogBounds & Partial<InspectedLog>> {
     const { log } = this.backend
-    return checkBounds(await this.#request(() => log.sync(seen, freshEpoch(), this.#options.maxRingBytes)))
+    const { readOnly, maxRingBytes } = this.#options
+    const maxAgeMs = this.expiry && this.#options.maxAgeMs
+    this.#checkAvailable()
+    if (!readOnly) return checkBounds(await log.sync(seen, freshEpoch(), maxRingBytes, maxAgeMs))
+    const bounds = await log.inspect?.(seen, maxRingBytes, maxAgeMs)
+    this.#missingLog = bounds ? undefined : (this.#missingLog ?? emptyLog())
+    return this.#missingLog ?? checkBounds(bounds as InspectedLog)
   }
 
   async #readToLastId(): Promise<void> {
@@ -324,7 +356,7 @@ export class LogTail implements LogFollower {
   }
 
   #earliestIdIn({ firstId, firstIdWithinBytes = firstId, lastId }: LogBounds): number {
-    return Math.max(firstIdWithinBytes, lastId + 1 - this.#options.ringSize)
+    return Math.max(firstId, firstIdWithinBytes, lastId + 1 - this.#options.ringSize)
   }
 
   #request<T>(send: () => Promise<T>): Promise<T> {
@@ -345,6 +377,7 @@ export class LogTail implements LogFollower {
     this.#sinceYield++
     const bytes = this.#options.measured ? sizeOf(event) : 0
     this.window.append(event, bytes, dedupKey)
+    this.expiry?.onEvent()
     this.listener?.onEvent(event, bytes, dedupKey)
   }
 
@@ -358,5 +391,17 @@ export class LogTail implements LogFollower {
   #stopFollowing(error: unknown): void {
     this.isFollowing = false
     this.listener?.onFailure(error)
+  }
+}
+
+function emptyLog(): InspectedLog {
+  return {
+    epoch: freshEpoch(),
+    inheritedId: 0,
+    firstId: 1,
+    lastId: 0,
+    ended: false,
+    oldestAgeMs: 0,
+    hasLost: false,
   }
 }

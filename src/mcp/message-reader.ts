@@ -16,18 +16,14 @@ const BUS_TIMEOUT_MS = 30_000
 export class MessageReader {
   /** Every event up to here was read. */
   position: number
-  readonly #bus: MessageBus
-  #subscription: Subscription<Frame>
-  /** The position at which the subscription began. */
-  #start: number
+  readonly #subscription: Subscription<Frame>
   /** The replay was read to its end. */
   #isLive = false
 
   /** Throws what `subscribe` throws. */
   constructor(bus: MessageBus, epoch: string, position: number) {
-    this.#bus = bus
-    this.position = this.#start = position
-    this.#subscription = this.#subscribe(epoch)
+    this.position = position
+    this.#subscription = bus.subscribe({ lastEventId: position, epoch, warnings: false, onEvicted: 'resume' })
   }
 
   /** The next frame, if it is there. */
@@ -38,12 +34,7 @@ export class MessageReader {
 
   /** The next frame. Undefined where the bus gives no more. Rejects where it gives nothing for `BUS_TIMEOUT_MS`. */
   async next(): Promise<Frame | undefined> {
-    const frame = this.poll() ?? (await this.#wait())
-    if (frame || this.position === this.#start) return frame
-    // An aging bus ends the subscriptions of its old messages, and goes on for those who ask again.
-    this.#start = this.position
-    this.#subscription = this.#subscribe(this.#subscription.epoch)
-    return this.next()
+    return this.poll() ?? (await this.#wait())
   }
 
   /** Whether it has read everything that was on the bus when it began, and everything up to `head`. */
@@ -53,10 +44,6 @@ export class MessageReader {
 
   close(): void {
     void this.#subscription.return()
-  }
-
-  #subscribe(epoch: string): Subscription<Frame> {
-    return this.#bus.subscribe({ lastEventId: this.position, epoch, warnings: false, onEvicted: 'resume' })
   }
 
   async #wait(): Promise<Frame | undefined> {

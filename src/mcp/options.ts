@@ -5,7 +5,6 @@ import type { BusLike } from '../index.ts'
 import { check, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
-import { AgingBus } from './aging-bus.ts'
 import { BusEventStore, type EventStore } from './store.ts'
 
 /**
@@ -22,7 +21,7 @@ export interface MemoryStoreOptions {
   maxBytes?: number | undefined
   /**
    * Milliseconds after which a message is no longer replayed. Default: no limit. 0 means never, as does `Infinity`. Its
-   * memory is freed within twice this time.
+   * memory is freed about a second later.
    */
   ttlMs?: number | undefined
   /** A non-empty string that is included in every event ID. Default: random per store. */
@@ -44,7 +43,7 @@ export interface BusStoreOptions {
   ringSize?: undefined
   /** Not allowed with `bus`. Set `maxRingBytes` on the bus. */
   maxBytes?: undefined
-  /** Not allowed with `bus`, whose own limits decide what is retained. */
+  /** Not allowed with `bus`. Set `maxAgeMs` on the bus. */
   ttlMs?: undefined
 }
 
@@ -90,8 +89,12 @@ export function createEventStore(options: MemoryStoreOptions | BusStoreOptions =
   if (namespace === '') throw outOfRange('namespace must not be empty')
   if (bus === undefined) {
     // Each subscriber is a replay in progress, and only the transport starts one.
-    const settings = { maxSubscribers: Infinity, ringSize, maxRingBytes: maxBytes }
-    const ownBus = ttlMs > 0 && ttlMs < Infinity ? new AgingBus(settings, ttlMs) : new EventBus(settings)
+    const ownBus = new EventBus({
+      maxSubscribers: Infinity,
+      ringSize,
+      maxRingBytes: maxBytes,
+      maxAgeMs: ttlMs,
+    })
     // The epoch is as random as a namespace has to be.
     return new BusEventStore(ownBus, namespace ?? ownBus.epoch)
   }

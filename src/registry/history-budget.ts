@@ -43,6 +43,7 @@ export class HistoryBudget implements RingBudget {
   add(ring: EventRing): () => void {
     const account: Account = { ring: weakly(ring), events: 0, bytes: 0, entries: 0 }
     const stopWatching = ring.watch((appendedBytes) => {
+      if (appendedBytes === undefined) return this.#charge(account, ring)
       // It cannot be retained, and must not cost the other rings their events.
       if (memoryOf(1, appendedBytes) > this.#maxBytes) while (ring.size > 0) ring.dropOldest()
       this.#update(account, ring, Math.min(ring.size, 1))

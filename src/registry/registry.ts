@@ -15,7 +15,9 @@
 import { EventBus } from '../core/bus.ts'
 import { hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../core/bus-like.ts'
+import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import { checkCloseOptions } from '../core/options.ts'
+import { bindContext } from '../util/async-context.ts'
 import { check, checkBus } from '../util/check.ts'
 import { asyncDispose, dispose } from '../util/dispose.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
@@ -46,6 +48,11 @@ export interface BusRegistryOptions<Made> {
    * wrapper.
    */
   maxTotalBytes?: number | undefined
+  /**
+   * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. It starts when `create` has
+   * returned or resolved: a warning before that is printed, unless the bus has a handler. Wrappers of buses are not covered.
+   */
+  onDiagnostic?: ((diagnostic: Diagnostic | BackendDiagnostic, name: string) => void) | undefined
 }
 
 const REGISTRY_RULES = {
@@ -53,6 +60,7 @@ const REGISTRY_RULES = {
   idleMs: { type: 'number', default: 300_000, min: 0 },
   maxBuses: { type: 'number', default: 10_000 },
   maxTotalBytes: { type: 'number', default: Infinity },
+  onDiagnostic: { type: 'function' },
 } as const satisfies OptionRules<BusRegistryOptions<unknown>>
 
 /** The listeners that the registry adds to a bus hold this, so it lives exactly as long as its bus. */
@@ -94,6 +102,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   readonly #idleMs: number
   readonly #maxBuses: number
   readonly #budget: HistoryBudget | undefined
+  readonly #onDiagnostic: BusRegistryOptions<Made>['onDiagnostic']
   readonly #stats = new StatsCollector()
   readonly #active = new Map<string, NamedBus<Made>>()
   readonly #released = new Map<string, WeakRef<NamedBus<Made>>>()
@@ -106,10 +115,11 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
    */
   constructor(options: BusRegistryOptions<Made> = {}) {
-    const { create, idleMs, maxBuses, maxTotalBytes } = readOptions(options, REGISTRY_RULES)
+    const { create, idleMs, maxBuses, maxTotalBytes, onDiagnostic } = readOptions(options, REGISTRY_RULES)
     this.#create = create ?? (() => new EventBus() as BusLike as Made)
     this.#idleMs = idleMs || Infinity
     this.#maxBuses = maxBuses
+    this.#onDiagnostic = bindContext(onDiagnostic)
     this.#budget = maxTotalBytes < Infinity ? new HistoryBudget(maxTotalBytes) : undefined
   }
 
@@ -147,6 +157,14 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   /**
+   * Returns the open buses with their names, as an array that later changes leave alone. It omits those that are still being
+   * created or were released, and does not count as activity.
+   */
+  entries(): [name: string, bus: Awaited<Made>][] {
+    return [...this.#active.values()].flatMap(({ name, bus }) => (bus ? [[name, bus as Awaited<Made>]] : []))
+  }
+
+  /**
    * Closes the named bus and removes it. Its subscribers can still read queued frames. Returns false if there is no
    * such bus. It also closes a released bus, but returns false for it.
    */
@@ -159,7 +177,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   /** Returns the totals of all buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
-  stats(): BusRegistryStats {
+  stats(): Required<BusRegistryStats> {
     const sums = this.#stats.sum(this.#all().map(({ bus }) => bus))
     this.#budget?.sweep()
     return { buses: this.size, ...sums, totalBytes: this.#budget?.bytes ?? 0 }
@@ -201,6 +219,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     // The timer that releases idle ones may be late.
     if (this.size >= limit) this.#releaseIdle()
     if (this.size < limit) return
+    this.#stats.countRefusal()
     throw createError('bus_limit_exceeded', `maxBuses reached: ${limit} are in use`)
   }
 
@@ -226,6 +245,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   #watch(named: NamedBus<Made>, bus: BusLike): void {
     named.bus = bus
     const hooks = hooksOf(bus)
+    const onDiagnostic = this.#onDiagnostic
+    hooks.register?.(named.name, onDiagnostic && ((diagnostic) => onDiagnostic(diagnostic, named.name)))
     hooks.onClose(() => this.#forget(named))
     hooks.onUse((isSubscribed) => this.#use(named, isSubscribed))
     if (bus.closed) this.#forget(named)

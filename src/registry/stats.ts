@@ -3,7 +3,7 @@
 import type { BusLike } from '../core/bus-like.ts'
 import type { BusStats } from '../core/diagnostics.ts'
 
-const COUNTERS = ['published', 'rejected', 'evicted', 'warned', 'resyncs'] as const
+const COUNTERS = ['published', 'received', 'rejected', 'refused', 'evicted', 'warned', 'resyncs'] as const
 
 type Counters = Record<(typeof COUNTERS)[number], number>
 
@@ -11,7 +11,13 @@ type Counters = Record<(typeof COUNTERS)[number], number>
  * A snapshot of a `BusRegistry`. The counters are sums of those in `BusStats`. They include buses that are gone, so they never
  * decrease. The other fields are gauges.
  */
-export interface BusRegistryStats extends Readonly<Counters> {
+export interface BusRegistryStats extends Readonly<Omit<Counters, 'received' | 'refused'>> {
+  /** Events of other writers that the buses have delivered. */
+  readonly received?: number
+  /** Subscriptions, streams and channels that were refused at a bus's `maxSubscribers`, and calls of `get` at `maxBuses`. */
+  readonly refused?: number
+  /** Whether `backendAvailable` holds for every open bus. True if there is none. */
+  readonly backendAvailable?: boolean
   /** The registry's `size`. */
   readonly buses: number
   /** Open subscriptions on all buses. */
@@ -25,7 +31,15 @@ export interface BusRegistryStats extends Readonly<Counters> {
 }
 
 export class StatsCollector {
-  readonly #totals: Counters = { published: 0, rejected: 0, evicted: 0, warned: 0, resyncs: 0 }
+  readonly #totals: Counters = {
+    published: 0,
+    received: 0,
+    rejected: 0,
+    refused: 0,
+    evicted: 0,
+    warned: 0,
+    resyncs: 0,
+  }
   /** The counters of each bus, as far as they are in the totals. */
   readonly #collected = new WeakMap<BusLike, Counters>()
 
@@ -36,15 +50,19 @@ export class StatsCollector {
     const before = this.#collected.get(bus)
     const counters = {} as Counters
     for (const name of COUNTERS) {
-      counters[name] = stats[name]
-      this.#totals[name] += stats[name] - (before?.[name] ?? 0)
+      counters[name] = stats[name] ?? 0
+      this.#totals[name] += counters[name] - (before?.[name] ?? 0)
     }
     this.#collected.set(bus, counters)
     return stats
   }
 
-  sum(buses: readonly (BusLike | undefined)[]): Omit<BusRegistryStats, 'buses' | 'totalBytes'> {
-    const gauges = { subscribers: 0, ringEvents: 0, ringBytes: 0 }
+  countRefusal(): void {
+    this.#totals.refused++
+  }
+
+  sum(buses: readonly (BusLike | undefined)[]): Omit<Required<BusRegistryStats>, 'buses' | 'totalBytes'> {
+    const gauges = { subscribers: 0, ringEvents: 0, ringBytes: 0, backendAvailable: true }
     // One bus may have several names.
     for (const bus of new Set(buses)) {
       const stats = this.collect(bus)
@@ -52,6 +70,7 @@ export class StatsCollector {
       gauges.subscribers += stats.subscribers.length
       gauges.ringEvents += stats.ringEvents
       gauges.ringBytes += stats.ringBytes
+      gauges.backendAvailable &&= stats.backendAvailable !== false
     }
     return { ...this.#totals, ...gauges }
   }

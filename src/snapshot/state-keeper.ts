@@ -35,6 +35,10 @@ export interface RemoteStateKeeper {
   loadState(name: string): Promise<PlacedSnapshot | null>
   /** Does nothing if a newer state is already stored or the bus has been reset since. */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void>
+  /** Makes `trim` call `save` and wait for it, until the returned function is called. Missing on a bus of an earlier version. */
+  beforeTrim?(save: () => Promise<void>): () => void
+  /** It stores no states. */
+  readonly readOnly?: boolean
   /** Makes `close` wait for an external save. */
   stayOpenFor(saving: Promise<void>): void
 }

@@ -7,7 +7,6 @@ import { EventBus } from '../core/bus.ts'
 import type { BusCore } from '../core/bus-core.ts'
 import { hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../core/bus-like.ts'
-import type { Diagnostic } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
 import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../core/event.ts'
@@ -35,8 +34,6 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   /** This bus's events in memory. */
   readonly #ring: EventRing
   readonly #core: BusCore
-  /** The diagnostic of which `onDiagnostic` hears in this moment. */
-  readonly #reporting: { readonly diagnostic?: Diagnostic | undefined }
   readonly #isMeasured: boolean
   readonly #schemas: CheckedSchemas | undefined
   readonly #reader: LogReader
@@ -47,16 +44,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const file = EventFile.open(source, durability)
     const { log, events } = file.openLog(key, ttlMs)
     const { epoch, lastId } = log
-    const reporting: { diagnostic?: Diagnostic | undefined } = {}
-    const onDiagnostic = (diagnostic: Diagnostic) => {
-      reporting.diagnostic = diagnostic
-      try {
-        bus.onDiagnostic?.(diagnostic)
-      } finally {
-        reporting.diagnostic = undefined
-      }
-    }
-    super({ ...bus, epoch, startAfterId: lastId, onDiagnostic } as EventBusOptions)
+    super({ ...bus, epoch, startAfterId: lastId } as EventBusOptions)
     const core = hooksOf(this as BusLike) as BusCore
     const { ring } = core
     core.flush = () => file.queue.settle()
@@ -65,7 +53,6 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#log = log
     this.#ring = ring
     this.#core = core
-    this.#reporting = reporting
     this.#isMeasured = bus.measured
     this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
@@ -132,7 +119,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
 
   /** The file does not take an event. */
   #refuse({ type }: BusEvent, error: unknown): undefined {
-    const { diagnostic } = this.#reporting
+    const diagnostic = this.#core.reporting
     const isAboutThat = diagnostic?.type === 'event_rejected' && diagnostic.reason === 'not_stored'
     // An `onDiagnostic` that publishes what went wrong is refused as well, and would hear of that for ever.
     if (isAboutThat) this.#core.counts.rejected++

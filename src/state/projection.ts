@@ -25,7 +25,7 @@ import {
   type ProjectedState,
   snapshotTooOld,
 } from '../snapshot/snapshot.ts'
-import type { StoredState } from '../snapshot/state-keeper.ts'
+import type { RemoteStateKeeper, StoredState } from '../snapshot/state-keeper.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
 import { checkBus } from '../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../util/errors.ts'
@@ -127,6 +127,11 @@ class BusProjection<State> implements Projection<State> {
       this.#hooks.onClose(() => this.#end(closedError('the bus was closed'))),
       this.#hooks.onEvent((frame) => this.#onFrame(frame)),
     ]
+    const { saveNow } = storage
+    // A projection that cannot start has nothing to store. Its stored state then decides whether the trim may go ahead.
+    const leaveTrim =
+      saveNow && (bus as BusLike & RemoteStateKeeper).beforeTrim?.(() => this.ready.then(saveNow, () => {}))
+    if (leaveTrim) this.#cleanups.push(leaveTrim)
     this.#renewReady()
     if (bus.closed) this.#end(closedError('the bus was closed'))
     else if (restored) this.#restore(restored)

@@ -29,6 +29,8 @@ export interface StateStorage<State> {
   onCaughtUp?(): void
   /** It has applied a live event. */
   onChange?(): void
+  /** Stores the state now, on a shared log that is about to be trimmed. */
+  saveNow?(): Promise<void>
   /** Stores the state for the last time. */
   close?(): void
 }
@@ -103,7 +105,14 @@ function inSharedLog<State>(
     const stored = (await bus.loadState(name)) as PlacedSnapshot<State> | null
     return stored && (!load || hasEventsAfter(bus, stored)) ? stored : load?.()
   }
-  return withSaver(bus, loadStored, (snapshot) => bus.saveState(name, snapshot), read)
+  if (bus.readOnly) return { load: loadStored }
+  const save = (snapshot: PlacedSnapshot<State>) => bus.saveState(name, snapshot)
+  // It may overlap with a call of the saver. The log keeps the newer state.
+  const saveNow = async () => {
+    const snapshot = read()
+    if (snapshot) await save(snapshot)
+  }
+  return { ...withSaver(bus, loadStored, save, read), saveNow }
 }
 
 function withSaver<State>(

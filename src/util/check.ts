@@ -73,6 +73,13 @@ export function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T
   return typeof (value as PromiseLike<T> | null | undefined)?.then === 'function'
 }
 
+/** Returns whether a filter accepted an event. Throws a `TypeError` for a promise, which would let every event through. */
+export function checkVerdict(verdict: unknown): boolean {
+  if (!isThenable(verdict)) return Boolean(verdict)
+  Promise.resolve(verdict).catch(() => {})
+  throw invalidArgument('filter must be synchronous, but it returned a promise')
+}
+
 /** Throws a `TypeError` if one of these options is set. For options that it would be unsafe to ignore. */
 export function rejectOptions(options: object, names: readonly string[], why: string): void {
   for (const name of names) {

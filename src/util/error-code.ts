@@ -53,6 +53,7 @@ export type ErrorCode =
   | 'state_not_stored'
   | 'state_not_json'
   | 'event_skipped'
+  | 'projection_behind'
   // Resumable responses
   | 'invalid_request'
   | 'run_unknown'
@@ -69,6 +70,7 @@ export type ErrorCode =
   | 'invalid_event'
   | 'invalid_client'
   | 'permission_denied'
+  | 'read_only'
   | 'invalid_key'
   | 'key_conflict'
   | 'backend_unsupported'

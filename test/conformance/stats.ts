@@ -6,6 +6,9 @@ export function stats({ open, busWith, has }: World): void {
     const { bus } = await open()
     expect(bus.stats()).toEqual({
       published: 0,
+      received: 0,
+      refused: 0,
+      backendAvailable: true,
       rejected: 0,
       evicted: 0,
       warned: 0,

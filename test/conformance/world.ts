@@ -19,11 +19,19 @@ import { within } from '../support/until.ts'
 /** `BusLike`, and what else the contract gives every bus. */
 export type ConformingBus = BusLike &
   Pick<EventBus, 'subscriberCount' | 'stats' | 'publishEphemeral'> &
+  Required<Pick<BusLike, 'trim'>> &
   Partial<Disposable & AsyncDisposable>
 
 export type OpenOptions = Pick<
   EventBusOptions & SchemaOptions,
-  'ringSize' | 'maxRingBytes' | 'maxSubscribers' | 'maxQueued' | 'maxQueuedBytes' | 'onDiagnostic' | 'schemas'
+  | 'ringSize'
+  | 'maxRingBytes'
+  | 'maxAgeMs'
+  | 'maxSubscribers'
+  | 'maxQueued'
+  | 'maxQueuedBytes'
+  | 'onDiagnostic'
+  | 'schemas'
 >
 
 export interface Opened {

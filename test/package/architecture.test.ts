@@ -10,12 +10,13 @@ const FOUNDATION = ['util', 'protocol', 'stream', 'core', 'root']
  */
 const MAY_IMPORT: Record<string, string[]> = {
   util: [],
-  root: ['util', 'core', 'registry', 'follow'],
+  root: ['util', 'core', 'registry', 'follow', 'history'],
   protocol: [],
   stream: ['util'],
   core: ['util', 'protocol'],
   registry: ['util', 'core'],
   follow: ['util', 'protocol', 'core', 'last-event-id'],
+  history: ['util', 'core'],
   snapshot: ['util', 'protocol', 'core'],
   sse: ['util', 'protocol', 'core'],
   'last-event-id': ['util', 'protocol'],
@@ -108,6 +109,7 @@ describe('the source', () => {
       'client/watch-bus.ts',
       'session/registry.ts',
       'util/misspelled-options.ts',
+      'util/print-unhandled.ts',
     ])
   })
 

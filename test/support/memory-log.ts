@@ -15,7 +15,7 @@ interface Stored {
   lastId: number
   lastRepeatId: number
   ended: boolean
-  entries: LogEntry[]
+  entries: (LogEntry & { at?: number })[]
   states: Map<string, LogState>
 }
 
@@ -30,6 +30,8 @@ export interface LogFaults {
   pageSize?: number
   /** Trims all but the last batch, as a low byte limit does. */
   keepsLastBatchOnly?: boolean
+  /** How far the server's clock is ahead of the process's. */
+  clockOffsetMs?: number
   onAppended?(entries: readonly LogEntry[]): void
   onSaved?(state: LogState): void
 }
@@ -71,7 +73,23 @@ export class MemoryServer {
       },
       classify: (error) => ((error as { code?: string }).code === 'denied' ? 'fatal' : 'unknown'),
       close: () => void this.#followers.delete(watcher),
-      sync: (seen, freshEpoch, maxBytes) => this.#request(() => this.#sync(seen, freshEpoch, maxBytes)),
+      sync: (seen, freshEpoch, maxBytes, maxAgeMs) =>
+        this.#request(() => this.#sync(seen, freshEpoch, maxBytes, maxAgeMs)),
+      inspect: (seen, maxBytes, maxAgeMs) =>
+        this.#request(() => {
+          if (!this.stored) return null
+          const hasLost = this.stored.epoch === seen.epoch && this.#hasLost(seen)
+          return { ...this.#bounds(this.#younger(maxAgeMs), maxBytes), hasLost }
+        }),
+      trim: (epoch, toId) => this.#request(() => this.#trim(epoch, toId)),
+      listStates: () =>
+        this.#request(() =>
+          Array.from(this.stored?.states ?? [], ([name, { epoch, lastEventId }]) => ({
+            name,
+            epoch,
+            lastEventId,
+          })),
+        ),
       append: (batch) => this.#request(() => this.#append(batch)),
       read: (afterId, toId) =>
         this.#request(() =>
@@ -120,7 +138,7 @@ export class MemoryServer {
     return this.#faults.delay?.(isLate) ?? turn()
   }
 
-  #sync(seen: LogPosition, freshEpoch: string, maxBytes: number) {
+  #sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs?: number) {
     this.stored ??= {
       epoch: freshEpoch,
       inheritedId: 0,
@@ -135,7 +153,36 @@ export class MemoryServer {
       stored.epoch = freshEpoch
       stored.inheritedId = stored.lastId
     }
-    const { epoch, inheritedId, lastId, ended, entries } = stored
+    if (maxAgeMs !== undefined) for (const entry of stored.entries) entry.at ??= this.#now()
+    stored.entries = this.#younger(maxAgeMs)
+    return this.#bounds(stored.entries, maxBytes)
+  }
+
+  #now(): number {
+    return Date.now() + (this.#faults.clockOffsetMs ?? 0)
+  }
+
+  /** The entries after the last one that has reached this age. */
+  #younger(maxAgeMs = Infinity): Stored['entries'] {
+    const { entries } = this.stored as Stored
+    const limit = this.#now() - maxAgeMs
+    return entries.slice(entries.map(({ at = Infinity }) => at <= limit).lastIndexOf(true) + 1)
+  }
+
+  #trim(epoch: string, toId: number): 'epoch' | 'trimmed' {
+    const { stored } = this
+    if (stored?.epoch !== epoch) return 'epoch'
+    stored.entries = stored.entries.filter(({ id }) => id > toId)
+    for (const [name, state] of stored.states) {
+      const lastId = Math.min(state.lastEventId, state.epoch === epoch ? Infinity : stored.inheritedId)
+      if (lastId < toId) stored.states.delete(name)
+    }
+    this.#hint([])
+    return 'trimmed'
+  }
+
+  #bounds(entries: Stored['entries'], maxBytes: number) {
+    const { epoch, inheritedId, lastId, ended } = this.stored as Stored
     let firstIdWithinBytes = lastId + 1
     for (let at = entries.length - 1, bytes = 0; at >= 0; at--, firstIdWithinBytes--) {
       bytes += bytesOf(entries[at] as LogEntry)
@@ -150,6 +197,7 @@ export class MemoryServer {
       lastId,
       ended,
       lastDedupKey: entries.at(-1)?.dedupKey,
+      oldestAgeMs: this.#now() - (entries[0]?.at ?? this.#now()),
     }
   }
 
@@ -159,14 +207,14 @@ export class MemoryServer {
     return stored.lastId < lastId || (dedupKey !== '' && entry !== undefined && entry.dedupKey !== dedupKey)
   }
 
-  #append({ epoch, dedupKey, afterId, isRepeat, events, maxEntries }: LogBatch) {
+  #append({ epoch, dedupKey, afterId, isRepeat, events, maxEntries, maxAgeMs }: LogBatch) {
     const { stored } = this
     if (stored?.epoch !== epoch) return 'epoch'
     const repeated = stored.entries.find(
       (entry) => entry.id > afterId && entry.dedupKey === `${dedupKey}.${events.length}`,
     )
     if (repeated) return repeated.id
-    const mayBeTrimmed = afterId + 1 < (stored.entries[0]?.id ?? 0)
+    const mayBeTrimmed = afterId + 1 < (stored.entries[0]?.id ?? stored.lastId + 1)
     if (mayBeTrimmed && (isRepeat || afterId < stored.lastRepeatId)) return 'epoch'
     if (stored.ended) return 'ended'
     const entries = events.map((json, at) => ({
@@ -174,6 +222,7 @@ export class MemoryServer {
       epoch,
       json,
       dedupKey: `${dedupKey}.${at + 1}`,
+      ...(maxAgeMs !== undefined && { at: this.#now() }),
     }))
     stored.entries = this.#faults.keepsLastBatchOnly
       ? entries

@@ -1,0 +1,30 @@
+/* What a bus without `onDiagnostic` prints: failures of the application. Clients that lag or resync are told so themselves. */
+
+import { printUnhandled, quoted } from '../util/print-unhandled.ts'
+import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
+
+export function printDiagnostic(
+  diagnostic: Diagnostic | BackendDiagnostic,
+  busName: string | undefined,
+): void {
+  const print = (what: string, error?: unknown, ...details: (string | undefined)[]) => {
+    const detail = [busName === undefined ? '' : `bus ${quoted(busName)}`, ...details].filter(Boolean)
+    printUnhandled(`${what}, and the bus has no onDiagnostic`, error, detail.join(', '))
+  }
+  switch (diagnostic.type) {
+    case 'callback_error':
+      print('an error occurred', diagnostic.error)
+      break
+    case 'event_rejected': {
+      const { reason, error, eventType, issues: [issue] = [] } = diagnostic
+      const type = eventType && `type ${quoted(eventType)}`
+      print(`an event was rejected as ${reason}`, error, type, issue && quoted(issue.message))
+      break
+    }
+    case 'event_not_serialisable':
+      print('an event cannot be sent as JSON', undefined, `type ${quoted(diagnostic.eventType)}`)
+      break
+    case 'backend_unavailable':
+      print('the backend is unavailable', diagnostic.error)
+  }
+}
