@@ -315,10 +315,10 @@ export class LogTail implements LogFollower {
   async #boundsSince(seen: LogPosition): Promise<LogBounds & Partial<InspectedLog>> {
     const { log } = this.backend
     const { readOnly, maxRingBytes } = this.#options
-    const maxAgeMs = this.expiry && this.#options.maxAgeMs
+    const age = this.expiry ? ([this.#options.maxAgeMs] as const) : ([] as const)
     this.#checkAvailable()
-    if (!readOnly) return checkBounds(await log.sync(seen, freshEpoch(), maxRingBytes, maxAgeMs))
-    const bounds = await log.inspect?.(seen, maxRingBytes, maxAgeMs)
+    if (!readOnly) return checkBounds(await log.sync(seen, freshEpoch(), maxRingBytes, ...age))
+    const bounds = await log.inspect?.(seen, maxRingBytes, ...age)
     this.#missingLog = bounds ? undefined : (this.#missingLog ?? emptyLog())
     return this.#missingLog ?? checkBounds(bounds as InspectedLog)
   }

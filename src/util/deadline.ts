@@ -10,7 +10,7 @@ const MAX_PAUSE_MS = 60_000
 type Reference = Pick<WeakRef<Deadline>, 'deref'>
 
 const dueAt = /* @__PURE__ */ new Map<Reference, number>()
-let timer: { readonly at: number; cancel(): void } | undefined
+let timer: { readonly at: number; readonly startedBy: unknown; cancel(): void } | undefined
 
 /** Runs a task up to a second after a time of the wall clock, unless its owner was garbage collected. The task must not throw. */
 export class Deadline {
@@ -33,10 +33,11 @@ export class Deadline {
 function runAt(time: number): void {
   const now = Date.now()
   const at = Math.min(Math.max(time, now + MIN_PAUSE_MS), now + MAX_PAUSE_MS)
-  // A timer that is long overdue was lost, as with the request that started it on Cloudflare Workers.
-  if (timer && timer.at <= at && timer.at > now - MAX_PAUSE_MS) return
+  // A timer is lost with the request that started it on Cloudflare Workers, and with the fake clock of a test.
+  const isLost = timer?.startedBy !== setTimeout || timer.at < now - MAX_PAUSE_MS
+  if (timer && !isLost && timer.at <= at) return
   stopTimer()
-  timer = { at, cancel: after(at - now, runDue) }
+  timer = { at, startedBy: setTimeout, cancel: after(at - now, runDue) }
 }
 
 function stopTimer(): void {

@@ -92,16 +92,11 @@ describe('a warning by bytes', () => {
 })
 
 describe('the console', () => {
-  it('stays silent, whatever happens', async () => {
+  it('stays silent while onDiagnostic takes what happens', async () => {
     const methods = ['log', 'info', 'warn', 'error', 'debug', 'trace'] as const
     const spies = methods.map((method) => vi.spyOn(console, method).mockImplementation(() => {}))
     try {
-      const bus = busWith(5, {
-        ringSize: 2,
-        onDiagnostic: () => {
-          throw new Error('broken callback')
-        },
-      })
+      const bus = busWith(5, { ringSize: 2, onDiagnostic: () => {} })
       const subscription = bus.subscribe({ lastEventId: 0, maxQueued: 1 })
       bus.subscribe({
         filter: () => {

@@ -117,6 +117,8 @@ describe('the core entry', () => {
       'process?.getBuiltinModule?.("async_hooks")?.AsyncResource;',
     ])
     for (const input of inputs)
-      expect(input).toMatch(/^src\/(index|core\/|follow\/|history\/|last-event-id\/|registry\/|util\/|protocol\/)/)
+      expect(input).toMatch(
+        /^src\/(index|core\/|follow\/|history\/|last-event-id\/|registry\/|util\/|protocol\/)/,
+      )
   })
 })

@@ -534,7 +534,7 @@ describe('an ended log', () => {
     expect([bus.ended, frames]).toEqual([true, [1, 2, DONE]])
   })
 
-  test('has its last 32 events in memory when it is opened, and needs no sync to resume', async () => {
+  test('has its last 32 events in memory when it is opened, and asks once whether they were trimmed', async () => {
     const { bus, log } = await open({}, ended(40))
     expect(bus.ended).toBe(true)
     expect(await readAll(bus.subscribe({ lastEventId: 7 }))).toEqual([
@@ -542,7 +542,15 @@ describe('an ended log', () => {
       complete(33, 40),
       DONE,
     ])
-    expect([log.read.mock.calls, log.sync.mock.calls, log.setIdle.mock.calls]).toEqual([[[7, 8]], [], []])
+    expect([log.read.mock.calls, log.setIdle.mock.calls]).toEqual([[[7, 8]], []])
+    expect(log.sync).toHaveBeenCalledOnce()
+  })
+
+  test('needs no request for a replay that has no event to serve', async () => {
+    const { bus, log } = await open({}, ended(40))
+    const frame = bus.subscribe({ lastEventId: 30, filter: () => false }).tryNext()
+    expect(frame).toMatchObject({ type: 'replay_complete', data: { replayedCount: 0 } })
+    expect([log.read.mock.calls, log.sync.mock.calls]).toEqual([[], []])
   })
 
   test('is not read beyond the ring when it is opened', async () => {

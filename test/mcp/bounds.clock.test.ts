@@ -69,8 +69,9 @@ describe('the caps', () => {
 })
 
 describe('with ttlMs', () => {
-  beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
-  afterEach(() => void vi.useRealTimers())
+  beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date'] }))
+  // All stores share one timer, so their messages must not outlast the test.
+  afterEach(() => void vi.advanceTimersByTime(2000).useRealTimers())
 
   it('a message is replayed until it is so old, and then its predecessors are unknown', async () => {
     const store = createEventStore({ ttlMs: 1000 })
@@ -98,7 +99,7 @@ describe('with ttlMs', () => {
     expect(next).toBe((ids[5] as string).replace('even', 'odd').replace(/6$/, '7'))
   })
 
-  it('a store that nobody asks lets its messages go, within twice the time, and its timer with them', async () => {
+  it('a store that nobody asks lets its messages go, within a second, and its timer with them', async () => {
     const store = createEventStore({ ttlMs: 1000 })
     await storeNotes(store, 's', 1)
     vi.advanceTimersByTime(900)
@@ -118,16 +119,23 @@ describe('with ttlMs', () => {
     expect((await busOf(store)).stats().subscribers).toEqual([])
   })
 
-  it('a replay under way goes on, with what is stored meanwhile', async () => {
+  it('a replay under way goes on while the messages that it has sent expire', async () => {
     const store = createEventStore({ ttlMs: 1000 })
     const [id = ''] = await storeNotes(store, 's', 0, 1, 2)
     const { notes } = await replay(store, id, async (n) => {
       if (n > 2) return
-      vi.advanceTimersByTime(1000 / n)
+      vi.advanceTimersByTime(600)
       await storeNotes(store, 's', 10 + n)
       await isUnknown(store, id)
     })
     expect(notes).toEqual([1, 2, 11, 12])
+  })
+
+  it('a replay under way fails at a message that has expired meanwhile', async () => {
+    const store = createEventStore({ ttlMs: 1000 })
+    const [id = ''] = await storeNotes(store, 's', 0, 1, 2)
+    const replaying = replay(store, id, async () => void vi.advanceTimersByTime(1000))
+    await expect(replaying).rejects.toMatchObject({ code: 'replay_gap' })
   })
 
   it('the caps hold as well', async () => {

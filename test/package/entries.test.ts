@@ -28,6 +28,7 @@ const SURFACE: Record<string, string[]> = {
     'SubscriberLimitExceededError',
     'followBus',
     'isControlFrame',
+    'readHistory',
   ],
   '/sse': ['formatSseComment', 'formatSseCursor', 'formatSseFields', 'formatSseFrame', 'formatSseRetry'],
   '/last-event-id': ['formatCursor', 'parseCursor', 'parseLastEventId'],
