@@ -2,7 +2,17 @@
 import { availableParallelism, cpus, totalmem } from 'node:os'
 
 /** Any other section follows these. */
-const SECTION_ORDER = ['Event bus', 'Memory', 'HTTP', 'ACP', 'SQLite', 'Redis', 'PostgreSQL', 'Router']
+const SECTION_ORDER = [
+  'Event bus',
+  'Memory',
+  'HTTP',
+  'ACP',
+  'SQLite',
+  'Redis',
+  'PostgreSQL',
+  'History',
+  'Router',
+]
 
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
@@ -45,6 +55,7 @@ function cellsOf({ title, unit, median, baselines }) {
 }
 
 function number(value) {
+  if (value === 0) return '0'
   if (value >= 100) return Math.round(value).toLocaleString('en')
   return value.toPrecision(value >= 1 ? 3 : 2)
 }
