@@ -1,0 +1,104 @@
+/** The recipes of docs/history.md, as printed, for any durable backend. */
+
+import { expect, onTestFinished, test } from 'vitest'
+import * as root from '../../src/index.ts'
+import * as state from '../../src/state/index.ts'
+import { sseResponse } from '../../src/web/index.ts'
+import { importPrinted } from '../support/printed.ts'
+import { until } from '../support/until.ts'
+
+type Message = { userId: string; text: string }
+
+const { reduce, projectMessages, eraseUser } = importPrinted<{
+  reduce(messages: Message[], event: root.BusEvent): Message[]
+  projectMessages(room: root.BusLike): state.Projection<Message[]>
+  eraseUser(room: root.BusLike, userId: string): Promise<void>
+}>('history.md', 'erase.ts', { 'resumable-bus/state': state })
+
+const { olderMessages } = importPrinted<{
+  olderMessages(room: root.BusLike, request: Request): Promise<Response>
+}>('history.md', 'messages-route.ts', { 'resumable-bus': root })
+
+export interface Storage {
+  /** Another bus on the same log. */
+  open(): root.BusLike | Promise<root.BusLike>
+  /** Everything that the backend's own tools can read, as text. */
+  dump(): string | Promise<string>
+}
+
+const ada = { userId: 'user-ada', text: 'a secret' }
+const bob = { userId: 'user-bob', text: 'hello' }
+
+async function talk(room: root.BusLike): Promise<void> {
+  await Promise.all([bob, ada, bob, ada, bob].map((data) => room.publish({ type: 'said', data })))
+}
+
+function openPage(room: root.BusLike, snapshot: state.Projection<Message[]>) {
+  const fetch = async (url: unknown, init?: RequestInit) =>
+    sseResponse(room, new Request(url as string, init), { snapshot })
+  const store = state.createStore('http://localhost/events', { initial: [] as Message[], reduce, fetch })
+  onTestFinished(() => store.close())
+  return store
+}
+
+export function historyRecipes(create: () => Storage | Promise<Storage>): void {
+  test('erasing leaves nothing of a user in storage, in projections or in pages, and keeps the others', async () => {
+    const { open, dump } = await create()
+    const [room, other] = [await open(), await open()]
+    const messages = projectMessages(room)
+    await messages.ready
+    await talk(room)
+    const page = openPage(room, messages)
+    await until(() => page.getSnapshot().length === 5)
+    expect(await dump()).toContain(ada.text)
+
+    await eraseUser(room, ada.userId)
+    const stored = await dump()
+    expect(stored).toContain(bob.text)
+    expect(stored).not.toContain(ada.text)
+    expect(stored).not.toContain(ada.userId)
+    await until(() => page.getSnapshot().length === 3)
+    expect((await root.readHistory(other)).events).toEqual([])
+
+    await Promise.all([room.close(), other.close()])
+    const restarted = await open()
+    const newPage = openPage(restarted, projectMessages(restarted))
+    await newPage.ready
+    expect([page.getSnapshot(), newPage.getSnapshot()]).toEqual([
+      [bob, bob, bob],
+      [bob, bob, bob],
+    ])
+  })
+
+  test('a script that forgets the projection is refused, and succeeds with it', async () => {
+    const { open, dump } = await create()
+    const room = await open()
+    await projectMessages(room).ready
+    await talk(room)
+    await room.close()
+
+    const script = await open()
+    await expect(eraseUser(script, ada.userId)).rejects.toMatchObject({ code: 'projection_behind' })
+    const messages = projectMessages(script)
+    await eraseUser(script, ada.userId)
+    expect(messages.value).toEqual([bob, bob, bob])
+    expect(await dump()).not.toContain(ada.text)
+  })
+
+  test('the paging route walks back to the first retained message', async () => {
+    const room = await (await create()).open()
+    await Promise.all(Array.from({ length: 240 }, (_, n) => room.publish({ type: n % 2 ? 'typed' : 'said' })))
+    await room.trim?.(20)
+    const get = (query: string) => olderMessages(room, new Request(`http://localhost/messages?${query}`))
+    const pages = [(await (await get('')).json()) as root.HistoryPage]
+    while (pages[0]?.hasMore) {
+      const response = await get(`before=${pages[0].events[0]?.id}&epoch=${pages[0].epoch}`)
+      pages.unshift((await response.json()) as root.HistoryPage)
+    }
+    expect(pages.map(({ truncated }) => truncated)).toEqual([true, false, false])
+    expect(pages.flatMap(({ events }) => events.map(({ id }) => id))).toEqual(
+      Array.from({ length: 110 }, (_, n) => 21 + 2 * n),
+    )
+    expect((await get('before=abc')).status).toBe(400)
+  })
+}
