@@ -7,13 +7,16 @@ import { EventBus } from '../core/bus.ts'
 import type { BusCore } from '../core/bus-core.ts'
 import { hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../core/bus-like.ts'
+import type { BusStats } from '../core/diagnostics.ts'
 import { draftOf, rejection } from '../core/draft.ts'
 import { envelopeJson, sizeOf } from '../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { checkCloseOptions, type EventBusOptions } from '../core/options.ts'
 import type { EventRing } from '../core/ring.ts'
 import type { CheckedSchemas } from '../core/schemas.ts'
+import { checkTrim, type TrimOptions } from '../core/trim.ts'
 import type { StateKeeper, StateText } from '../snapshot/state-keeper.ts'
+import { olderCopy } from './delete-events.ts'
 import { EventFile } from './event-file.ts'
 import type { CheckedSqliteOptions } from './options.ts'
 import type { LogReader, OpenLog } from './write-queue.ts'
@@ -38,11 +41,16 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   readonly #schemas: CheckedSchemas | undefined
   readonly #reader: LogReader
   readonly #ttlMs: number
+  readonly #hasMaxAge: boolean
+  #published = 0
+  #received = 0
 
   /** @internal Use `createSqliteBus`. */
   constructor({ source, key, ttlMs, durability, bus }: CheckedSqliteOptions) {
     const file = EventFile.open(source, durability)
-    const { log, events } = file.openLog(key, ttlMs)
+    const hasMaxAge = bus.maxAgeMs < Infinity
+    if (hasMaxAge && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
+    const { log, events, times } = file.openLog(key, ttlMs, hasMaxAge ? bus.maxAgeMs : 0)
     const { epoch, lastId } = log
     super({ ...bus, epoch, startAfterId: lastId } as EventBusOptions)
     const core = hooksOf(this as BusLike) as BusCore
@@ -56,12 +64,17 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#isMeasured = bus.measured
     this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
-    for (const event of events) this.#retain(event)
+    this.#hasMaxAge = hasMaxAge
+    for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
     this.#reader = {
       get earliestId() {
         return ring.earliestId
       },
-      take: (event) => core.deliver(event, this.#retain(event)),
+      take: (event, time, isOwn) => {
+        if (isOwn === false) this.#received++
+        core.deliver(event, this.#retain(event, time))
+      },
+      trim: (toId) => ring.trim(toId),
       takeEphemeral: (event) => core.deliverEphemeral(event),
       end: () => super.end(),
       report: (diagnostic) => core.report(diagnostic),
@@ -102,10 +115,12 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     if (draft.id > Number.MAX_SAFE_INTEGER) return this.#core.reject(rejection('ids_exhausted', draft.type))
     const event = Object.freeze(draft) as BusEvent
     try {
-      this.#file.queue.append({ log: this.#log, event, json: envelopeJson(event) })
+      const json = envelopeJson(event)
+      this.#file.queue.append({ log: this.#log, event, json, publisher: this.#reader, time: undefined })
     } catch (error) {
       return this.#refuse(event, error)
     }
+    this.#published++
     return event as EventOf<Events>
   }
 
@@ -124,6 +139,33 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     // An `onDiagnostic` that publishes what went wrong is refused as well, and would hear of that for ever.
     if (isAboutThat) this.#core.counts.rejected++
     else this.#core.reject({ ...rejection('not_stored', type), error })
+  }
+
+  /**
+   * Like `EventBus.trim`, but deletes the events from the file and from every bus with this key. It first stores pending events and
+   * the states of open projections, and waits for the disk. Stored states that lack a deleted event are deleted too.
+   *
+   * If it throws, nothing was deleted: with `code: 'projection_behind'` if a stored state still needs the events and `force` is not
+   * set, with `SqliteBusError` if the file cannot be written or `database` has a transaction open, and with `'backend_unsupported'` if
+   * an older copy of the package in this process opened the file or has the key open.
+   */
+  override trim(toId: number = this.#log.lastId, options: TrimOptions = {}): void {
+    const force = checkTrim(this, toId, options)
+    if (!this.#file.trim) throw olderCopy('trim', `has opened ${this.#file.name}`)
+    this.#file.trim(this.#log, toId, force)
+  }
+
+  /**
+   * Like `EventBus.stats`. `received` counts the events of other buses with this key. `backendAvailable` is false while published
+   * events wait for a file that does not take them.
+   */
+  override stats(): Required<BusStats> {
+    return {
+      ...super.stats(),
+      published: this.#published,
+      received: this.#received,
+      backendAvailable: !this.#file.queue.isFailing,
+    }
   }
 
   /**
@@ -175,9 +217,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   }
 
   /** Returns the bytes of the event, or 0 where this bus does not measure. */
-  #retain(event: BusEvent): number {
+  #retain(event: BusEvent, time: number | undefined): number {
     const bytes = this.#isMeasured ? sizeOf(event) : 0
-    this.#ring.append(event, bytes)
+    // Without a time, the event could share that of the last ones, which may be from the file and old.
+    this.#ring.append(event, bytes, this.#hasMaxAge ? (time ?? Date.now()) : undefined)
     return bytes
   }
 }

@@ -130,6 +130,26 @@ export class Connection {
     })
   }
 
+  /**
+   * A transaction that deletes for good: it waits for the disk. On a connection of our own, it also overwrites the space that it frees,
+   * and empties the WAL, which has the earlier versions of those pages.
+   */
+  erase(write: () => void): void {
+    const { syncsCommits } = this
+    // The pragma reports FAST as 2, but reads 2 as ON.
+    const before = this.#isShared ? undefined : ['OFF', 'ON', 'FAST'][Number(this.#get('secure_delete'))]
+    if (before) this.#set('secure_delete', 'ON')
+    this.syncsCommits = true
+    try {
+      this.transaction(write)
+    } finally {
+      this.syncsCommits = syncsCommits
+      if (before) this.#set('secure_delete', before)
+    }
+    // The rows are gone even if this fails, as on a full disk.
+    if (!this.#isShared) this.#tryExec('PRAGMA main.wal_checkpoint(TRUNCATE)')
+  }
+
   run(sql: string, ...values: unknown[]): void {
     this.#withOwnDurability(() => this.#statement(sql).run(...values))
   }

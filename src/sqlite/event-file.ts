@@ -7,8 +7,10 @@ import type { BusEvent } from '../core/event.ts'
 import type { StoredState } from '../snapshot/state-keeper.ts'
 import { createError } from '../util/errors.ts'
 import { after } from '../util/timer.ts'
+import { AgeLimits } from './age-limits.ts'
 import { Connection } from './connection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
+import { lastIdOf, trimLog } from './delete-events.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'
 import { LastEvent } from './last-event.ts'
 import { bootId, isSameBoot, uptimeMs } from './machine.ts'
@@ -53,6 +55,7 @@ export class EventFile {
   readonly #tables: Tables
   /** Undefined where the database is in memory. */
   readonly #lastEvent: LastEvent | undefined
+  readonly #ages: AgeLimits
   readonly #logs = new Map<string, OpenLog>()
   /** The age of the file when the machine was started; below 0 where the file is younger. */
   #ageAtBoot = 0
@@ -108,7 +111,13 @@ export class EventFile {
       this.#closeDatabase()
       throw errorOf(error, this.name)
     }
-    this.queue = new WriteQueue(this.#tables, this.#lastEvent, this.name)
+    this.#ages = new AgeLimits({
+      name: this.name,
+      tables: this.#tables,
+      logs: this.#logs,
+      storeStates: (log) => this.queue.storeStates(log),
+    })
+    this.queue = new WriteQueue(this.#tables, this.#lastEvent, this.#ages, this.name)
     openFiles().set(this.#id, this)
   }
 
@@ -127,33 +136,57 @@ export class EventFile {
 
   /**
    * Opens the log of a key, and reads its last events, at least those that were in the ring. Whoever opens it adds a reader, and
-   * closes it with that. Throws `SqliteBusError`, and then holds nothing.
+   * closes it with that. `maxAgeMs` replaces the stored limit, and 0 is none. Throws `SqliteBusError`, and then holds nothing.
+   *
+   * `times` is missing if an older copy of the package opened the file.
    */
-  openLog(key: string, ttlMs: number): { log: OpenLog; events: BusEvent[] } {
+  openLog(
+    key: string,
+    ttlMs: number,
+    maxAgeMs = 0,
+  ): { log: OpenLog; events: BusEvent[]; times?: (number | undefined)[] } {
     try {
       this.queue.storeAll()
       this.#dropExpired()
-      const { log: number, epoch, has_ended } = this.#tables.openLog(key, ttlMs)
-      const events = parseEvents(this.#tables.eventsOf(number), epoch)
-      const firstId = events[0]?.id ?? 1
-      const lastId = firstId + events.length - 1
+      this.#ages.expire()
+      const { log: number, epoch, has_ended, max_age_ms } = this.#tables.openLog(key, ttlMs)
+      if (maxAgeMs !== max_age_ms) this.#setLimit(key, number, maxAgeMs)
+      const { events, times, lastId } = parseEvents(this.#tables.eventsOf(number), epoch)
       const log = this.#logs.get(key) ?? {
         key,
         number,
         epoch,
-        firstId,
+        firstId: lastId + 1 - events.length,
         lastId,
+        maxAgeMs,
+        newestTime: times.at(-1) ?? Infinity,
         earlierEpochs: this.#tables.earlierEpochs(number, lastId),
         hasEnded: has_ended === 1,
         readers: new Set(),
         states: new Set(),
       }
       this.#logs.set(key, log)
-      return { log, events }
+      return { log, events, times }
     } catch (error) {
       this.#closeUnused()
       throw errorOf(error, this.name)
     }
+  }
+
+  #setLimit(key: string, number: number, maxAgeMs: number): void {
+    this.#ages.setLimit(number, maxAgeMs)
+    const log = this.#logs.get(key)
+    if (log) {
+      log.maxAgeMs = maxAgeMs
+      log.newestTime = Infinity
+      this.#ages.saveSoon(log)
+    }
+    this.#ages.expire()
+  }
+
+  /** Missing if an older copy of the package opened the file. That copy ignores `maxAgeMs`, too. */
+  trim?(log: OpenLog, toId: number, force: boolean): void {
+    trimLog({ tables: this.#tables, queue: this.queue, name: this.name }, log, toId, force)
   }
 
   /** Reads a state that was stored, and the events after it. From now on, `state` is stored in its place. */
@@ -162,10 +195,11 @@ export class EventFile {
       this.queue.storeAll()
       const stored = this.#tables.readState(log.number, state.name)
       const lastEventId = stored?.lastEventId ?? 0
-      const events = parseEvents(this.#tables.eventsOf(log.number), log.epoch).filter(
+      const events = parseEvents(this.#tables.eventsOf(log.number), log.epoch).events.filter(
         ({ id }) => id > lastEventId,
       )
       log.states.add(state)
+      this.#ages.saveSoon(log)
       // Events are missing where the log was written to without the projection.
       if (lastEventId + events.length !== log.lastId) return undefined
       state.storedId = stored?.lastEventId
@@ -217,6 +251,7 @@ export class EventFile {
     this.#ageAtBoot = before ? before.age_ms - uptimeBefore : -uptimeMs()
     this.#connection.transaction(() => {
       tables.create()
+      tables.addMissingTimes(Date.now())
       if (mayLackEvents) tables.renewEpochs()
       tables.expireOpenLogs(this.#age)
       this.#writeState(false)
@@ -232,11 +267,7 @@ export class EventFile {
     const { isNew, log, id } = this.#lastEvent
     if (isNew) return false
     // The note may be a little older than the last event, and its own may have left the ring already.
-    return (
-      id === 0 ||
-      this.#tables.hasRowOf(log, id) ||
-      (parseEvents(this.#tables.eventsOf(log), '').at(-1)?.id ?? 0) >= id
-    )
+    return id === 0 || this.#tables.hasRowOf(log, id) || lastIdOf(this.#tables, log) >= id
   }
 
   /** From now on, each commit waits for the disk, and so does what was committed before. */
@@ -308,6 +339,7 @@ export class EventFile {
       return
     }
     this.queue.close()
+    this.#ages.stop()
     openFiles().delete(this.#id)
     try {
       this.#connection.syncsCommits = true

@@ -12,8 +12,9 @@ import type { Durability } from './event-file.ts'
 export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
 
 /**
- * The options of `createSqliteBus`. Pass either `file` or `database`. The limits are those of `EventBus`, and `ringSize` and
- * `maxRingBytes` also apply on disk. `epoch` and `startAfterId` come from the file.
+ * The options of `createSqliteBus`. Pass either `file` or `database`. The limits are those of `EventBus`, and `ringSize`,
+ * `maxRingBytes` and `maxAgeMs` also apply on disk. The bus that opened a key last sets its `maxAgeMs` in the file. `epoch` and
+ * `startAfterId` come from the file.
  */
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /**

@@ -7,13 +7,16 @@
  *     resumable_bus_states   what projections have made of them
  *     resumable_bus_epochs   the earlier epochs of each log; files of version 1 may lack it, and get it when they are opened
  *
- * The last event of a log stays, also where its ring keeps none: it shows which id comes next.
+ * The last event of a log stays, also where its ring keeps none: it shows which id comes next. `trim` and `maxAgeMs` put a tombstone
+ * in its place.
  * Every name has `main.`, since a temporary or attached table of the same name would match otherwise.
  */
 
 import { freshEpoch } from '../core/options.ts'
+import type { StatePosition } from '../snapshot/states-behind.ts'
 import { createError } from '../util/errors.ts'
 import type { Connection } from './connection.ts'
+import type { EventRow } from './parse-events.ts'
 
 /** Of the tables. A file with a higher one is refused. */
 export const TABLES_VERSION = 1
@@ -63,6 +66,25 @@ const TABLES = `
 `
 
 /**
+ * The columns for `maxAgeMs`. Earlier releases name the columns that they use, so the version stays the same. Times are `Date.now()`.
+ *
+ * - `has_times`: an earlier release resets it by replacing the row, which shows that events may lack their time.
+ * - `max_age_ms`: the limit of the bus that opened the log last, or 0.
+ * - `due_at`: when to look for expired events.
+ * - `published_at`: the time of a row's first event. NULL if the log had no limit.
+ */
+const AGE_COLUMNS = `
+  ALTER TABLE main.resumable_bus_file ADD COLUMN has_times INTEGER;
+  ALTER TABLE main.resumable_bus_logs ADD COLUMN max_age_ms INTEGER NOT NULL DEFAULT 0;
+  ALTER TABLE main.resumable_bus_logs ADD COLUMN due_at INTEGER;
+  ALTER TABLE main.resumable_bus_events ADD COLUMN published_at INTEGER;
+  CREATE INDEX main.resumable_bus_due ON resumable_bus_logs (due_at) WHERE due_at IS NOT NULL;
+`
+
+/** Older than any limit, so a tombstone is never the event that expires next. */
+const TOMBSTONE_TIME = Number.MIN_SAFE_INTEGER
+
+/**
  * A row has one number for its place, since SQLite appends to a table with such a key in two thirds of the time that it takes
  * with a key of two columns. JavaScript can hold all places: `node:sqlite` throws where it meets a larger row number, also in a
  * statement of the user's own.
@@ -77,6 +99,24 @@ const NO_LOG = 0
 
 function placeOf(log: number, id: number): number {
   return log * PLACES + (id % PLACES)
+}
+
+type Span = readonly [first: number, last: number]
+
+/** The places of the IDs from `firstId` to `lastId`, in the order of those IDs. */
+function spansOf(log: number, firstId: number, lastId: number): Span[] {
+  if (firstId > lastId) return []
+  const [first, last] = [placeOf(log, firstId), placeOf(log, lastId)]
+  if (first <= last) return [[first, last]]
+  return [
+    [first, placeOf(log, PLACES - 1)],
+    [placeOf(log, 0), last],
+  ]
+}
+
+/** The lowest ID that has a place in a log that ends with `lastId`. */
+function lowestId(lastId: number): number {
+  return Math.max(lastId + 1 - PLACES, 0)
 }
 
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
@@ -107,6 +147,13 @@ export interface LogRow {
   readonly has_ended: number
   readonly ttl_ms: number
   readonly expires_at: number | null
+  readonly max_age_ms: number
+}
+
+export interface DueLog {
+  readonly log: number
+  readonly key: string
+  readonly max_age_ms: number
 }
 
 export class Tables {
@@ -129,8 +176,18 @@ export class Tables {
     return this.connection.all<FileRow>('SELECT version FROM main.resumable_bus_file')[0]?.version
   }
 
+  /** Adds what the file lacks. Call it in a transaction. */
   create(): void {
     this.connection.exec(TABLES)
+    const columns = this.connection.all<{ name: string }>('PRAGMA main.table_info(resumable_bus_file)')
+    if (!columns.some(({ name }) => name === 'has_times')) this.connection.exec(AGE_COLUMNS)
+  }
+
+  /** Gives a time to the events that an earlier release has added to logs with a limit. Call it before `writeFile`. */
+  addMissingTimes(now: number): void {
+    if (this.connection.all('SELECT 1 FROM main.resumable_bus_file WHERE has_times').length > 0) return
+    const logs = this.connection.all<LogRow>('SELECT log FROM main.resumable_bus_logs WHERE max_age_ms > 0')
+    for (const { log } of logs) this.capTimes(log, now)
   }
 
   readFile(): FileRow | undefined {
@@ -142,7 +199,7 @@ export class Tables {
 
   writeFile({ unsynced, boot, uptime_ms, age_ms }: Omit<FileRow, 'version'>): void {
     this.connection.run(
-      'INSERT OR REPLACE INTO main.resumable_bus_file (rowid, version, unsynced, boot, uptime_ms, age_ms) VALUES (1, ?, ?, ?, ?, ?)',
+      'INSERT OR REPLACE INTO main.resumable_bus_file (rowid, version, unsynced, boot, uptime_ms, age_ms, has_times) VALUES (1, ?, ?, ?, ?, ?, 1)',
       TABLES_VERSION,
       unsynced,
       boot,
@@ -184,7 +241,7 @@ export class Tables {
 
   /** The log of a key, which is made where there is none. */
   openLog(key: string, ttlMs: number): LogRow {
-    const columns = 'log, CAST(epoch AS BLOB) AS epoch, has_ended, ttl_ms, expires_at'
+    const columns = 'log, CAST(epoch AS BLOB) AS epoch, has_ended, ttl_ms, expires_at, max_age_ms'
     const read = () =>
       this.connection.all<LogRow & { epoch: Uint8Array }>(
         `SELECT ${columns} FROM main.resumable_bus_logs WHERE key = ?`,
@@ -245,6 +302,49 @@ export class Tables {
     return next?.at ?? undefined
   }
 
+  /** A log with a new limit is due at once. */
+  setMaxAge(log: number, maxAgeMs: number): void {
+    this.connection.run('UPDATE main.resumable_bus_logs SET max_age_ms = ? WHERE log = ?', maxAgeMs, log)
+    this.setDue(log, maxAgeMs > 0 ? 0 : undefined)
+  }
+
+  setDue(log: number, at: number | undefined): void {
+    this.connection.run('UPDATE main.resumable_bus_logs SET due_at = ? WHERE log = ?', at ?? null, log)
+  }
+
+  /** Gives this time to the rows that have none or a later one, and makes the log due no later than they expire. */
+  capTimes(log: number, time: number): void {
+    this.connection.run(
+      'UPDATE main.resumable_bus_events SET published_at = ? WHERE place BETWEEN ? AND ? AND (published_at IS NULL OR published_at > ?)',
+      time,
+      placeOf(log, 0),
+      placeOf(log, PLACES - 1),
+      time,
+    )
+    this.connection.run(
+      'UPDATE main.resumable_bus_logs SET due_at = max_age_ms + ? WHERE log = ? AND (due_at IS NULL OR due_at > max_age_ms + ?)',
+      time,
+      log,
+      time,
+    )
+  }
+
+  dueLogs(now: number): DueLog[] {
+    return this.connection
+      .all<Omit<DueLog, 'key'> & { key: Uint8Array }>(
+        'SELECT log, CAST(key AS BLOB) AS key, max_age_ms FROM main.resumable_bus_logs WHERE due_at <= ?',
+        now,
+      )
+      .map((row) => ({ ...row, key: decodeText(row.key) }))
+  }
+
+  get nextDue(): number | undefined {
+    const [next] = this.connection.all<{ at: number | null }>(
+      'SELECT min(due_at) AS at FROM main.resumable_bus_logs WHERE due_at IS NOT NULL',
+    )
+    return next?.at ?? undefined
+  }
+
   deleteLogs(logs: readonly number[]): void {
     this.connection.transaction(() => {
       for (const log of logs) {
@@ -257,22 +357,61 @@ export class Tables {
   }
 
   /** Stores events that end with `lastId`. */
-  insertEvents(log: number, lastId: number, json: string): void {
-    this.connection.run(
-      'INSERT INTO main.resumable_bus_events (place, json) VALUES (?, ?)',
-      placeOf(log, lastId),
-      json,
-    )
+  insertEvents(log: number, lastId: number, json: string, time?: number): void {
+    const place = placeOf(log, lastId)
+    if (time === undefined) {
+      this.connection.run('INSERT INTO main.resumable_bus_events (place, json) VALUES (?, ?)', place, json)
+    } else {
+      const sql = 'INSERT INTO main.resumable_bus_events (place, json, published_at) VALUES (?, ?, ?)'
+      this.connection.run(sql, place, json, time)
+    }
+  }
+
+  rewriteRow(log: number, lastId: number, json: string): void {
+    const sql = 'UPDATE main.resumable_bus_events SET json = ? WHERE place = ?'
+    this.connection.run(sql, json, placeOf(log, lastId))
+  }
+
+  writeTombstone(log: number, lastId: number, json: string): void {
+    const sql = 'UPDATE main.resumable_bus_events SET json = ?, published_at = ? WHERE place = ?'
+    this.connection.run(sql, json, TOMBSTONE_TIME, placeOf(log, lastId))
   }
 
   /** The events of a log, as JSON arrays. Later ones may come first, where the log has gone round. */
-  eventsOf(log: number): string[] {
-    const rows = this.connection.all<{ json: Uint8Array }>(
-      'SELECT CAST(json AS BLOB) AS json FROM main.resumable_bus_events WHERE place BETWEEN ? AND ? ORDER BY place',
-      placeOf(log, 0),
-      placeOf(log, PLACES - 1),
-    )
-    return rows.map(({ json }) => decodeText(json))
+  eventsOf(log: number): EventRow[] {
+    return this.#rows(spansOf(log, 0, PLACES - 1), 'ORDER BY place')
+  }
+
+  /**
+   * The JSON of the last row in each half of the places. Whether or not the log has gone round, one of them is its last. It also works
+   * before `create` has added its columns.
+   */
+  lastRows(log: number): string[] {
+    const sql =
+      'SELECT CAST(json AS BLOB) AS json FROM main.resumable_bus_events WHERE place BETWEEN ? AND ? ORDER BY place DESC LIMIT 1'
+    return [...spansOf(log, 0, PLACES / 2 - 1), ...spansOf(log, PLACES / 2, PLACES - 1)]
+      .flatMap((half) => this.connection.all<{ json: Uint8Array }>(sql, ...half))
+      .map(({ json }) => decodeText(json))
+  }
+
+  /** The first row with an event after `id`, in a log that ends with `lastId`. */
+  rowAfter(log: number, id: number, lastId: number): EventRow | undefined {
+    return this.#rows(spansOf(log, Math.max(id + 1, lowestId(lastId)), lastId), 'ORDER BY place LIMIT 1')[0]
+  }
+
+  /** The first row with a later time, in a log that ends with `lastId`. */
+  rowNewerThan(log: number, time: number, lastId: number): EventRow | undefined {
+    const spans = spansOf(log, lowestId(lastId), lastId)
+    return this.#rows(spans, 'AND published_at > ? ORDER BY place LIMIT 1', time)[0]
+  }
+
+  #rows(spans: readonly Span[], clauses: string, ...values: number[]): EventRow[] {
+    const sql = `SELECT CAST(json AS BLOB) AS json, published_at FROM main.resumable_bus_events WHERE place BETWEEN ? AND ? ${clauses}`
+    return spans
+      .flatMap((span) =>
+        this.connection.all<{ json: Uint8Array; published_at: number | null }>(sql, ...span, ...values),
+      )
+      .map(({ json, published_at }) => ({ json: decodeText(json), time: published_at ?? undefined }))
   }
 
   /**
@@ -305,6 +444,20 @@ export class Tables {
     return row && { json: decodeText(row.json), lastEventId: row.last_id }
   }
 
+  listStates(log: number): StatePosition[] {
+    return this.connection
+      .all<{ name: Uint8Array; last_id: number }>(
+        'SELECT CAST(name AS BLOB) AS name, last_id FROM main.resumable_bus_states WHERE log = ? ORDER BY name',
+        log,
+      )
+      .map(({ name, last_id }) => ({ name: new TextDecoder().decode(name), lastEventId: last_id }))
+  }
+
+  /** Deletes the states that lack this event. */
+  deleteStatesBefore(log: number, id: number): void {
+    this.connection.run('DELETE FROM main.resumable_bus_states WHERE log = ? AND last_id < ?', log, id)
+  }
+
   writeState(log: number, name: string, state: { json: string; lastEventId: number }): void {
     this.connection.run(
       'INSERT OR REPLACE INTO main.resumable_bus_states (log, name, last_id, json) VALUES (?, ?, ?, ?)',
@@ -317,15 +470,13 @@ export class Tables {
 
   /** Deletes the events between two ids, but none that stands in a row with later ones. */
   deleteEvents(log: number, firstId: number, lastId: number): void {
-    const [first, last] = [placeOf(log, firstId), placeOf(log, lastId)]
-    if (first <= last) this.#deletePlaces(first, last)
-    else {
-      this.#deletePlaces(first, placeOf(log, PLACES - 1))
-      this.#deletePlaces(placeOf(log, 0), last)
+    for (const span of spansOf(log, firstId, lastId)) {
+      this.connection.run('DELETE FROM main.resumable_bus_events WHERE place BETWEEN ? AND ?', ...span)
     }
   }
 
-  #deletePlaces(first: number, last: number): void {
-    this.connection.run('DELETE FROM main.resumable_bus_events WHERE place BETWEEN ? AND ?', first, last)
+  /** Deletes the rows that end at or before `id`, in a log that ends with `lastId`. */
+  deleteRowsUpTo(log: number, id: number, lastId: number): void {
+    this.deleteEvents(log, lowestId(lastId), id)
   }
 }

@@ -13,6 +13,7 @@
 import type { BackendDiagnostic } from '../core/diagnostics.ts'
 import type { BusEvent, EphemeralEvent } from '../core/event.ts'
 import { after } from '../util/timer.ts'
+import type { AgeLimits } from './age-limits.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
 import type { Tables } from './tables.ts'
@@ -20,6 +21,8 @@ import type { Tables } from './tables.ts'
 const RETRY_MS = 1000
 /** Characters after which the next event begins a new row. A row is deleted when all its events have left the ring. */
 const MAX_ROW_LENGTH = 65_536
+/** The events of a row share the time of the first, so the others may expire this much too early. */
+const MAX_ROW_MS = 100
 /** Events that have left the ring are deleted when they are this share of those that it keeps. */
 const SPARE_SHARE = 1 / 8
 
@@ -35,6 +38,10 @@ export interface OpenLog {
   lastId: number
   /** The oldest event in the file. */
   firstId: number
+  /** The limit of the bus that opened it last, or 0. */
+  maxAgeMs: number
+  /** The time of its last row, if it has a limit. `Infinity` if no expiry may be scheduled, as for an empty log. */
+  newestTime: number
   /** It takes no more events. */
   hasEnded: boolean
   readonly readers: Set<LogReader>
@@ -46,7 +53,9 @@ export interface LogReader {
   /** The oldest event that it retains. */
   readonly earliestId: number
   /** Retains an event that is stored now, and gives it to every subscriber. */
-  take(event: BusEvent): void
+  take(event: BusEvent, time?: number, isOwn?: boolean): void
+  /** Deletes the events up to an ID from its ring. Missing on a reader from an earlier copy of the package. */
+  trim?(toId: number): void
   /** Missing on a reader from an earlier copy of the package. */
   takeEphemeral?(event: EphemeralEvent): void
   /** The log has ended. */
@@ -67,23 +76,29 @@ interface Entry {
   readonly log: OpenLog
   readonly event: BusEvent
   readonly json: string
+  /** Missing on an entry from an earlier copy of the package. */
+  readonly publisher?: LogReader
+  /** When it was published. The queue sets it if the log has a limit. */
+  time?: number | undefined
 }
 
 /** Events of one log that are stored together. */
 interface Row {
   readonly log: OpenLog
+  readonly time: number | undefined
   json: string
   lastId: number
 }
 
 interface Delivery {
   readonly reader: LogReader
-  readonly event: BusEvent
+  readonly entry: Entry
 }
 
 export class WriteQueue {
   readonly #tables: Tables
   readonly #lastEvent: LastEvent | undefined
+  readonly #ages: AgeLimits
   readonly #fileName: string
   #unstored: Entry[] = []
   /** Stored events that no bus has yet. */
@@ -100,10 +115,16 @@ export class WriteQueue {
   /** Logs with new events. Which ones those push out is known when the rings have them. */
   readonly #grown = new Set<OpenLog>()
 
-  constructor(tables: Tables, lastEvent: LastEvent | undefined, fileName: string) {
+  constructor(tables: Tables, lastEvent: LastEvent | undefined, ages: AgeLimits, fileName: string) {
     this.#tables = tables
     this.#lastEvent = lastEvent
+    this.#ages = ages
     this.#fileName = fileName
+  }
+
+  /** Events or the end of a log wait for a file that does not take them. */
+  get isFailing(): boolean {
+    return this.#isFailing
   }
 
   /** Takes an event. Throws `SqliteBusError` where it cannot be stored. */
@@ -112,6 +133,7 @@ export class WriteQueue {
     const lastId = log.lastId
     // Storing it may call code of the user, which may publish the next event.
     log.lastId = event.id
+    if (log.maxAgeMs > 0) entry.time = Date.now()
     this.#unstored.push(entry)
     const mayWait = this.#isTurnOpen && json.length < MAX_ROW_LENGTH
     // In a transaction of the user, which may be rolled back, it waits in any case.
@@ -214,19 +236,35 @@ export class WriteQueue {
     const entries = this.#unstored
     const rows = rowsOf(entries)
     const insertAll = () => {
-      for (const { log, lastId, json } of rows) this.#tables.insertEvents(log.number, lastId, `[${json}]`)
+      for (const row of rows) this.#insert(row)
     }
-    // A single statement is a transaction by itself.
-    if (rows.length === 1) insertAll()
-    else this.#tables.connection.transaction(insertAll)
+    try {
+      // A single statement is a transaction by itself.
+      if (rows.length === 1 && !needsSchedule(rows[0] as Row)) insertAll()
+      else this.#tables.connection.transaction(insertAll)
+    } catch (error) {
+      // What was scheduled is rolled back, too.
+      for (const { log } of rows) log.newestTime = Infinity
+      throw error
+    }
     this.#unstored = []
     const { log, lastId } = rows.at(-1) as Row
     this.#lastEvent?.note(log.number, lastId)
-    for (const { log, event } of entries) {
-      for (const reader of log.readers) this.#deliveries.push({ reader, event })
+    for (const entry of entries) {
+      for (const reader of entry.log.readers) this.#deliveries.push({ reader, entry })
     }
-    for (const row of rows) this.#grown.add(row.log)
+    for (const row of rows) {
+      this.#grown.add(row.log)
+      this.#ages.saveSoon(row.log)
+    }
     this.#recover()
+  }
+
+  #insert(row: Row): void {
+    const { log, lastId, json, time } = row
+    if (needsSchedule(row)) this.#ages.schedule(log, time as number)
+    this.#tables.insertEvents(log.number, lastId, `[${json}]`, time)
+    if (time !== undefined) log.newestTime = time
   }
 
   /** Deletes what has left every ring, once that is worth a statement. */
@@ -245,7 +283,8 @@ export class WriteQueue {
       let firstId = earliestId
       for (const state of log.states) firstId = Math.min(firstId, this.#firstAfter(state, log, earliestId))
       if (firstId <= log.firstId) return
-      this.#tables.deleteEvents(log.number, log.firstId, firstId - 1)
+      // There may be a tombstone before the first event.
+      this.#tables.deleteEvents(log.number, log.firstId - 1, firstId - 1)
       log.firstId = firstId
     } catch {
       // Tried again with the next event.
@@ -256,6 +295,11 @@ export class WriteQueue {
   #firstAfter(state: KeptState, log: OpenLog, earliestId: number): number {
     if (firstAfter(state) < earliestId && !this.storeState(state, log)) return earliestId
     return firstAfter(state)
+  }
+
+  /** Stores the states of a log's open projections. Throws where the file does not take them. */
+  storeStates(log: OpenLog): void {
+    for (const state of log.states) if (state.storedId !== log.lastId) this.storeState(state, log)
   }
 
   /** Stores the present state. Returns false where there is none. Throws where the file does not take it. */
@@ -297,8 +341,8 @@ export class WriteQueue {
   /** A call within a delivery goes on where that one stands, so that every bus gets its events in order. */
   #deliver(): void {
     while (this.#deliveredCount < this.#deliveries.length) {
-      const { reader, event } = this.#deliveries[this.#deliveredCount++] as Delivery
-      reader.take(event)
+      const { reader, entry } = this.#deliveries[this.#deliveredCount++] as Delivery
+      reader.take(entry.event, entry.time, entry.publisher === reader)
     }
     this.#deliveries = []
     this.#deliveredCount = 0
@@ -310,17 +354,26 @@ function firstAfter({ storedId = 0 }: KeptState): number {
   return storedId + 1
 }
 
+function needsSchedule({ log, time }: Row): boolean {
+  return time !== undefined && time < log.newestTime
+}
+
+function sharesTime({ time: first }: Row, time: number | undefined): boolean {
+  if (first === undefined || time === undefined) return first === time
+  return time >= first && time < first + MAX_ROW_MS
+}
+
 /** As few rows as possible, since each takes longer than its events. */
 function rowsOf(entries: readonly Entry[]): Row[] {
   const rows: Row[] = []
   const lastRows = new Map<OpenLog, Row>()
-  for (const { log, event, json } of entries) {
+  for (const { log, event, json, time } of entries) {
     const row = lastRows.get(log)
-    if (row && row.json.length < MAX_ROW_LENGTH) {
+    if (row && row.json.length < MAX_ROW_LENGTH && sharesTime(row, time)) {
       row.json += `,${json}`
       row.lastId = event.id
     } else {
-      const next = { log, json, lastId: event.id }
+      const next = { log, time, json, lastId: event.id }
       lastRows.set(log, next)
       rows.push(next)
     }
