@@ -48,9 +48,9 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   /** @internal Use `createSqliteBus`. */
   constructor({ source, key, ttlMs, durability, bus }: CheckedSqliteOptions) {
     const file = EventFile.open(source, durability)
-    const hasMaxAge = bus.maxAgeMs < Infinity
-    if (hasMaxAge && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
-    const { log, events, times } = file.openLog(key, ttlMs, hasMaxAge ? bus.maxAgeMs : 0)
+    const maxAgeMs = bus.maxAgeMs < Infinity ? bus.maxAgeMs : 0
+    if (maxAgeMs > 0 && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
+    const { log, events, times } = file.openLog(key, ttlMs, maxAgeMs)
     const { epoch, lastId } = log
     super({ ...bus, epoch, startAfterId: lastId } as EventBusOptions)
     const core = hooksOf(this as BusLike) as BusCore
@@ -64,9 +64,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#isMeasured = bus.measured
     this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
-    this.#hasMaxAge = hasMaxAge
+    this.#hasMaxAge = maxAgeMs > 0
     for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
     this.#reader = {
+      maxAgeMs,
       get earliestId() {
         return ring.earliestId
       },

@@ -136,7 +136,7 @@ export class EventFile {
 
   /**
    * Opens the log of a key, and reads its last events, at least those that were in the ring. Whoever opens it adds a reader, and
-   * closes it with that. `maxAgeMs` replaces the stored limit, and 0 is none. Throws `SqliteBusError`, and then holds nothing.
+   * closes it with that. `maxAgeMs` is that reader's limit, or 0. Throws `SqliteBusError`, and then holds nothing.
    *
    * `times` is missing if an older copy of the package opened the file.
    */
@@ -150,7 +150,8 @@ export class EventFile {
       this.#dropExpired()
       this.#ages.expire()
       const { log: number, epoch, has_ended, max_age_ms } = this.#tables.openLog(key, ttlMs)
-      if (maxAgeMs !== max_age_ms) this.#setLimit(key, number, maxAgeMs)
+      const limit = lowestLimit(maxAgeMs, this.#logs.get(key)?.readers)
+      if (limit !== max_age_ms) this.#setLimit(key, number, limit)
       const { events, times, lastId } = parseEvents(this.#tables.eventsOf(number), epoch)
       const log = this.#logs.get(key) ?? {
         key,
@@ -159,12 +160,14 @@ export class EventFile {
         firstId: lastId + 1 - events.length,
         lastId,
         maxAgeMs,
+        lastMaxAgeMs: maxAgeMs,
         newestTime: times.at(-1) ?? Infinity,
         earlierEpochs: this.#tables.earlierEpochs(number, lastId),
         hasEnded: has_ended === 1,
         readers: new Set(),
         states: new Set(),
       }
+      log.lastMaxAgeMs = maxAgeMs
       this.#logs.set(key, log)
       return { log, events, times }
     } catch (error) {
@@ -211,7 +214,14 @@ export class EventFile {
 
   closeLog(log: OpenLog, reader: LogReader, ttlMs: number): void {
     this.queue.settle()
-    if (!log.readers.delete(reader) || log.readers.size > 0) return
+    if (!log.readers.delete(reader)) return
+    try {
+      const limit = lowestLimit(log.lastMaxAgeMs, log.readers)
+      if (limit !== log.maxAgeMs && !this.#connection.isBusy) this.#setLimit(log.key, log.number, limit)
+    } catch {
+      // The lower limit of the closed bus stays until the log is next opened.
+    }
+    if (log.readers.size > 0) return
     this.#logs.delete(log.key)
     try {
       if (ttlMs > 0) {
@@ -356,6 +366,13 @@ export class EventFile {
   #closeDatabase(): void {
     if (this.#isOwn) this.#database.close()
   }
+}
+
+/** Every open bus enforces its own limit, whatever a later one has. 0 is none. */
+function lowestLimit(maxAgeMs: number, readers: Iterable<LogReader> = []): number {
+  let lowest = maxAgeMs || Infinity
+  for (const reader of readers) lowest = Math.min(lowest, reader.maxAgeMs || Infinity)
+  return lowest < Infinity ? lowest : 0
 }
 
 /** The name of a file in error messages. */

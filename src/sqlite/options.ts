@@ -13,7 +13,7 @@ export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
 
 /**
  * The options of `createSqliteBus`. Pass either `file` or `database`. The limits are those of `EventBus`, and `ringSize`,
- * `maxRingBytes` and `maxAgeMs` also apply on disk. The bus that opened a key last sets its `maxAgeMs` in the file. `epoch` and
+ * `maxRingBytes` and `maxAgeMs` also apply on disk. A closed key keeps the `maxAgeMs` of the bus that opened it last. `epoch` and
  * `startAfterId` come from the file.
  */
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {

@@ -69,7 +69,7 @@ const TABLES = `
  * The columns for `maxAgeMs`. Earlier releases name the columns that they use, so the version stays the same. Times are `Date.now()`.
  *
  * - `has_times`: an earlier release resets it by replacing the row, which shows that events may lack their time.
- * - `max_age_ms`: the limit of the bus that opened the log last, or 0.
+ * - `max_age_ms`: the limit of the log, or 0.
  * - `due_at`: when to look for expired events.
  * - `published_at`: the time of a row's first event. NULL if the log had no limit.
  */

@@ -38,8 +38,10 @@ export interface OpenLog {
   lastId: number
   /** The oldest event in the file. */
   firstId: number
-  /** The limit of the bus that opened it last, or 0. */
+  /** The limit in the file, or 0: the lowest of its readers' and `lastMaxAgeMs`. */
   maxAgeMs: number
+  /** The limit of the bus that opened it last, or 0. */
+  lastMaxAgeMs: number
   /** The time of its last row, if it has a limit. `Infinity` if no expiry may be scheduled, as for an empty log. */
   newestTime: number
   /** It takes no more events. */
@@ -52,6 +54,8 @@ export interface OpenLog {
 export interface LogReader {
   /** The oldest event that it retains. */
   readonly earliestId: number
+  /** Its limit, or 0. Missing on a reader from an earlier copy of the package. */
+  readonly maxAgeMs?: number
   /** Retains an event that is stored now, and gives it to every subscriber. */
   take(event: BusEvent, time?: number, isOwn?: boolean): void
   /** Deletes the events up to an ID from its ring. Missing on a reader from an earlier copy of the package. */

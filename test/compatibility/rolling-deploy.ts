@@ -12,13 +12,14 @@ import type { LogBus } from '../../src/log/index.ts'
 import * as node from '../../src/node/index.ts'
 import * as postgres from '../../src/postgres/index.ts'
 import * as redis from '../../src/redis/index.ts'
+import * as sqlite from '../../src/sqlite/index.ts'
 import * as state from '../../src/state/index.ts'
 import { scripted } from '../support/fetch-answers.ts'
 import { command, keyed, MARK } from '../support/fetch-requests.ts'
 import { Follower, last, publishTogether } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
 
-const current = { acp, core, client, fetch: runs, node, postgres, redis, state }
+const current = { acp, core, client, fetch: runs, node, postgres, redis, sqlite, state }
 type Package = typeof current
 type Open = (version: Package, key: string) => Promise<LogBus>
 

@@ -1,13 +1,119 @@
+import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, onTestFinished } from 'vitest'
-import { createSqliteBus } from '../../src/sqlite/index.ts'
-import { TestDatabase } from '../support/sqlite-database.ts'
-import { closedAfterTest, copyFixtures, testBackend, VERSIONS } from './stored-data.ts'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { createSqliteBus, type SqliteBus } from '../../src/sqlite/index.ts'
+import { publishNotes, TestFile } from '../support/sqlite-bus.ts'
+import { changed, TestDatabase } from '../support/sqlite-database.ts'
+import { useVersions } from './rolling-deploy.ts'
+import { closedAfterTest, copyFixtures, replayOf, testBackend, VERSIONS } from './stored-data.ts'
+
+const maxAgeMs = 3_600_000
+const unsupported = expect.objectContaining({ code: 'backend_unsupported' })
 
 describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
   testBackend(stored, 'sqlite', async () => {
     const database = new TestDatabase(join(copyFixtures(folder), 'bus.sqlite'))
     onTestFinished(() => database.close())
     return async (key, options) => closedAfterTest(createSqliteBus({ ...database.source, key, ...options }))
+  })
+
+  test('stays whole and gets its ages, at whichever write of the migration the process is killed', async () => {
+    const file = TestFile.forTest()
+    for (const end of ['', '-last']) {
+      copyFileSync(join(import.meta.dirname, 'fixtures', folder, `bus.sqlite${end}`), file.path + end)
+    }
+    const connection = new TestDatabase(file.path)
+    const kills: TestFile[] = []
+    const watched = changed(connection.database, (statement) => ({
+      run: (...values) => kills.push(file.killed()) && statement.run(...values),
+    }))
+    file.open({ database: watched, maxAgeMs }, 'open')
+    const migrated = [...kills, file.killed()]
+    file.close()
+    connection.close()
+
+    const { epoch, events } = stored.sqlite.open
+    expect(migrated.length).toBeGreaterThan(5)
+    for (const killed of migrated) {
+      const bus = killed.open({ maxAgeMs }, 'open')
+      expect(await replayOf(bus, epoch)).toEqual(
+        events.map((event) => ({ ...event, data: event.data ?? null })),
+      )
+      killed.close()
+      age(killed)
+      expect(killed.open({}, 'open').earliestAvailableId).toBe(events.length + 1)
+    }
+  })
+})
+
+/** Moves the times in a closed file back by the limit. */
+function age(file: TestFile): void {
+  file.change(`
+    UPDATE resumable_bus_events SET published_at = published_at - ${maxAgeMs} WHERE published_at > 0;
+    UPDATE resumable_bus_logs SET due_at = due_at - ${maxAgeMs}`)
+}
+
+describe('e65251c', () => {
+  const versions = useVersions()
+  const openOld = (file: TestFile) =>
+    closedAfterTest(versions.old.sqlite.createSqliteBus({ ...file.source, key: 'bus' })) as SqliteBus
+
+  test.each([2, 3])('continues a log that was trimmed to %i of 3, and hands it back', async (toId) => {
+    const file = TestFile.forTest()
+    const bus = file.open({ maxAgeMs })
+    const { epoch } = bus
+    publishNotes(bus, 1, 3)
+    bus.trim(toId)
+    file.close()
+
+    const old = openOld(file)
+    publishNotes(old, 4)
+    const gap = { type: 'state_resync_required' }
+    expect(await replayOf(old, epoch)).toMatchObject([gap, toId === 3 ? gap : { id: 3 }, { id: 4 }])
+    expect(old.epoch).toBe(epoch)
+    old.close()
+
+    const next = file.open({ maxAgeMs })
+    expect([next.epoch, next.earliestAvailableId, next.lastEventId]).toEqual([epoch, toId + 1, 4])
+  })
+
+  test('writes events without a time, which count from when the current version next opens the file', () => {
+    const file = TestFile.forTest()
+    file.open({ maxAgeMs })
+    file.close()
+    const old = openOld(file)
+    publishNotes(old, 1, 2)
+    old.close()
+    for (const kept of [[1, 2], []]) {
+      file.close()
+      age(file)
+      file.open({}, 'unrelated')
+      expect(file.notes()).toEqual(kept)
+    }
+  })
+
+  test('as the copy that opened the file, makes trim and maxAgeMs fail', () => {
+    const file = TestFile.forTest()
+    const old = openOld(file)
+    expect(() => file.open({ maxAgeMs })).toThrow(unsupported)
+    const bus = file.open()
+    publishNotes(bus, 1, 2)
+    expect(() => bus.trim()).toThrow(unsupported)
+    expect([old.lastEventId, bus.stats().published, file.notes()]).toEqual([2, 2, [1, 2]])
+  })
+
+  test('as a copy that joins, makes trim fail while it has the key open, and its events expire', () => {
+    const file = TestFile.forTest()
+    const bus = file.open({ maxAgeMs })
+    const old = openOld(file)
+    publishNotes(old, 1, 2)
+    expect(() => bus.trim()).toThrow(unsupported)
+    expect(bus.stats()).toMatchObject({ received: 2, earliestAvailableId: 1 })
+    const killed = file.killed()
+    age(killed)
+    expect(killed.open().earliestAvailableId).toBe(3)
+    old.close()
+    bus.trim()
+    expect(file.notes()).toEqual([])
   })
 })

@@ -11,9 +11,17 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
     async (name, library) => {
       const files = [
         'test/conformance/sqlite.test.ts',
-        ...['faults.clock', 'guest', 'unusable-events', 'losses', 'restart', 'sharing.clock', 'states'].map(
-          (name) => `test/sqlite/${name}.test.ts`,
-        ),
+        ...[
+          'faults.clock',
+          'guest',
+          'unusable-events',
+          'losses',
+          'restart',
+          'sharing.clock',
+          'states',
+          'trim',
+          'age.clock',
+        ].map((name) => `test/sqlite/${name}.test.ts`),
       ]
       const passed = await runUnitTests(runtime(name), files)
       expect(passed.some((title) => title.startsWith(`with ${library}`))).toBe(true)

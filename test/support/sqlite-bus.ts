@@ -14,6 +14,11 @@ import { TestDatabase } from './sqlite-database.ts'
 
 export type BusOptions = Omit<SqliteBusOptions, 'file' | 'key'>
 
+/** Publishes events with these numbers in one turn. The first gets a row of its own, and the others share one. */
+export function publishNotes(bus: Pick<SqliteBus, 'publish'>, from: number, to: number = from): void {
+  for (let n = from; n <= to; n++) bus.publish({ type: 'note', data: `note-${n}` })
+}
+
 export class TestFile {
   readonly path: string
   readonly #folder = mkdtempSync(join(tmpdir(), 'resumable-bus-'))
@@ -84,6 +89,20 @@ export class TestFile {
     const rows = this.#database.database.prepare('SELECT key FROM resumable_bus_logs ORDER BY key').all()
     this.#database.close()
     return (rows as { key: string }[]).map(({ key }) => key)
+  }
+
+  /** The text of all rows of events and states, as a process would find them now. */
+  rows(): string {
+    const copy = this.copy()
+    const sql = 'SELECT json FROM resumable_bus_events UNION ALL SELECT json FROM resumable_bus_states'
+    const rows = copy.#database.database.prepare(sql).all() as { json: string }[]
+    copy.remove()
+    return rows.map(({ json }) => json).join('\n')
+  }
+
+  /** The numbers of the `note` events that those rows have, in ascending order. */
+  notes(): number[] {
+    return Array.from(this.rows().matchAll(/note-(\d+)/g), ([, n]) => Number(n)).sort((a, b) => a - b)
   }
 
   remove(): void {
