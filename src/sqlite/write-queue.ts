@@ -16,6 +16,7 @@ import { after } from '../util/timer.ts'
 import type { AgeLimits } from './age-limits.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
+import { PublishClock } from './publish-clock.ts'
 import type { Tables } from './tables.ts'
 
 const RETRY_MS = 1000
@@ -103,6 +104,7 @@ export class WriteQueue {
   readonly #tables: Tables
   readonly #lastEvent: LastEvent | undefined
   readonly #ages: AgeLimits
+  readonly #clock = new PublishClock()
   readonly #fileName: string
   #unstored: Entry[] = []
   /** Stored events that no bus has yet. */
@@ -137,7 +139,7 @@ export class WriteQueue {
     const lastId = log.lastId
     // Storing it may call code of the user, which may publish the next event.
     log.lastId = event.id
-    if (log.maxAgeMs > 0) entry.time = Date.now()
+    if (log.maxAgeMs > 0) entry.time = this.#clock.read()
     this.#unstored.push(entry)
     const mayWait = this.#isTurnOpen && json.length < MAX_ROW_LENGTH
     // In a transaction of the user, which may be rolled back, it waits in any case.
@@ -158,6 +160,7 @@ export class WriteQueue {
     this.#isTurnOpen = true
     queueMicrotask(() => {
       this.#isTurnOpen = false
+      this.#clock.endTurn()
       this.#flush()
     })
   }

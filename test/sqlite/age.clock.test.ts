@@ -84,6 +84,16 @@ test('events of a long turn keep their own ages', async () => {
   expect(file.notes()).toEqual([3])
 })
 
+test('a burst does not give its time to the events of the next turn', async () => {
+  const file = TestFile.forTest()
+  const bus = file.open({ maxAgeMs })
+  publishNotes(bus, 1, 100)
+  await pass(3000)
+  publishNotes(bus, 101)
+  await pass(7000 + SWEEP_MS)
+  expect([bus.earliestAvailableId, file.notes()]).toEqual([101, [101]])
+})
+
 test('events without a time count from the first open with the option', async () => {
   const file = TestFile.forTest()
   publishNotes(file.open(), 1, 2)
