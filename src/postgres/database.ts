@@ -1,5 +1,6 @@
 /*
  * What the buses of a process share for one database: the connections and the cleanup. It lasts while one of them is open.
+ * Read-only buses share another, which writes nothing.
  *
  * Maintenance has no timer. It accompanies the requests of the buses, including their safety checks, so it follows
  * `checkIntervalMs` and stops while they are idle.
@@ -12,7 +13,7 @@ import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
 import { copyOf, identityOf, type Pool } from './pool.ts'
 import { RequestPool } from './request-pool.ts'
-import { isSchemaMissing } from './schema.ts'
+import { isSchemaMissing, outdatedFor } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
@@ -25,29 +26,38 @@ const CLOSE_MS = 1000
 
 const databases = /* @__PURE__ */ new Map<string, Database>()
 
-const identityOfBoth = (pool: Pool, listenPool: Pool): string => identityOf(pool) + identityOf(listenPool)
+export interface DatabaseSettings {
+  readonly pool: Pool
+  readonly listenPool: Pool
+  readonly readOnly: boolean
+}
+
+function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string {
+  return identityOf(pool) + identityOf(listenPool) + readOnly
+}
 
 export class Database {
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener
-  #cleanUpAt = 0
+  #cleanUpAt: number
   readonly #outbox = new Outbox(async (payloads) => {
     await this.request('select resumable_bus.broadcast($1)', [payloads])
   })
 
   /** Call `watch` on the result, which keeps it open until `unwatch`. */
-  static of(pool: Pool, listenPool: Pool): Database {
-    const identity = identityOfBoth(pool, listenPool)
-    const database = databases.get(identity) ?? new Database(identity, pool, listenPool)
+  static of(settings: DatabaseSettings): Database {
+    const identity = identityOfAll(settings)
+    const database = databases.get(identity) ?? new Database(identity, settings)
     databases.set(identity, database)
     return database
   }
 
-  private constructor(identity: string, pool: Pool, listenPool: Pool) {
+  private constructor(identity: string, { pool, listenPool, readOnly }: DatabaseSettings) {
     this.#identity = identity
     this.#requests = new RequestPool(copyOf(pool, MAX_CONNECTIONS))
-    this.#listener = new Listener(copyOf(listenPool, 1), this.#requests)
+    this.#listener = new Listener(copyOf(listenPool, 1), this.#requests, readOnly)
+    this.#cleanUpAt = readOnly ? Infinity : 0
   }
 
   get isPausedForIdle(): boolean {
@@ -55,8 +65,8 @@ export class Database {
   }
 
   /** Whether the pools still have the settings that its connections use. */
-  matches(pool: Pool, listenPool: Pool): boolean {
-    return this.#identity === identityOfBoth(pool, listenPool)
+  matches(settings: DatabaseSettings): boolean {
+    return this.#identity === identityOfAll(settings)
   }
 
   watch(key: string, watcher: KeyWatcher): void {
@@ -83,6 +93,20 @@ export class Database {
     const rows = await this.query(text, values)
     if (now() >= this.#cleanUpAt) void this.#cleanUp()
     return rows
+  }
+
+  /** As of the last check. Rejects like `request`. */
+  async isSchemaOutdated(): Promise<boolean> {
+    await this.#listener.ready()
+    return this.#listener.isSchemaOutdated
+  }
+
+  /** Rejects with `code: 'schema_outdated'`. Calling a function that is missing would instead restart the listener. */
+  async requireLatestSchema(feature: string): Promise<void> {
+    if (!(await this.isSchemaOutdated())) return
+    // Its owner may have upgraded it since.
+    this.#listener.requireCheck()
+    if (await this.isSchemaOutdated()) throw outdatedFor(feature)
   }
 
   /** Runs one statement in a transaction of its own. */

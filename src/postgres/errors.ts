@@ -4,7 +4,12 @@ import { Refusal } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'
 import { createError, hasCode } from '../util/errors.ts'
 
-type RefusalCode = 'permission_denied' | 'database_not_found' | 'schema_too_new' | 'backend_unsupported'
+type RefusalCode =
+  | 'permission_denied'
+  | 'database_not_found'
+  | 'schema_too_new'
+  | 'schema_outdated'
+  | 'backend_unsupported'
 
 export class PostgresRefusal extends Refusal<RefusalCode> {}
 

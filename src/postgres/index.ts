@@ -20,8 +20,8 @@ export type { PostgresPool } from './pool.ts'
 export { POSTGRES_SCHEMA_SQL } from './schema.ts'
 
 /**
- * A bus on PostgreSQL, shared by all processes that open the same key. The API is that of `EventBus`, except that `publish`, `end`
- * and `close` return promises, and `publishIn` publishes within a transaction of yours.
+ * A bus on PostgreSQL, shared by all processes that open the same key. The API is that of `EventBus`, except that `publish`, `trim`,
+ * `end` and `close` return promises, and `publishIn` publishes within a transaction of yours.
  */
 export interface PostgresBus<
   Events extends EventMap<Events> = AnyEvents,
@@ -39,8 +39,8 @@ export interface PostgresBus<
    * Resolves with true, or with false if the log has ended. An event is also dropped if the log ends before the commit.
    *
    * Rejects without sending a query if `client` is not supported (`code: 'invalid_client'`), if `publish` would refuse the input
-   * (`code: 'invalid_event'`, with the `issues` of `schemas`) and above `maxEventBytes` (`code: 'event_too_large'`). Also rejects
-   * with any error of the query, which aborts the transaction.
+   * (`code: 'invalid_event'`, with the `issues` of `schemas`), above `maxEventBytes` (`code: 'event_too_large'`) and on a read-only
+   * bus (`code: 'read_only'`). Also rejects with any error of the query, which aborts the transaction.
    *
    * @example
    * ```ts
@@ -76,12 +76,13 @@ export type PostgresDiagnostic = LogDiagnostic
 /**
  * Opens the bus for a key, installing or upgrading the schema `resumable_bus` if needed. Requires PostgreSQL 15 or later. All buses in
  * a process share one listening connection and up to four for queries, opened with the settings of `pool`. The pool itself is not
- * used, so ending it does not close them: await `close()` before the process exits.
+ * used, so ending it does not close them: await `close()` before the process exits. Buses with `readOnly` share connections of their
+ * own, and neither install nor upgrade the schema.
  *
  * Rejects with a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and with `BackendUnavailableError`
  * (`code: 'backend_unavailable'`) if PostgreSQL does not respond within `timeoutMs`. Rejects without waiting with the codes
- * `invalid_key`, `permission_denied`, `database_not_found`, `schema_too_new` and `backend_unsupported`. A failed call holds
- * no connection.
+ * `invalid_key`, `permission_denied`, `database_not_found`, `schema_too_new` and `backend_unsupported`, and with `schema_outdated` if
+ * `maxAgeMs` or `readOnly` needs an upgrade that this call cannot make. A failed call holds no connection.
  *
  * @example
  * ```ts

@@ -14,6 +14,7 @@ import { after, now } from '../util/timer.ts'
 import { closedError, type Warning } from './errors.ts'
 import type { Pool } from './pool.ts'
 import type { RequestPool } from './request-pool.ts'
+import { SCHEMA_REVISION } from './schema.ts'
 import { Session } from './session.ts'
 import { type KeyWatcher, WatchersByKey } from './watchers.ts'
 
@@ -26,6 +27,7 @@ interface Outage {
 export class Listener {
   readonly #pool: Pool
   readonly #requests: RequestPool
+  readonly #isReadOnly: boolean
   readonly #watchers = new WatchersByKey()
   /** The watchers whose buses are read. */
   readonly #readers = new WatchersByKey()
@@ -37,9 +39,10 @@ export class Listener {
   #isClosed = false
   readonly #reportedCodes = new Set<Warning['code']>()
 
-  constructor(pool: Pool, requests: RequestPool) {
+  constructor(pool: Pool, requests: RequestPool, isReadOnly: boolean) {
     this.#pool = pool
     this.#requests = requests
+    this.#isReadOnly = isReadOnly
   }
 
   get isEmpty(): boolean {
@@ -49,6 +52,11 @@ export class Listener {
   /** Whether idle buses are told of no changes although the server may be up. */
   get isPausedForIdle(): boolean {
     return !this.#outage && (this.#opening !== undefined || !this.#session?.isListening)
+  }
+
+  /** Whether the session found an earlier revision of the schema at its last check. */
+  get isSchemaOutdated(): boolean {
+    return (this.#session?.revision ?? SCHEMA_REVISION) < SCHEMA_REVISION
   }
 
   get msSinceOutage(): number {
@@ -113,6 +121,7 @@ export class Listener {
   #connect(): void {
     const session = new Session({
       query: this.#requests.query,
+      isReadOnly: this.#isReadOnly,
       watchers: this.#watchers,
       readers: this.#readers,
       onEnd: (error) => this.#onEnd(error),

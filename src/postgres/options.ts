@@ -30,7 +30,7 @@ export interface PostgresBusOptions extends LogBusOptions {
   /**
    * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Other values
    * below 3000 are raised to 3000. An open bus renews it three times per period, even while it is idle, so a short one costs writes
-   * for every open bus.
+   * for every open bus. Ignored with `readOnly`.
    */
   ttlMs?: number | undefined
 }
@@ -45,24 +45,23 @@ const POSTGRES_RULES = {
 
 /** A key and the name of a state must fit into one index entry, and an escaped key into a notification. */
 const MAX_NAME_BYTES = 1024
-/** About 3,000 years. PostgreSQL's timestamps end before `Number.MAX_SAFE_INTEGER` milliseconds have passed. */
-const MAX_TTL_MS = 1e14
 
 export type CheckedPostgresOptions = ReturnType<typeof checkPostgresOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkPostgresOptions(options: PostgresBusOptions) {
   const { pool, listenPool = pool, key, prefix, ttlMs } = readOptions(options, POSTGRES_RULES)
-  const { ringSize, maxRingBytes, maxEventBytes, schemas } = checkLogOptions(options)
+  const { ringSize, maxRingBytes, maxEventBytes, schemas, readOnly } = checkLogOptions(options)
   return {
     pool: checkPool('pool', pool),
     listenPool: checkPool('listenPool', listenPool),
     key: checkKey('key', key, prefix),
-    ttlMs: Math.min(effectiveTtl(ttlMs), MAX_TTL_MS),
+    ttlMs: effectiveTtl(ttlMs),
     ringSize,
     maxRingBytes,
     maxEventBytes,
     schemas,
+    readOnly,
   }
 }
 

@@ -3,6 +3,8 @@
 import { Renewals } from '../log/expiry.ts'
 import { maxEntriesOf } from '../log/options.ts'
 import type {
+  InspectedLog,
+  ListedState,
   LogBatch,
   LogBounds,
   LogEntry,
@@ -18,6 +20,10 @@ import type { KeyWatcher } from './watchers.ts'
 
 type EventRow = [id: string, epoch: string, json: string, dedupKey: string]
 type StateRow = [json: string, epoch: string, lastEventId: string]
+type ListedStateRow = [name: string, epoch: string, lastEventId: string]
+
+/** About 3,000 years. PostgreSQL's timestamps end before `Number.MAX_SAFE_INTEGER` milliseconds have passed. */
+const MAX_INTERVAL_MS = 1e14
 
 export class PostgresLog implements SharedLog {
   readonly classify = classify
@@ -68,19 +74,33 @@ export class PostgresLog implements SharedLog {
     { epoch, lastId, dedupKey }: LogPosition,
     _freshEpoch: string,
     maxBytes: number,
+    maxAgeMs?: number,
   ): Promise<LogBounds> {
     const { ringSize, ttlMs } = this.#options
-    const bounds = await this.#json<LogBounds>(
-      'select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)',
-      epoch,
-      lastId,
-      dedupKey,
-      maxEntriesOf(ringSize),
-      maxBytes > Number.MAX_SAFE_INTEGER ? null : maxBytes,
-      ttlMs > 0 ? `${ttlMs / 1000} seconds` : null,
-    )
+    const values = [epoch, lastId, dedupKey, maxEntriesOf(ringSize), byteLimitOf(maxBytes), intervalOf(ttlMs)]
+    if (maxAgeMs) await this.#requireLatestSchema('maxAgeMs')
+    // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
+    const setsAge =
+      maxAgeMs || (epoch === '' && !(await this.#send((database) => database.isSchemaOutdated())))
+    const bounds = await (setsAge
+      ? this.#json<LogBounds>(
+          'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
+          ...values,
+          intervalOf(maxAgeMs),
+        )
+      : this.#json<LogBounds>('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values))
     this.#renewals.start()
     return bounds
+  }
+
+  async inspect(
+    { epoch, lastId, dedupKey }: LogPosition,
+    maxBytes: number,
+    maxAgeMs?: number,
+  ): Promise<InspectedLog | null> {
+    await this.#requireLatestSchema('readOnly')
+    const sql = 'select resumable_bus.inspect($1, $2, $3, $4, $5, $6)'
+    return this.#json(sql, epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs))
   }
 
   append({ epoch, dedupKey, afterId, events }: LogBatch): Promise<number | 'epoch' | 'ended'> {
@@ -97,6 +117,11 @@ export class PostgresLog implements SharedLog {
 
   end(epoch: string): Promise<'epoch' | 'ended'> {
     return this.#json('select resumable_bus.end_log($1, $2)', epoch)
+  }
+
+  async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
+    await this.#requireLatestSchema('trim')
+    return this.#json('select resumable_bus.trim_log($1, $2, $3)', epoch, toId)
   }
 
   broadcast(message: string): Promise<void> {
@@ -116,6 +141,12 @@ export class PostgresLog implements SharedLog {
     await this.#query(sql, checkKey('storeAs', name), epoch, lastEventId, json, seen.lastId, seen.dedupKey)
   }
 
+  async listStates(): Promise<ListedState[]> {
+    await this.#requireLatestSchema('trim')
+    const rows = (await this.#query('select * from resumable_bus.list_states($1)')) as ListedStateRow[]
+    return rows.map(([name, epoch, lastEventId]) => ({ name, epoch, lastEventId: Number(lastEventId) }))
+  }
+
   async close(): Promise<void> {
     await this.#renewals.stop()
     this.#isClosed = true
@@ -127,9 +158,8 @@ export class PostgresLog implements SharedLog {
   }
 
   #join(): void {
-    const { pool, listenPool, key } = this.#options
-    this.#database = Database.of(pool, listenPool)
-    this.#database.watch(key, this.#watcher)
+    this.#database = Database.of(this.#options)
+    this.#database.watch(this.#options.key, this.#watcher)
     if (!this.#isIdle) this.setIdle(false)
   }
 
@@ -138,9 +168,8 @@ export class PostgresLog implements SharedLog {
    * did. The shared connections cannot adopt the change, since they also serve other pools.
    */
   #followSettings(): boolean {
-    const { pool, listenPool, key } = this.#options
-    if (this.#isClosed || this.#database.matches(pool, listenPool)) return false
-    void this.#database.unwatch(key, this.#watcher)
+    if (this.#isClosed || this.#database.matches(this.#options)) return false
+    void this.#database.unwatch(this.#options.key, this.#watcher)
     this.#join()
     return true
   }
@@ -157,6 +186,10 @@ export class PostgresLog implements SharedLog {
     }
   }
 
+  #requireLatestSchema(feature: string): Promise<void> {
+    return this.#send((database) => database.requireLatestSchema(feature))
+  }
+
   /** `$1` is the key. */
   #query(sql: string, ...values: unknown[]): Promise<string[][]> {
     return this.#send((database) => database.request(sql, [this.#options.key, ...values]))
@@ -166,4 +199,13 @@ export class PostgresLog implements SharedLog {
     const [[json] = []] = await this.#query(sql, ...values)
     return JSON.parse(json as string)
   }
+}
+
+function byteLimitOf(maxBytes: number): number | null {
+  return maxBytes > Number.MAX_SAFE_INTEGER ? null : maxBytes
+}
+
+/** Null for no limit. */
+function intervalOf(ms = 0): string | null {
+  return ms > 0 ? `${Math.min(Math.ceil(ms), MAX_INTERVAL_MS) / 1000} seconds` : null
 }

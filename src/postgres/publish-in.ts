@@ -1,5 +1,6 @@
 import { draftOf, type Rejection } from '../core/draft.ts'
 import { storedJsonOf } from '../log/entries.ts'
+import { readOnlyError } from '../log/errors.ts'
 import { createError } from '../util/errors.ts'
 import { type OrmTransaction, type PostgresClient, senderOf } from './clients.ts'
 import { explain } from './errors.ts'
@@ -9,8 +10,9 @@ import type { CheckedPostgresOptions } from './options.ts'
 export async function publishIn(
   client: PostgresClient | OrmTransaction,
   input: unknown,
-  { key, maxEventBytes, schemas }: CheckedPostgresOptions,
+  { key, maxEventBytes, schemas, readOnly }: CheckedPostgresOptions,
 ): Promise<boolean> {
+  if (readOnly) throw readOnlyError('publishIn')
   const send = senderOf(client)
   const draft = draftOf(input, true, schemas)
   if (draft.id === undefined) {

@@ -1,4 +1,4 @@
--- The schema of resumable-bus, version 1, revision 2. One statement, which installs or upgrades it, and otherwise does nothing.
+-- The schema of resumable-bus, version 1, revision 3. One statement, which installs or upgrades it, and otherwise does nothing.
 --
 -- How an event from a transaction gets its ID:
 --   1. publish() inserts it into "pending" and takes no lock, so an open transaction blocks nobody.
@@ -18,7 +18,7 @@
 -- mark, percent sign, backslash, numbered parameter, or name after a single colon.
 do $install$
 declare
-  revision constant integer := 2;
+  revision constant integer := 3;
   -- Null until the schema is installed.
   schema_owner name;
   installed_revision integer;
@@ -175,7 +175,39 @@ create table if not exists resumable_bus.receipts (
   expires_at timestamptz not null,
   primary key (publisher, key)
 );
-create index if not exists receipts_expires_at_idx on resumable_bus.receipts (expires_at);
+
+-- A row for each log that has ever had a maximum age. It stays when the age is removed, so that the log goes on recording times for
+-- buses that still have the option. Changed only while the row of the log is locked. A foreign key would make the upgrade wait.
+create table if not exists resumable_bus.age_limits (
+  key text collate "C" primary key,
+  max_age interval,
+  -- When cleanup() next looks at the log. Null while nothing can expire.
+  due_at timestamptz
+);
+
+-- When the events up to last_id, and after the previous mark, were stored. Only for logs in "age_limits".
+create table if not exists resumable_bus.marks (
+  key text collate "C",
+  last_id bigint,
+  stored_at timestamptz not null,
+  primary key (key, last_id)
+);
+
+-- The same for the rows of "queued" up to n, which may get their IDs long after the commit.
+create table if not exists resumable_bus.queued_marks (
+  key text collate "C",
+  n bigint,
+  stored_at timestamptz not null,
+  primary key (key, n)
+);
+
+-- IF NOT EXISTS would lock the table first, and so wait for its writers.
+if to_regclass('resumable_bus.receipts_expires_at_idx') is null then
+  create index receipts_expires_at_idx on resumable_bus.receipts (expires_at);
+end if;
+if to_regclass('resumable_bus.age_limits_due_at_idx') is null then
+  create index age_limits_due_at_idx on resumable_bus.age_limits (due_at) where due_at is not null;
+end if;
 
 ---- Permissions
 
@@ -205,10 +237,18 @@ end $$;
 
 ---- Writing a log
 
+-- Also runs with the search_path of whoever deletes a log.
+create or replace function resumable_bus.delete_contents(log_key text) returns void language plpgsql as $$
+begin
+  delete from resumable_bus.events where key = log_key;
+  delete from resumable_bus.marks where key = log_key;
+  delete from resumable_bus.age_limits where key = log_key;
+end $$;
+
 -- Instead of a foreign key, whose check would slow down every publish.
 create or replace function resumable_bus.delete_events() returns trigger language plpgsql set enable_seqscan = off as $$
 begin
-  delete from resumable_bus.events where key = old.key;
+  perform resumable_bus.delete_contents(old.key);
   return null;
 end $$;
 
@@ -248,10 +288,64 @@ begin
     log.last_id + 1);
 end $$;
 
+-- When the oldest event was stored. Null if there is none, or its time was not recorded.
+create or replace function resumable_bus.oldest_time(log resumable_bus.logs) returns timestamptz language plpgsql stable as $$
+begin
+  return (select stored_at from marks where key = log.key and last_id >= log.first_id order by last_id limit 1);
+end $$;
+
+-- The oldest ID from which the events are younger than the limit. Reads only the marks that have expired, and one more.
+create or replace function resumable_bus.first_id_younger(log resumable_bus.logs, age_limit interval) returns bigint
+language plpgsql stable as $$
+declare
+  young_id bigint;
+begin
+  if age_limit is null then return log.first_id; end if;
+  select last_id into young_id from marks
+  where key = log.key and last_id >= log.first_id and stored_at + age_limit > statement_timestamp() order by last_id limit 1;
+  return coalesce(
+    (select max(last_id) + 1 from marks where key = log.key and last_id between log.first_id and coalesce(young_id - 1, log.last_id)),
+    log.first_id);
+end $$;
+
+-- Records the present time for the newest events of a locked log, unless they have one.
+create or replace function resumable_bus.mark(log resumable_bus.logs) returns void language plpgsql as $$
+begin
+  if log.first_id > log.last_id then return; end if;
+  insert into marks values (log.key, log.last_id, clock_timestamp()) on conflict do nothing;
+end $$;
+
+-- Deletes the events before kept_id from a locked log. Unlike save(), it does not renew the log.
+create or replace function resumable_bus.delete_before(log resumable_bus.logs, kept_id bigint) returns resumable_bus.logs
+language plpgsql as $$
+begin
+  if kept_id <= log.first_id then return log; end if;
+  delete from events where key = log.key and id between log.first_id and kept_id - 1;
+  delete from marks where key = log.key and last_id between log.first_id and kept_id - 1;
+  update logs set first_id = kept_id where key = log.key returning * into log;
+  return log;
+end $$;
+
+-- Applies the stored maximum age to a locked log. It notifies nobody: each bus knows when its events expire, and in a busy log, the
+-- syncs that followed would find more to delete, without end.
+create or replace function resumable_bus.expire_events(log resumable_bus.logs) returns void language plpgsql as $$
+declare
+  kept resumable_bus.logs := delete_before(log, first_id_younger(log, (select max_age from age_limits where key = log.key)));
+  -- Or cleanup() would always have more to do in busy logs.
+  not_before constant timestamptz := case when kept.first_id > log.first_id then statement_timestamp() + interval '1 second' end;
+begin
+  perform mark(kept);
+  update age_limits
+  set due_at = case when max_age is not null and kept.first_id <= kept.last_id then greatest(oldest_time(kept) + max_age, not_before) end
+  where key = log.key;
+end $$;
+
 -- Trims, renews and writes back a locked log. The byte limit spares the events from spared_id on, which buses have yet to read.
 create or replace function resumable_bus.save(log resumable_bus.logs, spared_id bigint) returns resumable_bus.logs language plpgsql as $$
 declare
+  old_first_id constant bigint := log.first_id;
   kept_id bigint := greatest(log.first_id, log.last_id + 1 - log.max_entries);
+  needs_due_time boolean;
 begin
   if log.max_bytes is not null then
     kept_id := greatest(kept_id, least(first_id_within(log, log.max_bytes), spared_id));
@@ -259,6 +353,12 @@ begin
   if kept_id > log.first_id then
     delete from events where key = log.key and id between log.first_id and kept_id - 1;
     log.first_id := kept_id;
+  end if;
+  select max_age is not null and due_at is null into needs_due_time from age_limits where key = log.key;
+  if found then
+    if kept_id > old_first_id then delete from marks where key = log.key and last_id between old_first_id and kept_id - 1; end if;
+    perform mark(log);
+    if needs_due_time then update age_limits set due_at = oldest_time(log) + max_age where key = log.key; end if;
   end if;
   -- Rounded up, so that most updates of a busy log leave its indexes alone.
   log.expires_at := date_trunc('second', clock_timestamp()) + interval '1 second' + log.ttl;
@@ -310,7 +410,7 @@ begin
   end if;
   if log.key is null then
     -- Left by a TRUNCATE of "logs", which fires no trigger.
-    delete from events where key = log_key;
+    perform delete_contents(log_key);
     -- Like a bus, it keeps 1,000 spare events for processes that lag.
     insert into logs (key, epoch, max_entries, ttl, expires_at)
     select log_key, current_epoch(random_name()), coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl
@@ -320,6 +420,14 @@ begin
     update logs set epoch = current_epoch(epoch), inherited_id = last_id where key = log_key returning * into log;
   end if;
   if exists (select from queued where key = log_key) then
+    if not log.ended and exists (select from age_limits where key = log_key) then
+      insert into marks
+      select log_key, id, stored_at
+      from (select n, log.last_id + row_number() over (order by n) as id from queued where key = log_key) as numbered
+        join queued_marks using (n)
+      where key = log_key;
+    end if;
+    delete from queued_marks where key = log_key;
     -- In parts of about 100 MB, since a text value is limited to 1 GB.
     for lines in
       select string_agg(body, chr(10) order by n)
@@ -384,9 +492,10 @@ begin
   else
     for batch in
       with taken as (delete from pending where tx = new.tx returning *),
-        moved as (insert into queued (key, body) select key, body from taken order by n)
-      select distinct key from taken
+        moved as (insert into queued (key, body) select key, body from taken order by n returning key, n)
+      select key, max(n) as n from moved group by key
     loop
+      insert into queued_marks select key, batch.n, clock_timestamp() from age_limits where key = batch.key;
       perform notify(json_build_array(batch.key)::text);
     end loop;
   end if;
@@ -487,12 +596,14 @@ begin
   return concat(log.epoch || ':', coalesce(log.last_id, 0) + (select count(*) from queued where queued.key = log_key));
 end $$;
 
--- Numbers queued events and deletes expired logs and receipts, up to max_logs each. Returns whether there may be more to do.
+-- Numbers queued events and deletes expired events, logs and receipts, up to max_logs each. Returns whether there may be more to do.
 create or replace function resumable_bus.cleanup(max_logs integer default 1000) returns boolean
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 declare
   log_key text;
+  log resumable_bus.logs;
   numbered integer := 0;
+  aged integer := 0;
   deleted integer;
 begin
   perform refuse_readers();
@@ -502,10 +613,18 @@ begin
     perform lock_log(log_key);
     numbered := numbered + 1;
   end loop;
+  for log_key in select key from age_limits where due_at <= statement_timestamp() order by due_at loop
+    exit when aged = max_logs;
+    -- Not lock_log(), which would wait, and would bring back a log that was just deleted.
+    select * into log from logs where key = log_key for update skip locked;
+    continue when not found;
+    perform expire_events(log);
+    aged := aged + 1;
+  end loop;
   delete from receipts where ctid = any (array(
     select ctid from receipts where expires_at < statement_timestamp() order by expires_at limit max_logs for update skip locked));
   get diagnostics deleted = row_count;
-  return greatest(numbered, deleted, expire(max_logs)) = max_logs;
+  return greatest(numbered, aged, deleted, expire(max_logs)) = max_logs;
 end $$;
 
 -- Starts a new epoch in every log, which keeps its events. Running processes reconnect when they find that the channel has changed.
@@ -613,6 +732,63 @@ begin
     'lastDedupKey', coalesce((select dedup_key from events where key = log_key and id = log.last_id), ''));
 end $$;
 
+-- SharedLog.inspect. Stable, so that the bounds and the marks come from one snapshot. It cannot number queued events.
+create or replace function resumable_bus.inspect(
+  log_key text, seen_epoch text, seen_id bigint, seen_dedup_key text, byte_limit bigint, age_limit interval)
+returns json
+language plpgsql stable security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
+declare
+  log resumable_bus.logs;
+begin
+  select * into log from logs where key = log_key;
+  if not found then return 'null'; end if;
+  if log.epoch <> current_epoch(log.epoch) then
+    log.epoch := current_epoch(log.epoch);
+    log.inherited_id := log.last_id;
+  end if;
+  if log.epoch <> seen_epoch and log.expires_at < statement_timestamp() then return 'null'; end if;
+  log.first_id := first_id_younger(log, age_limit);
+  return json_build_object(
+    'epoch', log.epoch, 'inheritedId', log.inherited_id, 'firstId', log.first_id, 'lastId', log.last_id, 'ended', log.ended,
+    'firstIdWithinBytes', first_id_within(log, byte_limit),
+    'lastDedupKey', coalesce((select dedup_key from events where key = log_key and id = log.last_id), ''),
+    'oldestAgeMs', greatest(1000 * extract(epoch from statement_timestamp() - oldest_time(log)), 0),
+    'hasLost', log.epoch = seen_epoch and has_lost(log, seen_id, seen_dedup_key));
+end $$;
+
+-- SharedLog.sync, which also stores and applies a maximum age, or removes it. Processes from before revision 3 call only sync(), and
+-- so leave the age alone.
+create or replace function resumable_bus.sync_with_age(
+  log_key text, seen_epoch text, seen_id bigint, seen_dedup_key text, entry_limit integer, byte_limit bigint, lifetime interval,
+  age_limit interval)
+returns json
+language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+declare
+  bounds json;
+  log resumable_bus.logs;
+begin
+  loop
+    bounds := sync(log_key, seen_epoch, seen_id, seen_dedup_key, entry_limit, byte_limit, lifetime);
+    if exists (
+      select from logs
+      where key = log_key
+        and (age_limit is distinct from (select max_age from age_limits where key = log_key)
+          or age_limit is not null and first_id <= last_id and (oldest_time(logs) + age_limit > statement_timestamp()) is not true))
+    then
+      perform refuse_readers();
+      log := lock_log(log_key);
+      insert into age_limits values (log_key, age_limit) on conflict (key) do update set max_age = age_limit
+      where age_limits.max_age is distinct from age_limit;
+      perform expire_events(log);
+    elsif age_limit is null then
+      return bounds;
+    end if;
+    bounds := inspect(log_key, bounds ->> 'epoch', 0, '', byte_limit, age_limit);
+    -- Null if the log was deleted since the sync.
+    if json_typeof(bounds) <> 'null' then return bounds; end if;
+  end loop;
+end $$;
+
 -- SharedLog.append
 create or replace function resumable_bus.append(log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text)
 returns json
@@ -677,6 +853,22 @@ begin
   return '"ended"';
 end $$;
 
+-- SharedLog.trim
+create or replace function resumable_bus.trim_log(log_key text, seen_epoch text, to_id bigint) returns json
+language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+declare
+  log resumable_bus.logs;
+begin
+  perform refuse_readers();
+  if not exists (select from logs where key = log_key) then return '"epoch"'; end if;
+  log := lock_log(log_key);
+  if log.epoch <> seen_epoch then return '"epoch"'; end if;
+  to_id := least(to_id, log.last_id);
+  delete from states where key = log_key and (last_event_id < to_id or epoch <> log.epoch and log.inherited_id < to_id);
+  perform delete_before(log, to_id + 1), notify(json_build_array(log_key)::text);
+  return '"trimmed"';
+end $$;
+
 create or replace function resumable_bus.renew(log_key text) returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 declare
@@ -702,13 +894,18 @@ language sql stable security definer set search_path = resumable_bus, pg_temp as
   select known.key, present.mark
   from unnest(log_keys, marks) as known (key, mark)
     left join logs on logs.key = known.key,
-    lateral (select concat_ws(':', epoch, last_id, ended) as mark) as present
+    lateral (select concat_ws(':', epoch, first_id, last_id, ended) as mark) as present
   where present.mark <> known.mark or known.key in (select key from queued)
 $$;
 
 create or replace function resumable_bus.load_state(log_key text, state_name text) returns setof resumable_bus.states
 language sql stable security definer set search_path = resumable_bus, pg_temp as $$
   select * from states where key = log_key and name = state_name
+$$;
+
+create or replace function resumable_bus.list_states(log_key text) returns table (name text, epoch text, last_event_id bigint)
+language sql stable security definer set search_path = resumable_bus, pg_temp as $$
+  select name, epoch, last_event_id from states where key = log_key
 $$;
 
 create or replace function resumable_bus.save_state(

@@ -8,7 +8,7 @@ import { isServerError, type Warning, warning } from './errors.ts'
 import { NotificationReader } from './notifications.ts'
 import { Poller } from './poller.ts'
 import type { Client, Pool } from './pool.ts'
-import { isSchemaMissing, prepareSchema, readSchemaState, type SchemaState } from './schema.ts'
+import { isSchemaMissing, prepareSchema, readSchemaState, requireSchema, type SchemaState } from './schema.ts'
 import { SenderCheck } from './sender-check.ts'
 import type { WatchersByKey } from './watchers.ts'
 
@@ -20,6 +20,7 @@ const PROBE_MS = 500
 export interface SessionOwner {
   /** Runs on the connections for requests. */
   readonly query: Query
+  readonly isReadOnly: boolean
   readonly watchers: WatchersByKey
   /** The watchers whose buses are read. */
   readonly readers: WatchersByKey
@@ -47,6 +48,11 @@ export class Session {
   /** Valid once the session is open. */
   get isListening(): boolean {
     return this.#poller === undefined
+  }
+
+  /** The revision of the schema at the last check, or undefined until the session has read it. */
+  get revision(): number | undefined {
+    return this.#schema?.revision
   }
 
   /** Resolves when the session is open or has ended. */
@@ -103,9 +109,9 @@ export class Session {
   }
 
   async #start(): Promise<void> {
-    const { query, readers } = this.#owner
-    const schemaWarning = await prepareSchema(query)
-    if (schemaWarning) this.warnings.push(schemaWarning)
+    const { query, readers, isReadOnly } = this.#owner
+    if (isReadOnly) await requireSchema(query)
+    else this.warnings.push(...(await prepareSchema(query)))
     this.#schema = await readSchemaState(query)
     const isListening = await this.#listen()
     // Only now, since a reset before `LISTEN` would go unheard.
@@ -160,7 +166,7 @@ export class Session {
 
   async #isTrusted(processId: number): Promise<boolean> {
     // That revision lets the same roles write through its functions.
-    if (this.#schema.isOutdated) return true
+    if (this.#schema.revision < 2) return true
     return (await this.#query('select where resumable_bus.is_trusted_sender($1)', [processId])).length > 0
   }
 

@@ -1,23 +1,48 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import type { BusEvent } from '../../src/index.ts'
 import { createPostgresBus } from '../../src/postgres/index.ts'
-import { describeWithDatabases, poolOf, sql } from '../support/postgres-bus.ts'
+import {
+  age,
+  describeWithDatabases,
+  HOUR,
+  KEY,
+  node,
+  pagedIds,
+  poolOf,
+  sql,
+  storedIds,
+} from '../support/postgres-bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
-import { testSharing } from './rolling-deploy.ts'
+import { Follower, publish } from '../support/shared-bus.ts'
+import { testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, type Open, replayOf, testBackend, VERSIONS } from './stored-data.ts'
 
 describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
   describeOnPostgres('in PostgreSQL', () => {
-    async function load(): Promise<Open> {
+    async function restore(): Promise<string> {
       const server = await PostgresServer.start()
       await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures', dump, 'bus.dump')])
       // As if the tables had always been here. A restore would start new epochs.
       await sql(server.url, 'update resumable_bus.settings set origin = default')
-      const pool = poolOf(server.url)
+      return server.url
+    }
+
+    async function load(): Promise<Open> {
+      const pool = poolOf(await restore())
       return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
     }
 
     testBackend(stored, 'postgres', load)
+
+    test('events count their age from the first bus with maxAgeMs', async () => {
+      const url = await restore()
+      const { bus } = await node(url, { key: 'sql', maxAgeMs: HOUR })
+      await age(url, '59 minutes')
+      expect(await pagedIds(bus)).toEqual([1, 2])
+      await age(url, '1 minute')
+      expect([await pagedIds(bus), await storedIds(url, 'sql')]).toEqual([[], []])
+    })
 
     test('events from SQL are there, also one that had no ID yet', async () => {
       const bus = await (await load())('sql')
@@ -33,5 +58,32 @@ describeWithDatabases('processes of both versions on PostgreSQL', (databases) =>
   testSharing(async () => {
     const url = await databases.create()
     return (version, key) => version.postgres.createPostgresBus({ pool: poolOf(url), key })
+  })
+})
+
+describeWithDatabases('a process of e65251c on a PostgreSQL log', (databases) => {
+  const versions = useVersions()
+  const openOld = async (url: string) =>
+    closedAfterTest(await versions.old.postgres.createPostgresBus({ pool: poolOf(url), key: KEY }))
+
+  test('keeps its maximum age, which covers the events that it publishes', async () => {
+    const url = await databases.create()
+    await (await node(url, { maxAgeMs: HOUR })).bus.close()
+    const old = await openOld(url)
+    await publish(old, 2)
+    await age(url, '1 hour')
+    await publish(old, 1)
+    await sql(url, 'select resumable_bus.cleanup()')
+    expect(await storedIds(url)).toEqual([3])
+  })
+
+  test('announces a trim to a client that resumes, and continues the IDs', async () => {
+    const url = await databases.create()
+    const old = await openOld(url)
+    await publish(old, 3)
+    await (await node(url)).bus.trim()
+    const [event] = await publish(old, 1)
+    const follower = await new Follower(old, { lastEventId: 0 }).upTo(event as BusEvent)
+    expect([follower.reasons, follower.events]).toMatchObject([['ring_evicted'], [{ id: 4 }]])
   })
 })

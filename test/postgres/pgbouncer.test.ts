@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { range } from '../support/frames.ts'
-import { heard, node, poolOf, say } from '../support/postgres-bus.ts'
+import { age, HOUR, heard, node, pagedIds, poolOf, say, storedIds } from '../support/postgres-bus.ts'
 import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres-server.ts'
 import { Follower, last, Publisher, publish, saidBy, withoutSweep } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'
@@ -33,6 +33,22 @@ describeOnPgBouncer('PgBouncer', () => {
         pool.query('select from pg_listening_channels() c where c = resumable_bus.channel()'),
       )
       expect((await Promise.all(listening)).flatMap(({ rows }) => rows)).toEqual([])
+    })
+
+    it('brings a trim to polling buses, also read-only ones, and expires events', async () => {
+      withoutSweep()
+      const url = await startPgBouncer((await PostgresServer.start()).url, 'transaction')
+      const options = { maxAgeMs: HOUR }
+      const { bus } = await node(url, options)
+      const others = await Promise.all([node(url, options), node(url, { ...options, readOnly: true })])
+      const followers = others.map((other) => new Follower(other.bus))
+      await publish(bus, 3)
+      for (const follower of followers) await heard(follower, 3)
+      await bus.trim(1)
+      await until(() => others.every((other) => other.bus.earliestAvailableId === 2))
+      await age(url, '1 hour')
+      await publish(bus, 1)
+      expect([await pagedIds(bus), await storedIds(url)]).toEqual([[4], [4]])
     })
 
     it('loses and repeats nothing through a crash and a restart of the server', async () => {

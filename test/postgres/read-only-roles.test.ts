@@ -24,13 +24,25 @@ const WRITES = {
   reset_epochs: 'reset_epochs()',
   connect: 'connect()',
   sync: "sync('new', '', 0, '', 1000, null, null)",
+  sync_with_age: "sync_with_age('new', '', 0, '', 1000, null, null, '1 hour')",
+  trim_log: "trim_log('k', 'e', 1)",
   append: "append('k', 'e', 'a.1', 0, 1, '{}')",
   end_log: "end_log('k', 'e')",
   renew: "renew('k')",
   broadcast: "broadcast('{x}')",
   save_state: "save_state('k', 'n', 'e', 1, '1', 0, '')",
 }
-const READS = ['channel', 'cursor', 'detects_restores', 'is_trusted_sender', 'load_state', 'poll', 'read']
+const READS = [
+  'channel',
+  'cursor',
+  'detects_restores',
+  'inspect',
+  'is_trusted_sender',
+  'list_states',
+  'load_state',
+  'poll',
+  'read',
+]
 
 describeWithDatabases('a role that reads all data', (databases) => {
   let url: string

@@ -2,11 +2,14 @@
 
 import pg from 'pg'
 import { afterAll, beforeAll, describe, onTestFinished } from 'vitest'
+import { readHistory } from '../../src/index.ts'
+import type { LogBus } from '../../src/log/index.ts'
 import { createPostgresBus, type PostgresBus, type PostgresBusOptions } from '../../src/postgres/index.ts'
 import { describeOnPostgres, PostgresServer } from './postgres-server.ts'
 import { type Follower, type Node, openNode } from './shared-bus.ts'
 
 export const KEY = 'room'
+export const HOUR = 3_600_000
 export const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const
 
 /** A running server, on which the tests create and drop databases and roles. Without it, they start one. */
@@ -117,6 +120,14 @@ export function recordingPool(url: string): { pool: pg.Pool; traffic: Traffic } 
   return { pool: poolOf(url, { Client: RecordingClient as never }), traffic }
 }
 
+/** Publishes in a transaction that cannot give the event its ID. */
+export async function sayQueued(url: string, data: number, key = KEY): Promise<void> {
+  await sql(
+    url,
+    `begin isolation level repeatable read; select resumable_bus.publish('${key}', 'said', '${data}'); commit`,
+  )
+}
+
 /** The ID of the last event that the client can see. */
 export async function lastIdOf(client: pg.Client | pg.Pool, key = KEY): Promise<number> {
   const { rows } = await client.query('select resumable_bus.cursor($1)', [key])
@@ -126,6 +137,39 @@ export async function lastIdOf(client: pg.Client | pg.Pool, key = KEY): Promise<
 /** Publishes in SQL. */
 export async function say(client: pg.Client | pg.Pool, data: unknown, key = KEY): Promise<void> {
   await client.query("select resumable_bus.publish($1, 'said', $2)", [key, JSON.stringify(data)])
+}
+
+/** The IDs in the table of events. */
+export async function storedIds(url: string, key = KEY): Promise<number[]> {
+  const rows = await sql(url, 'select id from resumable_bus.events where key = $1 order by id', [key])
+  return rows.map(({ id }) => Number(id))
+}
+
+/** Moves the times that `maxAgeMs` has recorded into the past. */
+export async function age(url: string, interval: string): Promise<void> {
+  await sql(
+    url,
+    `update resumable_bus.marks set stored_at = stored_at - interval '${interval}';
+    update resumable_bus.queued_marks set stored_at = stored_at - interval '${interval}';
+    update resumable_bus.age_limits set due_at = due_at - interval '${interval}'`,
+  )
+}
+
+/** Every row of the schema, with the transactions that last wrote and locked it. */
+export async function contentsOf(url: string): Promise<Record<string, unknown[]>> {
+  const contents: Record<string, unknown[]> = {}
+  const client = await clientOf(url)
+  const { rows } = await client.query("select tablename from pg_tables where schemaname = 'resumable_bus'")
+  for (const { tablename } of rows) {
+    const text = `select xmin::text, xmax::text, t::text from resumable_bus.${tablename} t order by ctid`
+    contents[tablename] = (await client.query(text)).rows
+  }
+  return contents
+}
+
+/** The IDs of the newest page of history. */
+export async function pagedIds(bus: LogBus): Promise<number[]> {
+  return (await readHistory(bus)).events.map(({ id }) => id)
 }
 
 /** The data of a follower's events, once it has the one with this ID. */
