@@ -63,8 +63,11 @@ describeWithDatabases('processes of both versions on PostgreSQL', (databases) =>
 
 describeWithDatabases('a process of e65251c on a PostgreSQL log', (databases) => {
   const versions = useVersions()
-  const openOld = async (url: string) =>
-    closedAfterTest(await versions.old.postgres.createPostgresBus({ pool: poolOf(url), key: KEY }))
+  async function openOld(url: string) {
+    const bus = await versions.old.postgres.createPostgresBus({ pool: poolOf(url), key: KEY })
+    closedAfterTest(bus)
+    return bus
+  }
 
   test('keeps its maximum age, which covers the events that it publishes', async () => {
     const url = await databases.create()

@@ -45,7 +45,7 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
     return url
   }
 
-  it.each([...REVISIONS, ['1, damaged by Knex,', REVISION_1.replace('?', () => '$1')]])(
+  it.each([...REVISIONS, ['1, damaged by Knex,', REVISION_1.replace('?', () => '$1')] as const])(
     '(%s) is upgraded by racing buses, with its data, during an open transaction',
     async (_, text) => {
       const url = await installed(text)
