@@ -19,7 +19,7 @@ const SERVER_TESTS = ['test/{redis,postgres}/**/*', 'test/**/*{redis,postgres}',
 /** The Redis tests whose result can depend on the server's implementation. */
 const VALKEY_TESTS = [
   'test/{conformance,compatibility}/*redis.test.ts',
-  'test/redis/{announcements,cluster,failover,hosts,late-batches,pages,refusals,sentinel}.test.ts',
+  'test/redis/{announcements,cluster,failover,hosts,late-batches,max-age,pages,read-only,refusals,sentinel,trimming}.test.ts',
 ]
 
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */

@@ -1,12 +1,12 @@
 -- Appends a batch of events, all or none, and announces it. See stream.lua for both formats.
 -- ARGV: epoch, maximum entries, time to live, byte limit (0 for none), dedup key, the last ID that is older than the batch,
--- database, 1 for a repeat, then the JSON of each event.
+-- database, 1 for a repeat, 1 to record the time, then the JSON of each event.
 -- Returns the last ID as text, or 'epoch' or 'ended' if nothing was appended.
 --
--- Every event comes through here, so this script is on its own and defines no functions.
+-- Every event comes through here, so this script is separate from stream.lua.
 
-local key, epoch, max_entries, ttl, cap, mark, after, database, is_repeat = KEYS[1], unpack(ARGV, 1, 8)
-local first_event = 9
+local key, epoch, max_entries, ttl, cap, mark, after, database, is_repeat, is_timed = KEYS[1], unpack(ARGV, 1, 9)
+local first_event = 10
 local group = 'epoch:' .. epoch
 -- Subscribers read a longer batch from the stream. Redis disconnects a subscriber whose output buffer fills up.
 local max_announced_bytes = 262144
@@ -21,8 +21,20 @@ for _, entry in ipairs(newer) do
   if string.sub(entry[2][4] or '', 1, #mark + 1) == mark .. '.' then return string.sub(entry[1], 3) end
 end
 
+-- The events after `after` are gone up to this ID. If none is left, the end or the stream itself knows the last one.
+local trimmed_to = 0
+local following = newer[#newer]
+if following then
+  trimmed_to = following[1] == '1-0' and tonumber(following[2][2]) or tonumber(string.sub(following[1], 3)) - 1
+elseif (tonumber(redis.pcall('XLEN', key)) or 0) == 0 then
+  local info = redis.call('XINFO', 'STREAM', key)
+  for i = 1, #info, 2 do
+    if info[i] == 'last-generated-id' then trimmed_to = tonumber(string.match(info[i + 1], '^0%-(%d+)$')) or 0 end
+  end
+end
+
 -- A batch that was trimmed cannot be recognized. This one may be such a batch if it is a repeat, or if it is older than one.
-local is_trimmed = newer[1] and tonumber(string.sub(newer[#newer][1], 3)) > tonumber(after) + 1
+local is_trimmed = trimmed_to > tonumber(after)
 local last_repeat
 if is_trimmed or is_repeat == '1' then
   for _, consumer in ipairs(redis.pcall('XINFO', 'CONSUMERS', key, group)) do
@@ -31,7 +43,7 @@ if is_trimmed or is_repeat == '1' then
   if is_trimmed and (is_repeat == '1' or tonumber(after) < tonumber(last_repeat or 0)) then return 'epoch' end
 end
 
--- The bytes of all events that were published so far.
+-- The bytes of all events that were published since the stream was last empty. Only differences between entries matter.
 local total = 0
 if cap ~= '0' then
   local newest = redis.call('XREVRANGE', key, '+', '-', 'COUNT', 1)[1]
@@ -68,8 +80,17 @@ if is_repeat == '1' then
   redis.pcall('XGROUP', 'CREATECONSUMER', key, group, 'repeat:' .. last_id)
 end
 
+if is_timed == '1' then
+  -- If this fails, the next sync records the time or reports the error.
+  pcall(record_time, id)
+  -- Once in 128 events, since a publisher without readers may not sync until the oldest event expires.
+  if tonumber(last_id) % 128 <= #ARGV - first_event then
+    pcall(function() remove_times_before(redis.call('XRANGE', key, '-', '+', 'COUNT', 1)[1][1]) end)
+  end
+end
+
 if announces then
-  local message = '[' .. database .. ',"' .. epoch .. '",' .. last_id .. ',"' .. mark .. '"]'
+  local message = '[' .. database .. ',"' .. epoch .. '",' .. last_id .. ',"' .. mark .. (is_timed == '1' and '",1]' or '"]')
   if batch_bytes <= max_announced_bytes then message = message .. '\n' .. table.concat(ARGV, '\n', first_event) end
   redis.pcall('SPUBLISH', key, message)
 end

@@ -144,8 +144,8 @@ export class Deployment {
   }
 
   /** Runs a script. Its first key decides the server. */
-  run(script: Script, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    return runScript((command) => this.send(keys[0] as string, command), script, keys, args)
+  run(script: Script, keys: readonly string[], args: readonly string[], readOnly = false): Promise<unknown> {
+    return runScript((command) => this.send(keys[0] as string, command), script, keys, args, readOnly)
   }
 
   async #dial(address: Address | undefined): Promise<Target> {

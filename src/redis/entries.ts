@@ -26,8 +26,10 @@ export interface Announcement {
   readonly database: number
   readonly epoch: string
   readonly lastId: number
-  /** Empty if the batch was too large to be included, and for the end of the stream. */
+  /** Empty if the batch was too large to be included, for a trim, and for the end of the stream. */
   readonly entries: readonly LogEntry[]
+  /** False if the writer is an earlier version, or has no `maxAgeMs`. */
+  readonly isTimed: boolean
 }
 
 /** Starts a message that carries an ephemeral event. No announcement starts like this. */
@@ -40,7 +42,7 @@ export function parseAnnouncement(message: string): Announcement | undefined {
   const lines = message.split('\n')
   try {
     // Parsing copies the strings. A bus keeps the last dedup key, and a slice would keep the whole message.
-    const [database, epoch, lastId, batchKey] = JSON.parse(lines.shift() as string)
+    const [database, epoch, lastId, batchKey, timed] = JSON.parse(lines.shift() as string)
     if (!Number.isSafeInteger(lastId) || typeof batchKey !== 'string') return undefined
     const firstId = lastId + 1 - lines.length
     const entries = lines.map((json, at) => ({
@@ -49,7 +51,7 @@ export function parseAnnouncement(message: string): Announcement | undefined {
       json,
       dedupKey: `${batchKey}.${at + 1}`,
     }))
-    return { database, epoch, lastId, entries }
+    return { database, epoch, lastId, entries, isTimed: timed === 1 }
   } catch {
     return undefined
   }

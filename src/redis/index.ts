@@ -31,8 +31,9 @@ export type RedisBus<
 export type RedisDiagnostic = LogDiagnostic
 
 /**
- * Opens the bus for a key, creating its Redis stream if needed. Requires Redis 7 or later, or Valkey. All buses in a process share two
- * connections per server, duplicated from `client`. Await `close()` before the process exits, or pending events are lost.
+ * Opens the bus for a key, creating its Redis stream if needed, unless `readOnly` is set. Requires Redis 7 or later, or Valkey. All buses
+ * in a process share two connections per server, duplicated from `client`. Await `close()` before the process exits, or pending events
+ * are lost.
  *
  * Rejects with a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and with `BackendUnavailableError`
  * (`code: 'backend_unavailable'`) if Redis does not respond within `timeoutMs`. Rejects without waiting with the codes
@@ -56,7 +57,6 @@ export async function createRedisBus<
 >(options: RedisBusOptions & SchemaOptions<Events, Inputs>): Promise<RedisBus<Events, Inputs>> {
   const log = new RedisLog(checkRedisOptions(options))
   const bus = await createLogBus<Events, Inputs>(log, options)
-  // A bus without a callback leaves the warnings to the next one.
-  if (options.onDiagnostic) for (const warning of log.takeWarnings()) reportOnce(bus, warning)
+  for (const warning of log.takeWarnings()) reportOnce(bus, warning)
   return bus
 }

@@ -27,6 +27,7 @@ export interface RedisBusOptions extends LogBusOptions {
   /**
    * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Other values below 3000 are raised
    * to 3000. An open bus renews it three times per period, even without readers, so a short one costs commands for every open bus.
+   * Ignored with `readOnly`.
    */
   ttlMs?: number | undefined
 }
@@ -46,11 +47,13 @@ export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 export function checkRedisOptions(options: RedisBusOptions) {
   const { client, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
   checkClient(client)
+  const { checkIntervalMs, readOnly } = checkLogOptions(options)
   return {
     client,
     key: checkPrefixedKey('key', key, keyPrefixOf(client) + prefix, checkKeyLimits),
-    ttlMs: effectiveTtl(ttlMs),
-    checkIntervalMs: checkLogOptions(options).checkIntervalMs,
+    ttlMs: readOnly ? 0 : effectiveTtl(ttlMs),
+    checkIntervalMs,
+    readOnly,
   }
 }
 

@@ -2,6 +2,8 @@
 
 import { Renewals } from '../log/expiry.ts'
 import type {
+  InspectedLog,
+  ListedState,
   LogBatch,
   LogBounds,
   LogEntry,
@@ -20,7 +22,7 @@ import { scripts } from './scripts.ts'
 import { RedisStates } from './states.ts'
 import type { WatchedStream } from './watched-stream.ts'
 
-type SyncReply = [
+type BoundsReply = [
   epoch: string,
   inheritedId: string,
   firstId: string,
@@ -29,6 +31,8 @@ type SyncReply = [
   ended: number,
   lastDedupKey: string,
   isReplica: number,
+  oldestAgeMs: number,
+  hasLost: number,
 ]
 
 export class RedisLog implements SharedLog {
@@ -78,39 +82,22 @@ export class RedisLog implements SharedLog {
     return [this.#warning, this.#deployment.takeWarning()].filter((warning) => warning !== undefined)
   }
 
-  async sync(seen: LogPosition, freshEpoch: string, maxBytes: number): Promise<LogBounds> {
+  async sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs = 0): Promise<LogBounds> {
+    const { epoch, lastId, dedupKey } = seen
     const { ttlMs } = this.#options
-    let reply: SyncReply
-    try {
-      reply = (await this.#run(
-        'sync',
-        freshEpoch,
-        seen.epoch,
-        seen.lastId,
-        seen.dedupKey,
-        ttlMs,
-        capOf(maxBytes),
-      )) as SyncReply
-    } catch (error) {
-      // It would fail the fallback read of all streams.
-      if (classify(error) === 'fatal') this.#stream.hintedId = undefined
-      throw error
-    }
-    const [epoch, inheritedId, firstId, firstIdWithinBytes, lastId, ended, lastDedupKey, isReplica] = reply
-    this.#deployment.serverOf(this.#options.key)?.checkRole(isReplica === 1)
-    const bounds = {
-      epoch,
-      inheritedId: Number(inheritedId),
-      firstId: Number(firstId),
-      firstIdWithinBytes: Number(firstIdWithinBytes),
-      lastId: Number(lastId),
-      ended: ended === 1,
-      lastDedupKey,
-    }
-    this.#stream.onSync(bounds)
-    this.#link?.reader.include(this.#stream)
+    this.#stream.needsTimes ||= maxAgeMs > 0
+    const reply = this.#run('sync', freshEpoch, epoch, lastId, dedupKey, ttlMs, capOf(maxBytes), maxAgeMs)
+    const bounds = (await this.#follow(reply)) as LogBounds
     if (this.#renewals.start()) this.#states.renew()
     return bounds
+  }
+
+  inspect(
+    { epoch, lastId, dedupKey }: LogPosition,
+    maxBytes: number,
+    maxAgeMs = 0,
+  ): Promise<InspectedLog | null> {
+    return this.#follow(this.#run('inspect', epoch, lastId, dedupKey, capOf(maxBytes), maxAgeMs))
   }
 
   async append({
@@ -121,6 +108,7 @@ export class RedisLog implements SharedLog {
     events,
     maxEntries,
     maxBytes,
+    maxAgeMs,
   }: LogBatch): Promise<number | 'epoch' | 'ended'> {
     const { key, ttlMs } = this.#options
     const settings = [
@@ -132,17 +120,19 @@ export class RedisLog implements SharedLog {
       `${afterId}`,
       `${this.#link?.database ?? 0}`,
       isRepeat ? '1' : '0',
+      maxAgeMs ? '1' : '0',
     ]
     const reply = await this.#deployment.run(scripts().append, [key], settings.concat(events))
     return reply === 'epoch' || reply === 'ended' ? reply : Number(reply)
   }
 
   async read(afterId: number, toId: number): Promise<LogEntry[]> {
-    const { key } = this.#options
+    const { key, readOnly } = this.#options
     const [, pages] = (await this.#deployment.run(
       scripts().read,
       [key],
       [`0-${toId}`, `0-${afterId}`],
+      readOnly,
     )) as PageReply
     const entries = pages[0]?.[1] ?? []
     this.#link?.reader.inspect(this.#stream, entries)
@@ -151,6 +141,12 @@ export class RedisLog implements SharedLog {
 
   end(epoch: string): Promise<'epoch' | 'ended'> {
     return this.#run('end', epoch, this.#link?.database ?? 0) as Promise<'epoch' | 'ended'>
+  }
+
+  /** The states follow in requests of their own, since the user may have no permission for their keys. A repeat completes both. */
+  async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
+    if ((await this.#run('trim', epoch, toId, this.#link?.database ?? 0)) === 'epoch') return 'epoch'
+    return (await this.#states.prune(epoch, toId)) ? 'trimmed' : 'epoch'
   }
 
   async broadcast(message: string): Promise<void> {
@@ -175,11 +171,57 @@ export class RedisLog implements SharedLog {
     return this.#states.save(name, state, seen)
   }
 
+  listStates(): Promise<ListedState[]> {
+    return this.#states.list()
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true
     await this.#renewals.stop()
     if (this.#member) this.#deployment.leave(this.#member)
     this.#member = undefined
+  }
+
+  /** Takes the reply of `sync` or `inspect`, and passes on what it says about the server and the stream. */
+  async #follow(request: Promise<unknown>): Promise<InspectedLog | null> {
+    let reply: BoundsReply | null
+    try {
+      reply = (await request) as BoundsReply | null
+    } catch (error) {
+      // It would fail the fallback read of all streams.
+      if (classify(error) === 'fatal') this.#stream.hintedId = undefined
+      throw error
+    }
+    if (!reply) return null
+    const [
+      epoch,
+      inheritedId,
+      firstId,
+      firstIdWithinBytes,
+      lastId,
+      ended,
+      lastDedupKey,
+      isReplica,
+      oldestAgeMs,
+      hasLost,
+    ] = reply
+    this.#deployment.serverOf(this.#options.key)?.checkRole(isReplica === 1)
+    const bounds = {
+      epoch,
+      inheritedId: Number(inheritedId),
+      firstId: Number(firstId),
+      firstIdWithinBytes: Number(firstIdWithinBytes),
+      lastId: Number(lastId),
+      ended: ended === 1,
+      lastDedupKey,
+      oldestAgeMs,
+      hasLost: hasLost === 1,
+    }
+    this.#stream.isInspected ||= this.#options.readOnly
+    if (bounds.hasLost) this.#stream.hintedId = undefined
+    this.#stream.onSync(bounds)
+    this.#link?.reader.include(this.#stream)
+    return bounds
   }
 
   #join(member: Member): void {
@@ -194,7 +236,7 @@ export class RedisLog implements SharedLog {
   }
 
   get #states(): RedisStates {
-    return new RedisStates(this.#deployment, this.#options.key, this.#options.ttlMs)
+    return new RedisStates(this.#deployment, this.#options)
   }
 
   #renew(): Promise<unknown> {
@@ -203,8 +245,9 @@ export class RedisLog implements SharedLog {
     return this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`])
   }
 
-  #run(operation: 'sync' | 'end', ...args: (string | number)[]): Promise<unknown> {
-    return this.#deployment.run(scripts().stream, [this.#options.key], [operation, ...args.map(String)])
+  #run(operation: 'sync' | 'inspect' | 'trim' | 'end', ...args: (string | number)[]): Promise<unknown> {
+    const { key, readOnly } = this.#options
+    return this.#deployment.run(scripts().stream, [key], [operation, ...args.map(String)], readOnly)
   }
 }
 

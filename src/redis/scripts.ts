@@ -3,6 +3,7 @@ import appendScript from './append.lua'
 import { replyCodeOf } from './errors.ts'
 import readScript from './read.lua'
 import streamScript from './stream.lua'
+import timesScript from './times.lua'
 
 export interface Script {
   readonly text: string
@@ -16,22 +17,30 @@ let hashed: Readonly<Record<'append' | 'read' | 'stream', Script>> | undefined
 
 /** Hashed on first use, so that importing has no side effect. */
 export function scripts(): NonNullable<typeof hashed> {
-  hashed ??= { append: scriptOf(appendScript), read: scriptOf(readScript), stream: scriptOf(streamScript) }
+  hashed ??= {
+    append: scriptOf(timesScript + appendScript),
+    read: scriptOf(readScript),
+    stream: scriptOf(timesScript + streamScript),
+  }
   return hashed
 }
 
-/** Sends the text only if the server does not know the script. */
+/**
+ * Sends the text only if the server does not know the script. With `readOnly`, the server refuses any write in it, and asks only for
+ * read permission on its keys.
+ */
 export async function runScript(
   send: Send,
   { sha, text }: Script,
   keys: readonly string[],
   args: readonly string[],
+  readOnly = false,
 ): Promise<unknown> {
   try {
-    return await send(['EVALSHA', sha, `${keys.length}`, ...keys, ...args])
+    return await send([readOnly ? 'EVALSHA_RO' : 'EVALSHA', sha, `${keys.length}`, ...keys, ...args])
   } catch (error) {
     if (replyCodeOf(error) !== 'NOSCRIPT') throw error
-    return send(['EVAL', text, `${keys.length}`, ...keys, ...args])
+    return send([readOnly ? 'EVAL_RO' : 'EVAL', text, `${keys.length}`, ...keys, ...args])
   }
 }
 

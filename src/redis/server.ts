@@ -307,6 +307,7 @@ export class RedisServer {
     if (announcement?.database !== link.database) return
     stream.advance(announcement.epoch, announcement.lastId)
     stream.hint(announcement.entries)
+    if (announcement.entries.length > 0 && !announcement.isTimed) stream.onUntimedEvents()
   }
 
   #onSlotMoved(link: Link, key: string | undefined): void {

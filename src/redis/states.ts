@@ -5,10 +5,11 @@
  * cluster. The hash is then `<key>:states{<key>}`, whose tag puts it into the slot of the stream.
  */
 
-import type { LogPosition, LogState } from '../log/shared-log.ts'
+import type { ListedState, LogPosition, LogState } from '../log/shared-log.ts'
 import { readCursor } from '../protocol/cursor.ts'
 import type { Deployment } from './deployment.ts'
 import { RedisRefusal, replyCodeOf } from './errors.ts'
+import type { CheckedRedisOptions } from './options.ts'
 import { scripts } from './scripts.ts'
 import { slotOf } from './slots.ts'
 
@@ -23,11 +24,13 @@ export class RedisStates {
   readonly #deployment: Deployment
   readonly #key: string
   readonly #ttlMs: number
+  readonly #readOnly: boolean
 
-  constructor(deployment: Deployment, key: string, streamTtlMs: number) {
+  constructor(deployment: Deployment, { key, ttlMs, readOnly }: CheckedRedisOptions) {
     this.#deployment = deployment
     this.#key = key
-    this.#ttlMs = streamTtlMs && streamTtlMs + TTL_MARGIN_MS
+    this.#ttlMs = ttlMs && ttlMs + TTL_MARGIN_MS
+    this.#readOnly = readOnly
   }
 
   async load(name: string): Promise<LogState | null> {
@@ -55,9 +58,37 @@ export class RedisStates {
     throw this.#noHashError()
   }
 
+  async list(): Promise<ListedState[]> {
+    const states = new Map<string, ListedState>()
+    for (const hash of this.#hashes()) {
+      // As in `load`, the first hash hides a state of the same name in the second.
+      for (const state of await this.#listIn(hash)) if (!states.has(state.name)) states.set(state.name, state)
+    }
+    return [...states.values()]
+  }
+
+  /** Deletes the states that lack events up to `toId`. Resolves with false if the stream has another epoch. */
+  async prune(epoch: string, toId: number): Promise<boolean> {
+    for (const hash of this.#hashes()) {
+      // Listing first makes a missing permission an error only if there are states.
+      if ((await this.#listIn(hash)).length === 0) continue
+      if ((await this.#run(hash, 'prune', epoch, toId)) === 'epoch') return false
+    }
+    return true
+  }
+
   /** Never rejects: a user who stores no states may have no permission for these keys. */
   renew(): void {
     for (const hash of this.#hashes()) this.#run(hash, 'renew', this.#ttlMs).catch(() => {})
+  }
+
+  /** Empty for a user who may not read the hash. */
+  async #listIn(hash: string): Promise<ListedState[]> {
+    const reply = await this.#run(hash, 'list').catch((error) => {
+      if (error?.code !== 'permission_denied') throw error
+    })
+    const cursors: [name: string, epoch: string, id: string][] = Array.isArray(reply) ? reply : []
+    return cursors.map(([name, epoch, id]) => ({ name, epoch, lastEventId: Number(id) }))
   }
 
   #hashes(): string[] {
@@ -69,7 +100,7 @@ export class RedisStates {
   /** Resolves with `'taken'` if this hash cannot be used. */
   async #run(hash: string, ...args: (string | number)[]): Promise<unknown> {
     try {
-      return await this.#deployment.run(scripts().stream, [this.#key, hash], args.map(String))
+      return await this.#deployment.run(scripts().stream, [this.#key, hash], args.map(String), this.#readOnly)
     } catch (error) {
       // A cluster of one shard redirects nothing, so this is the first sign of it.
       if (replyCodeOf(error) === 'CROSSSLOT') return 'taken'

@@ -143,7 +143,14 @@ export class StreamReader {
     const inTurn = [...all.slice(start), ...all.slice(0, start)]
     const keys = inTurn.map(([{ key }]) => key)
     const ids = inTurn.map(([, id]) => `0-${id}`)
-    const [isFull, pages] = (await runScript(send, scripts().read, keys, ['+', ...ids])) as PageReply
+    const readOnly = all.some(([{ isInspected }]) => isInspected)
+    const [isFull, pages] = (await runScript(
+      send,
+      scripts().read,
+      keys,
+      ['+', ...ids],
+      readOnly,
+    )) as PageReply
     for (const [index, entries] of pages) {
       this.#lastServed = keys[index] as string
       this.#deliver(this.#lastServed, entries)

@@ -7,9 +7,13 @@
 --     earlier epoch keeps its events, which carry the earlier name. The last delivered id of the group is the last of them.
 --   * A consumer of that group, repeat:<id>, names the last event that was stored by a repeated batch.
 --   * The end is the entry 1-0 with the field end <last id>. Redis takes no event after it.
+--   * The group `times` exists once a bus with maxAgeMs has synced. See times.lua.
+--
+-- Trimming and expiry may delete every event. The stream then still has its last ID, its groups and its end.
 --
 -- An announcement is a message on the shard channel that has the name of the key. Its first line is the JSON array
--- [database, epoch, last ID, dedup key of the batch]. A line with the JSON of each event may follow.
+-- [database, epoch, last ID, dedup key of the batch], with a further 1 if the time was recorded. A line with the JSON of each event
+-- may follow. The dedup key is empty for the end and for a trim.
 --
 -- The operations on states get a second key, a hash. Its field cursor:<name> is <epoch>:<ID of the last event in the state>,
 -- and state:<name> is the state as JSON.
@@ -114,19 +118,100 @@ local function is_replica()
   return type(reply) == 'table' and string.find(reply.err or '', 'READONLY', 1, true)
 end
 
+-- The same for a script that must not write. False if the user or the host lacks INFO.
+local function reports_replica()
+  local can_check, may_ask = pcall(redis.acl_check_cmd, 'INFO')
+  local info = can_check and may_ask and redis.pcall('INFO', 'replication')
+  return type(info) == 'string' and string.find(info, 'role:slave', 1, true)
+end
+
+local function has_times()
+  for _, group in ipairs(redis.call('XINFO', 'GROUPS', key)) do
+    if field(group, 'name') == 'times' then return true end
+  end
+end
+
+-- Returns the age of an event in milliseconds, and the entry that has its time. Returns nothing if it has no time yet.
+local function age_of(id)
+  local time = redis.call('XPENDING', key, 'times', entry_id(id), '+', 1)[1]
+  if time then return time[3], time[1] end
+end
+
+-- Gives the events without a time the current one.
+local function record_missing_times(stream)
+  if not has_times() then redis.call('XGROUP', 'CREATE', key, 'times', '0') end
+  if stream.first > stream.last then return end
+  -- A time in the future, from a clock that has since been set back, reads as 0 and would keep all later events from expiring.
+  local age, timed = age_of(stream.first)
+  while age == 0 do
+    redis.call('XACK', key, 'times', timed)
+    age, timed = age_of(stream.first)
+  end
+  if age_of(stream.last) then return end
+  record_time(entry_id(stream.last))
+  remove_times_before(entry_id(stream.first))
+end
+
+-- Returns the first ID that is younger than the limit, and its age.
+local function first_younger(stream, max_age)
+  local first, last = stream.first, stream.last
+  local age = age_of(first) or 0
+  if age < max_age then return first, age end
+  while first <= last do
+    local middle = first + math.floor((last - first) / 2)
+    if (age_of(middle) or 0) >= max_age then first = middle + 1 else last = middle - 1 end
+  end
+  return first, age_of(first) or 0
+end
+
+local function delete_before(id)
+  redis.call('XTRIM', key, 'MINID', entry_id(id))
+  if has_times() then remove_times_before(entry_id(id)) end
+end
+
+-- Makes every process sync. It has no events, so earlier versions understand it too.
+local function announce_change(database, epoch, stream)
+  redis.pcall('SPUBLISH', key, '[' .. database .. ',"' .. epoch .. '",' .. digits(stream.last) .. ',""]')
+end
+
+-- Returns the epoch, the last inherited ID, the first ID, the first within the byte limit, the last ID, 1 if the stream has
+-- ended, the mark of the last event, 1 if the server is a replica, the age of the first event, and 1 if events were lost.
+local function bounds(epoch, inherited, stream, cap, replica, age, has_lost)
+  local within = cap == '0' and stream.first or first_within(stream, tonumber(cap))
+  local last_entry = entry_at(stream, stream.last)
+  local last_mark = last_entry and field(last_entry[2], 'mark') or ''
+  return {
+    epoch, digits(inherited), digits(stream.first), digits(within), digits(stream.last), stream.has_ended and 1 or 0, last_mark,
+    replica and 1 or 0, age or 0, has_lost and 1 or 0,
+  }
+end
+
+-- Returns the name, the epoch and the last ID of each state.
+local function cursors()
+  local list = {}
+  for _, name in ipairs(redis.call('HKEYS', states)) do
+    if string.sub(name, 1, 7) == 'cursor:' then
+      local epoch, id = string.match(redis.call('HGET', states, name), '^(.*):(%d+)$')
+      list[#list + 1] = { string.sub(name, 8), epoch or '', id or '0' }
+    end
+  end
+  return list
+end
+
+local not_a_bus = 'WRONGTYPE the stream is not one of a bus'
+
 local operations = {}
 
--- Arguments: a fresh epoch, the epoch that the bus knows, the last ID it has read, the mark of that, time to live, byte limit.
--- Returns the epoch, the last inherited ID, the first ID, the first within the byte limit, the last ID, 1 if the stream has
--- ended, the mark of the last event, and 1 if the server is a replica.
-function operations.sync(fresh, known, head, mark, ttl, cap)
+-- Arguments: a fresh epoch, the epoch that the bus knows, the last ID it has read, the mark of that, time to live, byte limit,
+-- maximum age. The last three are 0 for none. Returns the bounds.
+function operations.sync(fresh, known, head, mark, ttl, cap, max_age)
   local epoch, inherited, stream
   if redis.call('EXISTS', key) == 1 then
     epoch, inherited = current_epoch()
     stream = describe()
     if not stream then
       -- Another program's stream is left alone. One of ours takes no more events, and has to start again.
-      if not epoch then return redis.error_reply('WRONGTYPE the stream is not one of a bus') end
+      if not epoch then return redis.error_reply(not_a_bus) end
       redis.call('DEL', key)
       epoch = nil
     elseif epoch == known and is_older_copy(stream, tonumber(head), mark) then
@@ -140,12 +225,37 @@ function operations.sync(fresh, known, head, mark, ttl, cap)
     stream = describe()
   end
   if ttl ~= '0' then redis.call('PEXPIRE', key, ttl) end
-  local within = cap == '0' and stream.first or first_within(stream, tonumber(cap))
-  local last_entry = entry_at(stream, stream.last)
-  local last_mark = last_entry and field(last_entry[2], 'mark') or ''
-  local ended = stream.has_ended and 1 or 0
-  local replica = is_replica() and 1 or 0
-  return { epoch, digits(inherited), digits(stream.first), digits(within), digits(stream.last), ended, last_mark, replica }
+  local replica, age = is_replica(), 0
+  if max_age ~= '0' and (not replica or has_times()) then
+    local oldest = stream.first
+    if not replica then record_missing_times(stream) end
+    stream.first, age = first_younger(stream, tonumber(max_age))
+    -- Not announced: in a busy stream, each sync would cause the next.
+    if stream.first > oldest and not replica then delete_before(stream.first) end
+  end
+  return bounds(epoch, inherited, stream, cap, replica, age)
+end
+
+-- Like sync, but writes nothing, and returns nothing where that would create an epoch for want of one.
+-- Arguments: the epoch that the bus knows, the last ID it has read, the mark of that, byte limit, maximum age.
+function operations.inspect(known, head, mark, cap, max_age)
+  if redis.call('EXISTS', key) == 0 then return end
+  local epoch, inherited = current_epoch()
+  local stream = describe()
+  if not epoch and not stream then return redis.error_reply(not_a_bus) end
+  if not epoch or not stream then return end
+  local has_lost, age = epoch == known and is_older_copy(stream, tonumber(head), mark), 0
+  if max_age ~= '0' and has_times() then stream.first, age = first_younger(stream, tonumber(max_age)) end
+  return bounds(epoch, inherited, stream, cap, reports_replica(), age, has_lost)
+end
+
+-- Arguments: the epoch, the last ID to delete, the database. Returns 'epoch' if the stream has another one, else 'trimmed'.
+function operations.trim(epoch, to, database)
+  local stream = has_epoch(epoch) and describe()
+  if not stream then return 'epoch' end
+  delete_before(math.min(tonumber(to), stream.last) + 1)
+  announce_change(database, epoch, stream)
+  return 'trimmed'
 end
 
 -- Arguments: the epoch, the database. Returns 'epoch' if the stream has another one, else 'ended'.
@@ -153,9 +263,8 @@ operations['end'] = function(epoch, database)
   local stream = has_epoch(epoch) and describe()
   if not stream then return 'epoch' end
   if not stream.has_ended then
-    local last = digits(stream.last)
-    redis.call('XADD', key, '1-0', 'end', last)
-    redis.pcall('SPUBLISH', key, '[' .. database .. ',"' .. epoch .. '",' .. last .. ',""]')
+    redis.call('XADD', key, '1-0', 'end', digits(stream.last))
+    announce_change(database, epoch, stream)
   end
   return 'ended'
 end
@@ -176,6 +285,23 @@ function operations.save(epoch, head, mark, name, id, json, ttl)
   if stored_epoch == epoch and tonumber(stored_id) > tonumber(id) then return end
   redis.call('HSET', states, 'cursor:' .. name, epoch .. ':' .. id, 'state:' .. name, json)
   if ttl ~= '0' then redis.call('PEXPIRE', states, ttl) end
+end
+
+-- Returns the cursors, or 'taken'.
+function operations.list()
+  return is_taken() and 'taken' or cursors()
+end
+
+-- Deletes the states that lack events up to an ID. Arguments: the epoch, that ID. May return 'epoch' or 'taken'.
+function operations.prune(epoch, to)
+  if is_taken() then return 'taken' end
+  if not has_epoch(epoch) then return 'epoch' end
+  local _, inherited = current_epoch()
+  for _, cursor in ipairs(cursors()) do
+    local name, id = cursor[1], tonumber(cursor[3])
+    if cursor[2] ~= epoch then id = math.min(id, inherited) end
+    if id < tonumber(to) then redis.call('HDEL', states, 'cursor:' .. name, 'state:' .. name) end
+  end
 end
 
 -- Argument: the time to live of the states.

@@ -1,4 +1,8 @@
 import type { LogBounds, LogEntry, LogFollower } from '../log/shared-log.ts'
+import { after } from '../util/timer.ts'
+
+/** Bounds the syncs that a busy writer without `maxAgeMs` causes. */
+const RECORD_TIME_DELAY_MS = 100
 
 /** A key that has open buses in this process. They share one subscription. */
 export class WatchedStream {
@@ -9,6 +13,11 @@ export class WatchedStream {
   status: { readonly isAvailable: boolean; readonly error?: unknown } | undefined
   /** Every follower was told of the events up to here. Undefined unless the stream is known to exist and to take events. */
   hintedId: number | undefined
+  /** A read-only bus has opened it, so the user may lack write permission for the key. */
+  isInspected = false
+  /** A bus with `maxAgeMs` has opened it. Its syncs record the time of events that have none. */
+  needsTimes = false
+  #isSyncScheduled = false
   /** An entry up to here does not show that its writer is still running. */
   #knownId = 0
   #epoch = ''
@@ -55,6 +64,16 @@ export class WatchedStream {
       if (entries.length > 0) follower.onEntries(entries)
       else follower.onChange()
     }
+  }
+
+  /** An idle bus might otherwise not sync, and so not start to count their age, until another event expires. */
+  onUntimedEvents(): void {
+    if (!this.needsTimes || this.#isSyncScheduled) return
+    this.#isSyncScheduled = true
+    after(RECORD_TIME_DELAY_MS, () => {
+      this.#isSyncScheduled = false
+      this.hint()
+    })
   }
 
   /** Returns false, and does nothing, if the stream is not known to have this epoch. */

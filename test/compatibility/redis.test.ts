@@ -1,9 +1,13 @@
 import { createClient } from 'redis'
-import { describe } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { readHistory } from '../../src/index.ts'
 import { createRedisBus } from '../../src/redis/index.ts'
-import { separateClient } from '../support/redis-bus.ts'
+import { KEY, node, separateClient } from '../support/redis-bus.ts'
+import { backdate, HOUR, retainedIds } from '../support/redis-history.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
-import { testSharing } from './rolling-deploy.ts'
+import { Follower, last, publish, replayedIds } from '../support/shared-bus.ts'
+import { until } from '../support/until.ts'
+import { testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, testBackend, VERSIONS } from './stored-data.ts'
 
 describe.each(VERSIONS)('data of $version', ({ folder, stored }) => {
@@ -13,6 +17,33 @@ describe.each(VERSIONS)('data of $version', ({ folder, stored }) => {
       const client = createClient({ url })
       return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
     })
+
+    test.each(['open', 'ended'] as const)(
+      'an %s stream ages from its first opening with maxAgeMs',
+      async (key) => {
+        const server = await RedisServer.start('--dir', copyFixtures(folder))
+        const { epoch, events } = stored.redis[key]
+        const whole = { epoch, events: events.map((event) => ({ ...event, data: event.data ?? null })) }
+        const open = async (options: object) => (await node(server.url, { key, ...options })).bus
+        const dump = () => server.call('XINFO', 'STREAM', key, 'FULL')
+        const before = await dump()
+        expect(await readHistory(await open({ readOnly: true, maxAgeMs: 1 }), { limit: 1000 })).toMatchObject(
+          whole,
+        )
+        expect(await dump()).toEqual(before)
+
+        const buses = await Promise.all([open({ maxAgeMs: HOUR }), open({ maxAgeMs: HOUR })])
+        for (const bus of buses) expect(await readHistory(bus, { limit: 1000 })).toMatchObject(whole)
+        await backdate(server, events.length, HOUR, key)
+        const bus = await open({ maxAgeMs: HOUR })
+        expect([await retainedIds(bus), bus.epoch, bus.lastEventId, bus.ended]).toEqual([
+          [],
+          epoch,
+          events.length,
+          key === 'ended',
+        ])
+      },
+    )
   })
 })
 
@@ -20,5 +51,44 @@ describeOnRedis('processes of both versions on Redis', () => {
   testSharing(async () => {
     const { url } = await RedisServer.start()
     return (version, key) => version.redis.createRedisBus({ client: separateClient(url), key })
+  })
+})
+
+describeOnRedis('a process of e65251c on Redis', () => {
+  const versions = useVersions()
+
+  async function start(options: object = {}) {
+    const server = await RedisServer.start()
+    const shared = { checkIntervalMs: Infinity, ...options }
+    const { bus } = await node(server.url, { maxAgeMs: HOUR, ...shared })
+    const old = await versions.old.redis.createRedisBus({
+      client: separateClient(server.url),
+      key: KEY,
+      ...shared,
+    })
+    onTestFinished(() => old.close())
+    return { server, bus, old }
+  }
+
+  test('is told of a trim, stops replaying those events, and publishes on', async () => {
+    const { bus, old } = await start()
+    const live = new Follower(old)
+    await live.upTo(last(await publish(bus, 3)))
+    await bus.trim()
+    await until(() => old.earliestAvailableId === 4)
+    const resumed = new Follower(old, { lastEventId: 0 })
+    const events = await publish(old, 1)
+    expect(await resumed.upTo(last(events))).toMatchObject({ events: [{ id: 4 }], reasons: ['ring_evicted'] })
+    expect((await live.upTo(last(events))).resyncs).toEqual([])
+  })
+
+  test('shares a byte limit with a bus that has maxAgeMs, which expires the events of both', async () => {
+    const { server, bus, old } = await start({ maxRingBytes: 200 })
+    for (const writer of [bus, old, bus, old, bus]) await publish(writer, 2)
+    await old.catchUp()
+    const replay = () => replayedIds(old, { lastEventId: 0, epoch: old.epoch })
+    expect([await replay(), await retainedIds(bus)]).toEqual(Array(2).fill([6, 7, 8, 9, 10]))
+    await backdate(server, 9, HOUR)
+    expect([await retainedIds(bus), await replay()]).toEqual([[10], [10]])
   })
 })

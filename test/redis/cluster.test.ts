@@ -10,6 +10,7 @@ import { checkBus } from '../../src/testing/index.ts'
 import { range } from '../support/frames.ts'
 import { node } from '../support/redis-bus.ts'
 import { RedisCluster } from '../support/redis-cluster.ts'
+import { backdate, HOUR, retainedIds } from '../support/redis-history.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
 import { refusingServer } from '../support/refusing-server.ts'
@@ -103,6 +104,30 @@ describeOnRedis('Redis Cluster', () => {
     }
     const { bus } = await node('', { client: clients[0] as RedisClient, key: 'odd}' })
     await expect(bus.loadState('count')).rejects.toMatchObject({ code: 'key_conflict' })
+  })
+
+  it('expires, trims and inspects a room that has moved, with its states', async () => {
+    withoutSweep()
+    const cluster = await RedisCluster.start()
+    for (const [n, client] of clientsOf(cluster).entries()) {
+      const key = `room:${n}`
+      const { bus } = await node('', { client, key, maxAgeMs: HOUR })
+      await publish(bus, 5)
+      await bus.saveState('stale', { data: 1, lastEventId: 3, epoch: bus.epoch })
+      await backdate(await cluster.primaryOf(key), 2, HOUR, key)
+      await cluster.moveSlot(key, await anotherPrimary(cluster, key))
+      const viewer = await node('', { client: cluster.nodeRedis(), key, readOnly: true, maxAgeMs: HOUR })
+      expect([await retainedIds(viewer.bus), await retainedIds(bus)]).toEqual(Array(2).fill([3, 4, 5]))
+      expect(await viewer.bus.loadState('stale')).toMatchObject({ data: 1 })
+      await bus.trim(4, { force: true })
+      await until(() => viewer.bus.earliestAvailableId === 5)
+      expect(await viewer.bus.loadState('stale')).toBeNull()
+    }
+    // No hash fits this key.
+    const { bus } = await node('', { client: cluster.nodeRedis(), key: 'odd}' })
+    await publish(bus, 1)
+    await bus.trim()
+    expect(await retainedIds(bus)).toEqual([])
   })
 
   it('follows a room that only listens to its new node', async () => {

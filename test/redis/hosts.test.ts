@@ -47,7 +47,6 @@ describeOnRedis('a host', () => {
     it('without sharded Pub/Sub gives one warning, and delivers stored events', async () => {
       const server = await without('SPUBLISH', 'SSUBSCRIBE', 'SUNSUBSCRIBE')
       const client = clientFor(server.url)
-      await node('', { client, key: 'no callback', onDiagnostic: undefined })
       const nodes = [await node('', { client, ...NO_CHECK }), await node('', { client, ...NO_CHECK })]
       const followers = nodes.map(({ bus }) => new Follower(bus))
       for (const { bus } of nodes) bus.publishEphemeral({ type: 'typing' })
@@ -107,6 +106,17 @@ describeOnRedis('a host', () => {
         expect(await follower.upTo(last(events))).toMatchObject({ events, resyncs: [] })
       },
     )
+  })
+
+  it('without sharded Pub/Sub has the warning printed if the bus has no onDiagnostic', async () => {
+    const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
+    onTestFinished(() => printed.mockRestore())
+    // Printing is rate-limited, and earlier files of this process may have used up the minute.
+    vi.resetModules()
+    const { createRedisBus } = await import('../../src/redis/index.ts')
+    const { url } = await without('SPUBLISH', 'SSUBSCRIBE', 'SUNSUBSCRIBE')
+    await (await createRedisBus({ client: separateClient(url), key: KEY })).close()
+    expect(printed.mock.calls).toMatchObject([[expect.any(String), { code: 'pubsub_unavailable' }]])
   })
 
   it('that was a replica from the start can be read', async () => {

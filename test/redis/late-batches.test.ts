@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { KEY, node } from '../support/redis-bus.ts'
 import { meddled, operationOf } from '../support/redis-client.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
@@ -35,6 +35,44 @@ describeOnRedis('a batch with an unknown outcome is not stored again', () => {
     await trim()
     await shared().call(...(appends[0] as string[]))
     expect(await shared().call('XLEN', KEY)).toBe(1)
+  })
+
+  describe.each(['open', 'ended'])('in a stream that is trimmed to nothing and %s', (state) => {
+    async function trimAll(): Promise<void> {
+      const { bus } = await node(shared().url)
+      if (state === 'ended') await bus.end()
+      await bus.trim()
+    }
+    const storedEvents = () => shared().call('XRANGE', KEY, '-', '(1-0')
+
+    it('if its first request arrives after the repeat', async () => {
+      const { bus, appends } = await losingFirst(async () => {})
+      await publish(bus, 1)
+      await trimAll()
+      expect(await shared().call(...(appends[0] as string[]))).toBe('epoch')
+      expect(await storedEvents()).toEqual([])
+    })
+
+    it('if its repeat arrives after the first request', async () => {
+      const { bus } = await losingFirst((first) =>
+        shared()
+          .call(...first)
+          .then(trimAll),
+      )
+      const [result] = await Promise.allSettled([bus.publish({ type: 'tick' })])
+      expect(result).toMatchObject(
+        state === 'open' ? { reason: { code: 'backend_unavailable' } } : { value: undefined },
+      )
+      expect(await storedEvents()).toEqual([])
+    })
+  })
+
+  it('but is stored if the stream was empty before it', async () => {
+    const other = await node(shared().url)
+    await publish(other.bus, 2)
+    await other.bus.trim()
+    const { bus } = await losingFirst(async () => {})
+    expect(await bus.publish({ type: 'tick' })).toMatchObject({ id: 3 })
   })
 
   it('if its repeat arrives after the first request has been trimmed', async () => {

@@ -1,6 +1,7 @@
 import { expect, it, vi } from 'vitest'
 import { range } from '../support/frames.ts'
 import { node } from '../support/redis-bus.ts'
+import { backdate, HOUR, retainedIds } from '../support/redis-history.ts'
 import { RoomLoad } from '../support/redis-rooms.ts'
 import { PRIMARY_NAME, RedisSentinel } from '../support/redis-sentinel.ts'
 import { describeOnRedis, type RedisServer } from '../support/redis-server.ts'
@@ -26,6 +27,21 @@ describeOnRedis('Redis Sentinel', () => {
       if (by === 'command') expect(resynced).toEqual(keys)
     },
   )
+
+  it('keeps a trim and the times of events through a failover', async () => {
+    const group = await RedisSentinel.start({ sentinels: 1 })
+    const [old, next] = group.servers as [RedisServer, RedisServer]
+    const { bus } = await node('', { client: group.nodeRedis(), maxAgeMs: 2 * HOUR })
+    const viewer = await node('', { client: group.ioRedis(), readOnly: true })
+    await publish(bus, 4)
+    await bus.trim(1)
+    await backdate(old, 2, HOUR)
+    await next.follow(old)
+    await group.failOver('kill')
+    expect(await retainedIds(viewer.bus)).toEqual([2, 3, 4])
+    await node('', { client: group.nodeRedis(), maxAgeMs: HOUR / 2 })
+    expect([await retainedIds(viewer.bus), await retainedIds(bus)]).toEqual(Array(2).fill([3, 4]))
+  })
 
   it('is followed in a planned failover before the old primary is demoted, with one reconnect', async () => {
     const group = await RedisSentinel.start({ sentinels: 1 })

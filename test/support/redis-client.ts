@@ -41,8 +41,8 @@ export function meddled(url: string, meddle: Meddle, hears = () => true): RedisC
 
 /** A step of events, or what else is asked of a script. */
 export function operationOf(args: readonly string[]): string {
-  if (args[0] !== 'EVALSHA') return `${args[0]}`
+  if (!args[0]?.startsWith('EVALSHA')) return `${args[0]}`
   if (args[1] === scripts().read.sha) return 'read'
   if (args[2] === '2') return `${args[5]}`
-  return args[4] === 'sync' || args[4] === 'end' ? args[4] : 'append'
+  return args[1] === scripts().append.sha ? 'append' : `${args[4]}`
 }
