@@ -5,7 +5,7 @@
 -- only one, and events that were stored without one get the next. The entries themselves stay as earlier versions expect them.
 
 local function record_time(entry_id)
-  redis.call('XCLAIM', KEYS[1], 'times', 'bus', 0, entry_id, 'FORCE', 'JUSTID')
+  redis.call('XCLAIM', KEYS[1], 'times', 'bus', '0', entry_id, 'FORCE', 'JUSTID')
 end
 
 -- Deleting an entry does not delete its time. The count keeps a call short; later ones remove the rest.

@@ -108,17 +108,6 @@ describeOnRedis('a host', () => {
     )
   })
 
-  it('without sharded Pub/Sub has the warning printed if the bus has no onDiagnostic', async () => {
-    const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
-    onTestFinished(() => printed.mockRestore())
-    // Printing is rate-limited, and earlier files of this process may have used up the minute.
-    vi.resetModules()
-    const { createRedisBus } = await import('../../src/redis/index.ts')
-    const { url } = await without('SPUBLISH', 'SSUBSCRIBE', 'SUNSUBSCRIBE')
-    await (await createRedisBus({ client: separateClient(url), key: KEY })).close()
-    expect(printed.mock.calls).toMatchObject([[expect.any(String), { code: 'pubsub_unavailable' }]])
-  })
-
   it('that was a replica from the start can be read', async () => {
     const primary = await RedisServer.start()
     const writer = await node(primary.url)

@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis'
 import { createClient, RESP_TYPES } from 'redis'
-import { beforeEach, describe, expect, it, vi } from 'vitest'
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
 import { createRedisBus, type RedisBus, type RedisBusOptions } from '../../src/redis/index.ts'
 import { read } from '../conformance/world.ts'
@@ -226,5 +226,15 @@ describeOnRedis('the caps', () => {
       await follower.upTo(event)
       expect(follower.reasons).toEqual(['ring_evicted'])
     }
+  })
+})
+
+describeOnRedis('a bus without onDiagnostic', () => {
+  it('prints a warning about its host', async () => {
+    const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
+    onTestFinished(() => printed.mockRestore())
+    const { url } = await RedisServer.start('--rename-command', 'SSUBSCRIBE', '')
+    await node(url, { onDiagnostic: undefined })
+    expect(printed.mock.calls).toMatchObject([[expect.any(String), { code: 'pubsub_unavailable' }]])
   })
 })
