@@ -6,7 +6,7 @@ import { createRedisBus, type RedisBus, type RedisBusOptions } from '../../src/r
 import { read } from '../conformance/world.ts'
 import { complete, range } from '../support/frames.ts'
 import { KEY, node, pair } from '../support/redis-bus.ts'
-import { describeOnRedis, type RedisServer, sharedRedis } from '../support/redis-server.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis-server.ts'
 import { refusingServer } from '../support/refusing-server.ts'
 import { Follower, last, publish, publishTogether } from '../support/shared-bus.ts'
 import { settle, until, untilAsync } from '../support/until.ts'
