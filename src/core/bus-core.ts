@@ -236,9 +236,9 @@ export class BusCore implements BusHooks {
   }
 
   /** Hands a diagnostic to the bus's owner, after the fan-out under way. */
-  report(diagnostic: Diagnostic | BackendDiagnostic): void {
+  report(diagnostic: Diagnostic | BackendDiagnostic, isHandled = false): void {
     this.inTurn(() => {
-      if (this.#handlers.length === 0) printDiagnostic(diagnostic, this.#name)
+      if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
       this.reporting = diagnostic
       for (const handler of this.#handlers) {
         callSafely(

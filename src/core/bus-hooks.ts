@@ -22,8 +22,8 @@ export interface BusHooks {
    * must not throw. Returns a function that removes it.
    */
   onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
-  /** Passes a diagnostic to the bus's `onDiagnostic`. */
-  report(diagnostic: Diagnostic): void
+  /** Passes a diagnostic to the bus's `onDiagnostic`. Without one it is printed, unless another handler has received it. */
+  report(diagnostic: Diagnostic, isHandled?: boolean): void
   /** Tells the bus its name in a registry, and passes its diagnostics to the registry's handler too. Missing on a wrapper. */
   register?(
     name: string,
@@ -69,7 +69,7 @@ function subscriptionHooks(
     onClose: (callback) => subscription.onBusClose(callback),
     onUse: (callback) => subscription.onBusUse(callback),
     onEvent: (callback) => subscription.onBusEvent(callback),
-    report: (diagnostic) => subscription.report(diagnostic),
+    report: (diagnostic, isHandled) => subscription.report(diagnostic, isHandled),
     checkLimit: (count) => subscription.checkSubscriberLimit?.(count),
     flush: () => void bus.lastEventId,
     cacheOf: (frame) => subscription.keptOf(frame),
@@ -93,12 +93,12 @@ export function reserveSlot(
 const reportedTo = /* @__PURE__ */ new WeakMap<object, BusLike>()
 
 /** Reports an error of a user's code, once however many clients it concerns: a projection has the same one for all of them. */
-export function reportOnce(bus: BusLike, error: unknown): void {
+export function reportOnce(bus: BusLike, error: unknown, isHandled = false): void {
   if (typeof error === 'object' && error !== null) {
     if (reportedTo.get(error) === bus) return
     reportedTo.set(error, bus)
   }
-  hooksOf(bus).report({ type: 'callback_error', error })
+  hooksOf(bus).report({ type: 'callback_error', error }, isHandled)
 }
 
 /** Throws what `bus.subscribe` throws for bad options, and registers nobody. */

@@ -143,7 +143,7 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
   /** @deprecated Internal. Use `createProjection` to follow a bus without subscribing. */
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
   /** @deprecated Internal. Passes a diagnostic to the bus's `onDiagnostic`. Call your own handler instead. */
-  report(diagnostic: Diagnostic): void
+  report(diagnostic: Diagnostic, isHandled?: boolean): void
   /** @deprecated Internal. Throws if `count` has reached `maxSubscribers`. Catch the error of `subscribe` instead. */
   checkSubscriberLimit?(count: number): void
 }

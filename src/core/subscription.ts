@@ -197,8 +197,8 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     this.#core.checkLimit(count)
   }
 
-  report(diagnostic: Diagnostic): void {
-    this.#core.report(diagnostic)
+  report(diagnostic: Diagnostic, isHandled?: boolean): void {
+    this.#core.report(diagnostic, isHandled)
   }
 
   /** Called by the bus with each live event that may concern this subscriber. */
