@@ -18,7 +18,9 @@ export function printDiagnostic(
     case 'event_rejected': {
       const { reason, error, eventType, issues: [issue] = [] } = diagnostic
       const type = eventType && `type ${quoted(eventType)}`
-      print(`an event was rejected as ${reason}`, error, type, issue && quoted(issue.message))
+      // Not the issue's message, in which Valibot and ArkType quote the data.
+      const path = issue?.path.length ? `at ${quoted(issue.path.map(String).join('.'))}` : undefined
+      print(`an event was rejected as ${reason}`, error, type, path)
       break
     }
     case 'event_not_serialisable':
