@@ -41,7 +41,7 @@ interface OfStream {
  * - `permission_timeout`: no client responded within `permissionTimeoutMs`.
  * - `open_timeout`: an agent did not open a session within `openTimeoutMs`.
  * - `message_dropped`: a message was invalid, was nested too deeply, responded to no request, or exceeded `maxSessions`.
- * - `callback_error`: `authorize` or `connectAgent` threw `error`.
+ * - `callback_error`: `authorize` or `connectAgent` threw `error`, or `connectAgent` returned no usable streams.
  */
 export type AcpDiagnostic =
   | { readonly type: 'connection_opened'; readonly connectionId: string }

@@ -12,6 +12,7 @@ import { controlTypeOf } from './control-type.ts'
 import { FrameBuffer } from './frame-buffer.ts'
 import type { EndDetails } from './last-frame.ts'
 import type { ConnectBusOptions, SseBlock, SseOpen, StreamOptions } from './options.ts'
+import { reportSkipped } from './report.ts'
 
 /**
  * A stream that resumes after disconnects, as returned by `connectBus` and `connectSse`. Read it with `for await`.
@@ -115,7 +116,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
     this.buffer = new FrameBuffer<T>(startCursor)
     this.reader = createReader(this.buffer, {
       onLastFrame: (type, details) => this.onLastFrame(type, details),
-      onUnreadable: (error, block) => callSafely(() => options.onError?.(error, block)),
+      onUnreadable: (error, block) => reportSkipped(options.onError, error, block),
       startOver: () => {
         this.buffer.cursor = undefined
         this.abandonConnection()
@@ -194,7 +195,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
     this.#readyState = 1
     this.#hasCompletedReplay = false
     this.#wasOpenedWithCursor = open.cursor !== undefined
-    callSafely(() => this.options.onOpen?.(open))
+    callSafely(() => this.options.onOpen?.(open), 'onOpen')
   }
 
   /** The connection was lost, and another one will follow. */
@@ -236,7 +237,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
     try {
       const event = JSON.parse(data)
       if (event.id !== undefined || typeof event.type !== 'string') return false
-      callSafely(() => onEphemeral(event))
+      callSafely(() => onEphemeral(event), 'onEphemeral')
       return true
     } catch {
       return false

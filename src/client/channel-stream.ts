@@ -124,7 +124,7 @@ export class ChannelStream<T> extends BaseStream<T> {
   }
 
   onConnectionRetry(retry: SseRetry): void {
-    callSafely(() => this.options.onRetry?.(retry))
+    callSafely(() => this.options.onRetry?.(retry), 'onRetry')
   }
 
   /** The connection has ended for good. */

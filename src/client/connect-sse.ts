@@ -33,7 +33,7 @@ import { type Channel, openerOf } from './stream-source.ts'
  *   `maxRetries` is exceeded. Buffered blocks are yielded first. A new stream can resume from `cursor`.
  * - A block larger than `maxBufferSize` is skipped and reported only to `onError`.
  *
- * Exceptions in callbacks are ignored.
+ * Exceptions in callbacks are printed, and the stream continues.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option, or a request that `fetch`
  * cannot send.

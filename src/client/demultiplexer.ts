@@ -194,7 +194,7 @@ export class Demultiplexer implements ChannelHub, BlockReader {
   }
 
   #onRetry(retry: SseRetry): void {
-    callSafely(() => this.#checked.onRetry?.(retry))
+    callSafely(() => this.#checked.onRetry?.(retry), 'onRetry')
     // A copy, since a callback may open a stream.
     for (const channel of [...this.#wanted]) {
       if (this.#wanted.has(channel)) channel.onConnectionRetry(retry)

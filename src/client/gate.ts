@@ -14,6 +14,7 @@ import { bindContext } from '../util/async-context.ts'
 import { check, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { PendingReads, type ReadResult } from './pending-reads.ts'
 
@@ -37,7 +38,7 @@ export interface ResyncGateOptions<Events = AnyEvents> {
   onResync?: ((frame: StateResyncRequired) => Loaded | void | PromiseLike<Loaded | void>) | undefined
   /**
    * Selects the frames that pass while the gate is closed. `state_resync_required` always passes, and an exception
-   * counts as false. Default: the control frames.
+   * is printed and counts as false. Default: the control frames.
    */
   passthrough?: ((frame: Frame<Events>) => boolean) | undefined
   /**
@@ -300,7 +301,8 @@ class Gate<Events> {
   #passes(frame: Frame<Events>): boolean {
     try {
       return this.#passthrough(frame)
-    } catch {
+    } catch (error) {
+      printUnhandled('passthrough failed', error)
       return false
     }
   }

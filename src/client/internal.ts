@@ -19,6 +19,7 @@ export { HeartbeatMonitor } from './heartbeat.ts'
 export { type EndDetails, isLastFrame } from './last-frame.ts'
 export { BUS_STREAM_OPTIONS, type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
 export { isFinalStatus, isGatewayStatus, type Refusal, readRefusal, retryAfterMsOf } from './refusal.ts'
+export { reportInPage, reportSkipped, reportUncaught } from './report.ts'
 export {
   checkRequestHeaders,
   checkUrl,

@@ -29,7 +29,7 @@ export interface SseOpen {
 
 /**
  * The options of `connectSse`, which `connectBus` and `createStore` also take. Callbacks run in the async context of
- * the call that passed them, and their exceptions are ignored.
+ * the call that passed them, and their exceptions are printed.
  */
 export interface SseOptions {
   /**
@@ -117,7 +117,7 @@ export interface SseOptions {
   /**
    * Called for each skipped block; the cursor still advances. `connectBus` skips invalid frames, with the `SyntaxError`
    * of `JSON.parse` or the code `invalid_message`. `connectSse` skips blocks larger than `maxBufferSize`, with the code
-   * `too_large` and empty `data`. Connection errors go to `onRetry` instead.
+   * `too_large` and empty `data`. Connection errors go to `onRetry` instead. Default: a line is printed.
    */
   onError?: ((error: Error, block: SseBlock) => void) | undefined
 }
@@ -126,7 +126,7 @@ export interface SseOptions {
 export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOptions {
   /**
    * Receives the events of `publishEphemeral`, in no particular order relative to the frames. They are dropped while the
-   * stream is disconnected, between polls, and while nobody reads it. Exceptions are ignored.
+   * stream is disconnected, between polls, and while nobody reads it.
    */
   onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
   /**

@@ -3,6 +3,7 @@
 import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../protocol/stream-params.ts'
 import { check, wrongType } from '../util/check.ts'
 import { invalidArgument, outOfRange } from '../util/errors.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { throwIfAborted } from './abort.ts'
 import { checkRequestOptions, type SseOptions } from './options.ts'
 
@@ -115,10 +116,20 @@ export function isCrossOrigin(url: string): boolean {
 /** The caller's headers, or a function that asks for them anew. Throws `TypeError` for invalid ones. */
 export function checkRequestHeaders({
   headers,
-}: Pick<SseOptions, 'headers'>): Headers | (() => Promise<Headers>) {
+  onRetry,
+}: Pick<SseOptions, 'headers' | 'onRetry'>): Headers | (() => Promise<Headers>) {
   if (headers !== undefined) check('headers', headers, 'function or object')
   const toHeaders = (init: RequestInit['headers']) => checkSendable('headers', () => new Headers(init))
-  return typeof headers === 'function' ? async () => toHeaders(await headers()) : toHeaders(headers)
+  if (typeof headers !== 'function') return toHeaders(headers)
+  return async () => {
+    try {
+      return toHeaders(await headers())
+    } catch (error) {
+      // The request is retried, by default for ever.
+      if (!onRetry) printUnhandled('headers failed, and the client has no onRetry', error)
+      throw error
+    }
+  }
 }
 
 /** An object, so that a `fetch` of the caller's can write `{ ...init.headers, more }` and keep the cursor. */

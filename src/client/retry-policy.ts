@@ -91,7 +91,7 @@ export class RetryPolicy {
     const isOutOfTime = retryAfterMs > remainingMs || (remainingMs === 0 && attempt > 1)
     if (scheduledMs === undefined || isOutOfTime) return false
     const delayMs = Math.min(scheduledMs, remainingMs)
-    callSafely(() => onRetry?.({ attempt, delayMs, error }))
+    callSafely(() => onRetry?.({ attempt, delayMs, error }), 'onRetry')
 
     // Background tabs throttle timers, even those of 0 ms.
     if (delayMs > 0 || !failure.isUrgent || attempt > 1) {

@@ -7,6 +7,7 @@ import { after } from '../util/timer.ts'
 import { backoff } from './backoff.ts'
 import type { BaseStream } from './base-stream.ts'
 import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
+import { reportUncaught } from './report.ts'
 import {
   type Channel,
   isRenderingOnServer,
@@ -63,8 +64,8 @@ const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, WATC
  * Returns the function that stops it, which suits the cleanup of an effect. No callback is called synchronously, or after that
  * function or an abort of `signal`. With a relative URL outside a browser, as in server-side rendering, it does nothing.
  *
- * If `onEvent`, `onReset` or `onStatus` throws or rejects, the stream continues, and the error is reported: as uncaught in a page, and
- * with `console.error` elsewhere. So is a failure of the stream if there is no `onStatus`.
+ * If `onEvent`, `onReset` or `onStatus` throws or rejects, the stream continues, and the error is reported as uncaught in a page, and
+ * printed elsewhere. So is a failure of the stream if there is no `onStatus`.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example
@@ -126,7 +127,8 @@ class Watcher {
       await this.#read(source)
       this.#setStatus('closed', this.#loadError)
     } catch (error) {
-      if (!this.#options.onStatus && !this.#isStopped) report(error)
+      if (!this.#options.onStatus && !this.#isStopped)
+        reportUncaught('watchBus failed, and has no onStatus', error)
       this.#setStatus('closed', error as Error)
     }
     this.stop()
@@ -186,8 +188,6 @@ class Watcher {
   }
 }
 
-/** Error trackers see what a page reports as uncaught. On a server, that could end the process. */
 function report(error: unknown): void {
-  if (globalThis.document && typeof reportError === 'function') reportError(error)
-  else console.error(error)
+  reportUncaught('a callback of watchBus failed', error)
 }

@@ -53,13 +53,13 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   open?: OpenLog | undefined
   /**
    * If the log of `open` is unavailable, calls the handler anyway instead of responding with 503. That response cannot
-   * be resumed, and a retry runs the handler again. Default: false.
+   * be resumed, and a retry runs the handler again. The failure is printed. Default: false.
    */
   failOpen?: boolean | undefined
   /**
    * Tells the host about work that outlives the response, such as `after` of Next.js. Called before the handler, with a promise
    * that resolves when the run has finished, followed by the arguments of the request. The promise never rejects.
-   * An exception fails the request. A promise that `waitUntil` returns is not awaited, and its rejection is ignored.
+   * An exception fails the request. A promise that `waitUntil` returns is not awaited, and its rejection is printed.
    */
   waitUntil?: ((finished: Promise<void>, request: Req, ...rest: Rest) => unknown) | undefined
 }

@@ -4,6 +4,7 @@ import { forwardable } from '../stream/forwarding.ts'
 import { bindContext } from '../util/async-context.ts'
 import { check } from '../util/check.ts'
 import { onAbort } from '../util/on-abort.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { type Caller, commonListOf, isSameCall, mayAccess, newToken } from './access.ts'
 import { Changes } from './changes.ts'
 import { copyRequest } from './copy-request.ts'
@@ -85,6 +86,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     } catch (error) {
       if (start.hasCalledHandler) throw error
       if (!this.#options.failOpen) return unavailableOrThrow(error)
+      printUnhandled('the log of resumable failed, so a response cannot be resumed', error)
       const stopped = new AbortController()
       abortWith(request, stopped)
       return this.#callHandler(start, stopped)
@@ -131,7 +133,9 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       if (run.end) return errorResponse(run.end as RunErrorCode)
       start.hasCalledHandler = true
       // Not awaited, since it may wait for the run. Its failure must not end the process.
-      Promise.resolve(this.#options.waitUntil?.(finished.next(), request, ...rest)).catch(() => {})
+      Promise.resolve(this.#options.waitUntil?.(finished.next(), request, ...rest)).catch((error) =>
+        printUnhandled('waitUntil failed', error),
+      )
       const response = await this.#callHandler(start, stopped, run.id)
       if (run.end) {
         void response?.body?.cancel().catch(() => {})

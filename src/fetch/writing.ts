@@ -3,6 +3,7 @@
 import { withoutHopByHop } from '../stream/forwarding.ts'
 import { afterTurn } from '../util/after-turn.ts'
 import { bindContext } from '../util/async-context.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { asBytes } from './as-bytes.ts'
 import { LogWriter } from './log-writer.ts'
 import type { Head, Run, RunEnd } from './run.ts'
@@ -42,7 +43,9 @@ export async function writeResponse(
       log?.flush()
       if (log?.isBehind) await log.catchUp()
     }
-  } catch {
+  } catch (error) {
+    // Readers learn only that the run failed. A body that fails because its run was stopped is no error.
+    if (!run.end) printUnhandled('the body of a resumable response failed', error)
     how = 'run_failed'
     endSource()
   }

@@ -9,7 +9,9 @@ import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { hasEndedByShutdown } from '../stream/shutdown.ts'
 import { bindContext } from '../util/async-context.ts'
 import { check } from '../util/check.ts'
+import { hasCode, invalidArgument } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { after } from '../util/timer.ts'
 import {
   addedFlush,
@@ -36,9 +38,9 @@ export type FetchHandler = (request: Request) => Response | Promise<Response>
  * The body is streamed with backpressure. When the client disconnects, `request.signal` aborts and the body is
  * canceled. A malformed `Host`, or a `.` or `..` path segment, gets a 400 without a call of the handler.
  *
- * If the handler throws, rejects or returns no `Response`, the client gets a 500, and the error is not logged. If the
- * body fails midway, the client receives the bytes written so far and sees an incomplete response. The promise resolves
- * when the response ends, and never rejects.
+ * If the handler throws, rejects or returns no `Response`, the client gets a 500. If the body fails midway, the client
+ * receives the bytes written so far and sees an incomplete response. Either error is printed, unless the client has
+ * left. The promise resolves when the response ends, and never rejects.
  *
  * @example
  * ```ts
@@ -72,10 +74,11 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
       const request = requestOf(req, gone.signal)
       // Keeps the request, of which a handler may keep only the signal: that no longer aborts once the request was collected.
       forgetRequest = onAbort(gone.signal, () => request)
-      const response = await responseTo(handler, request)
+      const response = await responseTo(handler, request, () => isGone(req, res))
       if (gone.signal.aborted) await response.body?.cancel()
       else await sendResponse(response, req, res as ServerResponse, gone.signal)
-    } catch {
+    } catch (error) {
+      if (!isGone(req, res) && !isOwnEnd(error)) printUnhandled('a response of toNodeHandler failed', error)
       await fail(res as ServerResponse, gone.signal)
     } finally {
       forgetClient()
@@ -85,6 +88,13 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
       if (gone.signal.aborted) res.destroy()
     }
   }
+}
+
+/** How this package's own bodies cut a response short. Any cause that is a failure has been reported where it occurred. */
+const OWN_ENDS = ['aborted', 'bytes_gone', 'run_failed', 'run_stopped', 'writer_lost'] as const
+
+function isOwnEnd(error: unknown): boolean {
+  return OWN_ENDS.some((code) => hasCode(error, code))
 }
 
 /** The body failed, or the head could not be written. Without a head the answer is 500, else it is torn. */
@@ -100,14 +110,20 @@ async function fail(res: ServerResponse, gone: AbortSignal): Promise<void> {
   res.end()
 }
 
-async function responseTo(handler: FetchHandler, request: Request | undefined): Promise<Response> {
+async function responseTo(
+  handler: FetchHandler,
+  request: Request | undefined,
+  hasClientLeft: () => boolean,
+): Promise<Response> {
   if (request === undefined) return new Response(null, { status: 400 })
   try {
     const response = await handler(request)
     // By its shape, since a framework's own Response may be of another realm.
     if (typeof response?.headers?.get === 'function' && !response.bodyUsed) return forwardable(response)
-  } catch {
-    // The message may be secret. A handler that wants it in a log writes it there itself.
+    throw invalidArgument('the handler must return a Response whose body is unread')
+  } catch (error) {
+    // A disconnect aborts the request's signal and body, which makes many handlers fail.
+    if (!hasClientLeft()) printUnhandled('the handler of toNodeHandler failed', error)
   }
   return new Response(null, { status: 500 })
 }

@@ -5,6 +5,7 @@ import type { Duplex } from 'node:stream'
 import { forwardable } from '../stream/forwarding.ts'
 import { check } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { writeHead } from './exchange.ts'
 import { requestOf } from './request.ts'
 
@@ -37,7 +38,7 @@ export interface WebSocketServerLike<Socket> {
  * Adapts an `UpgradeHandler` to a server's `upgrade` event, so that a request is authorized before its WebSocket opens.
  * CORS does not apply to WebSockets: if the handler trusts cookies, it must check `Origin`.
  *
- * If the handler throws or returns an invalid result, the client gets a 500, and the error is not logged. Throws a
+ * If the handler throws or returns an invalid result, the client gets a 500, and the error is printed. Throws a
  * `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`. Headers for the 101 response are
  * dropped unless `server` has the `headers` event of `ws`.
  *
@@ -100,7 +101,8 @@ async function decide<Socket>(
     // The status of `Response.error()`, which no server can send.
     if (status === 0) throw invalidArgument('no response')
     return { status, headers, text: await response.text() }
-  } catch {
+  } catch (error) {
+    if (!request.signal.aborted) printUnhandled('the handler of toNodeUpgradeHandler failed', error)
     return { status: 500, headers: new Headers(), text: '' }
   }
 }

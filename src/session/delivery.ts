@@ -15,11 +15,12 @@
  * `stop` ends it in any state, and only the session calls that.
  */
 
-import { hooksOf } from '../core/bus-hooks.ts'
+import { hooksOf, reportOnce } from '../core/bus-hooks.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, Frame, StateResyncRequired } from '../index.ts'
 import type { Cursor, CursorInput } from '../protocol/cursor.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
+import { hasCode } from '../util/errors.ts'
 import { Watchdog } from '../util/watchdog.ts'
 import { Arrivals, type Mark } from './arrivals.ts'
 import { type Fences, isFence } from './fences.ts'
@@ -90,9 +91,12 @@ export class SessionDelivery {
     try {
       // Awaited also where nothing is pending: others must get their turn to stop this.
       while (!this.#isStopped) await this.#step()
-    } catch {
+    } catch (error) {
+      if (this.#isStopped) return
+      const isDisconnect = this.transport.isClosed || hasCode(error, 'transport_closed')
       // The bus's backend or the transport failed. The session stays, and the client comes back with its cursor.
-      if (!this.#isStopped) this.#host.failed(this)
+      this.#host.failed(this)
+      if (!isDisconnect) reportOnce(this.#host.bus, error)
     }
   }
 

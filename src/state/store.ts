@@ -16,10 +16,13 @@ import {
   isRenderingOnServer,
   openBusStream,
   pinSource,
+  reportInPage,
+  reportUncaught,
 } from '../client/internal.ts'
 import type { BusEvent } from '../core/event.ts'
 import type { WithJsonEvent } from '../core/typed-bus.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { check } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
@@ -69,7 +72,7 @@ export interface StateStore<State> {
   readonly getSnapshot: () => State
   /**
    * Calls the listener after the state or status changes, once per batch of events, and not on subscribing. Returns a function that
-   * unsubscribes. Exceptions of the listener go to `reportError`, where the platform has it.
+   * unsubscribes. Exceptions of the listener are reported as uncaught in a page, and printed elsewhere.
    */
   readonly subscribe: (listener: () => void) => () => void
   /** Whether the state is current (`'live'`), not yet or no longer current, or final (`'closed'`). Listeners are called when it changes. */
@@ -200,7 +203,8 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
     try {
       this.#setState(this.#context(nextState<State>, this.#options as Reducer<State>, this.#state, event))
     } catch (error) {
-      this.onFailure(error)
+      this.#end(error)
+      reportUncaught('reduce failed, which closes its store', error)
     }
   }
 
@@ -215,7 +219,7 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   onFailure(error: unknown): void {
     if (this.#status === 'closed') return
     this.#end(error)
-    report(error)
+    reportInPage(error)
   }
 
   #connect(): void {
@@ -285,21 +289,12 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
       this.#isNotifying = false
       // A copy, since listeners may subscribe. One that was removed by another is not called any more.
       for (const subscriber of [...this.#subscribers]) {
-        if (this.#subscribers.has(subscriber)) callListener(subscriber.listener)
+        if (this.#subscribers.has(subscriber)) callSafely(subscriber.listener, reportListenerError)
       }
     })
   }
 }
 
-function callListener(listener: () => void): void {
-  try {
-    listener()
-  } catch (error) {
-    report(error)
-  }
-}
-
-/** Shows an error that nobody may be waiting for in the console, if the platform has a way to do so. */
-function report(error: unknown): void {
-  globalThis.reportError?.(error)
+function reportListenerError(error: unknown): void {
+  reportUncaught('a listener of a store failed', error)
 }

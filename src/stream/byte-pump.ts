@@ -11,6 +11,7 @@
  * A stream with a duration limit finishes with a handover shortly before it, and is cut off when it is reached.
  */
 
+import { printUnhandled } from '../util/print-unhandled.ts'
 import { after, now } from '../util/timer.ts'
 import { limitDuration } from './max-duration.ts'
 
@@ -229,8 +230,9 @@ export class BytePump {
       if (!this.#isHandoverDue) return this.#source.next()
       this.finish('disconnected', this.#source.handover?.())
       return undefined
-    } catch {
-      // The bus's backend failed. The client comes back with the cursor of what was written.
+    } catch (error) {
+      // The client comes back with the cursor of what was written.
+      printUnhandled('a stream failed', error)
       return 'error'
     }
   }

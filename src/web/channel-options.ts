@@ -57,9 +57,11 @@ export interface ServeChannelsOptions
   /** Aborting ends the response. The client reconnects, and every channel is resolved again. */
   signal?: AbortSignal | undefined
   /**
-   * Called if the resolver throws, rejects or returns something invalid, and with `code: 'resolver_timeout'` if it
-   * takes more than 10 seconds or the channel delays a poll. The client retries that channel, and never sees the error.
-   * Exceptions are ignored.
+   * Called when a channel fails: its resolver throws, rejects or returns something invalid, its `snapshot` fails, or the
+   * backend refuses its replay. The code is `resolver_timeout` if the resolver takes more than 10 seconds or the channel
+   * delays a poll. The client retries that channel, and never sees the error.
+   *
+   * Default: the error is printed, unless it is that of a snapshot or replay and the bus has an `onDiagnostic`.
    */
   onError?: ((error: unknown, name: string) => void) | undefined
 }
@@ -105,7 +107,7 @@ export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOp
     ['filter', 'snapshot', 'format'],
     'is not an option of the connection: see what the resolver may return',
   )
-  const { settings, headers } = checkServerOptions(options, ENDPOINT_RULES)
+  const { settings, headers } = checkServerOptions(options as SseStreamOptions, ENDPOINT_RULES)
   return { endpoint: { resolve, settings, maxChannels, onError, context: captureContext() }, headers }
 }
 

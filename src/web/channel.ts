@@ -9,6 +9,7 @@ import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../protocol/stream-params.ts'
 import type { EndReason } from '../stream/byte-pump.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { hasCode } from '../util/errors.ts'
+import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
 import { callUser } from './call-user.ts'
 import { type ChannelEndpoint, type ChannelSource, checkSource } from './channel-options.ts'
@@ -118,8 +119,7 @@ export class Channel implements Outlet, ResolutionHandler {
 
   fail(error: unknown): void {
     this.#end('error', 'failed')
-    const { onError, context } = this.#host.endpoint
-    if (onError) callSafely(() => context(onError, error, this.#entry[0]))
+    this.#report(error)
   }
 
   /** Releases everything, and writes nothing more. */
@@ -155,12 +155,20 @@ export class Channel implements Outlet, ResolutionHandler {
         const wake = this.wake.bind(this)
         const load = new Load(budget, wake)
         this.#load = load
-        this.#start(new EventStream(bus, options, client, settings, bytes, () => this, { wake, load }))
+        const shared = { wake, load, onError: endpoint.onError && this.#report.bind(this) }
+        this.#start(new EventStream(bus, options, client, settings, bytes, () => this, shared))
       }
     } catch (error) {
       if (!hasCode(error, LIMIT.code)) throw error
       endAtOnce('limit', LIMIT)
     }
+  }
+
+  #report(error: unknown): void {
+    const { onError, context } = this.#host.endpoint
+    const [name] = this.#entry
+    if (onError) callSafely(() => context(onError, error, name), 'onError')
+    else printUnhandled('a channel failed, and its route has no onError', error, `channel ${quoted(name)}`)
   }
 
   #start(stream: EventStream<Channel>): void {
@@ -177,8 +185,9 @@ export class Channel implements Outlet, ResolutionHandler {
     let chunk: ReturnType<EventStream<Channel>['next']>
     try {
       chunk = this.stream?.next()
-    } catch {
-      // The bus's backend failed. The client comes back with the cursor of what was written.
+    } catch (error) {
+      // The client comes back with the cursor of what was written.
+      this.#report(error)
       chunk = 'error'
     }
     if (typeof chunk === 'string') return void this.#end(chunk, 'end')

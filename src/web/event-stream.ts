@@ -11,7 +11,7 @@
  * snapshot that it needs: if the connection broke between the two, the client would never get the snapshot.
  */
 
-import { hooksOf, isDurable, reserveSlot } from '../core/bus-hooks.ts'
+import { hooksOf, isDurable, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import { cursorAfterGap, replayComplete } from '../core/replay.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
@@ -19,6 +19,7 @@ import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { handoverEnd, type PollResult, REPLAY_END } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
+import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
@@ -52,6 +53,8 @@ export interface SharedResponse {
   /** Replaces the deferred `pump.wake`, so it may be called within a publish or within `next`. */
   readonly wake: () => void
   readonly load: Load
+  /** Replaces the option `onError`. */
+  readonly onError: ((error: unknown) => void) | undefined
 }
 
 export class EventStream<Pump extends Outlet> implements Source, PollProgress {
@@ -72,12 +75,14 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   readonly #ephemeral: EphemeralBuffer | undefined
   /** Only for a stream that shares its response, and whose snapshots or replays take memory of their own. */
   readonly #load: Load | undefined
+  readonly #onError: StreamSettings['onError']
   /** The position at which the subscription began. */
   readonly #startId: number
   /** The last id that was written. */
   #lastId: number | undefined
   #frameCount = 0
   #hasSaidEnded = false
+  #hasReportedFailure = false
   /** Set when the bus closes: it had ended before, so the client still has to hear of the end. */
   #endedBeforeClose = false
   /** Counts the replay, until the client has its `replay_complete`. Undefined where there is none. */
@@ -124,6 +129,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
         freshness,
         settings.context,
         onReady,
+        (error) => this.#reportFailure(error),
       )
     }
     this.#reader = this.#snapshotReader ?? new SubscriptionReader(bus.subscribe(options), onReady)
@@ -132,6 +138,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     const hooks = hooksOf(bus, this.#reader.subscription)
     this.#streams = OpenStreams.of(bus, hooks)
     this.#settings = settings
+    this.#onError = shared ? shared.onError : settings.onError
     this.#client = client
     this.#isPoll = client.isPoll
     this.#bytes = bytes
@@ -249,6 +256,8 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     this.#streams.delete(this)
     this.#forgetSignal?.()
     this.#cancelDeadline?.()
+    // The backend has refused a replay.
+    if (this.#reader.error) this.#reportFailure(this.#reader.error)
     const closed = { reason, frames: this.#frameCount, bytes: this.pump.bytes, lastId: this.#lastId }
     const { onClose, context } = this.#settings
     context(callUser<StreamClosed>, this.#bus, onClose, closed)
@@ -269,6 +278,14 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     const cutOff = () => this.pump.abort('closed')
     if (closeTimeoutMs === 0) cutOff()
     else this.#cancelDeadline ??= after(closeTimeoutMs, cutOff)
+  }
+
+  #reportFailure(error: unknown): void {
+    if (this.#hasReportedFailure) return
+    this.#hasReportedFailure = true
+    const onError = this.#onError
+    reportOnce(this.#bus, error, onError !== undefined)
+    if (onError) callSafely(() => this.#settings.context(onError, error), 'onError')
   }
 
   #onAbort(): void {

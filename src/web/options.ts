@@ -61,8 +61,8 @@ export interface SseStreamOptions<Events = AnyEvents>
    *
    * A function's result applies to this request only. A projection is shared by all clients, so combining it with
    * `filter` throws a `TypeError`, as does combining any `snapshot` with `from`. The stream ends with `stream_error` if
-   * no state arrives within a minute, or if the state is still older than the ring buffer after three retries. The
-   * bus's `onDiagnostic` receives a `callback_error` for each failed call, or once for a failed projection.
+   * no state arrives within a minute, or if the state is still older than the ring buffer after three retries. See
+   * `onError`.
    */
   snapshot?: SnapshotOption | undefined
   /**
@@ -169,6 +169,12 @@ export interface SseStreamOptions<Events = AnyEvents>
    * a response. Exceptions and rejections are reported as `callback_error`.
    */
   onClose?: ((closed: StreamClosed) => void) | undefined
+  /**
+   * Called once if the stream ends because its `snapshot` fails or the backend refuses its replay. The client retries,
+   * and never sees the error. The bus's `onDiagnostic` also receives it as `callback_error`, once if streams share it.
+   * Default: the error is printed, unless the bus has an `onDiagnostic`.
+   */
+  onError?: ((error: unknown) => void) | undefined
 }
 
 /** The bus checks the options of `subscribe`. */
@@ -199,6 +205,7 @@ const STREAM_RULES = {
   onLimit: { type: 'string', oneOf: ['frame', 'status'] },
   onOpen: { type: 'function' },
   onClose: { type: 'function' },
+  onError: { type: 'function' },
 } as const satisfies OptionRules<SseStreamOptions>
 
 /** The options of a stream, with every default filled in. */
@@ -281,8 +288,10 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
 const anyContext: AsyncContext = (callback, ...args) => callback(...args)
 
 /** A stream without callbacks does not keep its request's context alive. A filter's is captured by `subscribe`. */
-function contextOf({ snapshot, format, onOpen, onClose }: SseStreamOptions): AsyncContext {
-  return typeof snapshot === 'function' || format || onOpen || onClose ? captureContext() : anyContext
+function contextOf({ snapshot, format, onOpen, onClose, onError }: SseStreamOptions): AsyncContext {
+  return typeof snapshot === 'function' || format || onOpen || onClose || onError
+    ? captureContext()
+    : anyContext
 }
 
 function checkPattern(name: string, value: string | undefined, pattern: RegExp): void {

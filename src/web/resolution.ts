@@ -108,7 +108,8 @@ function timeoutError(): Error {
 function discard(result: ReturnType<ChannelResolver>, reason: EndReason, context: AsyncContext): void {
   if (isThenable(result)) onSettled(result, (source) => discard(source, reason, context), ignore)
   else if (result) {
-    callSafely(() => context(() => result.onClose?.({ reason, frames: 0, bytes: 0, lastId: undefined })))
+    const closed = { reason, frames: 0, bytes: 0, lastId: undefined }
+    callSafely(() => context(() => result.onClose?.(closed)), 'onClose')
     // Nobody waits for the bus, so its failure would be an unhandled rejection.
     if (isThenable(result.bus)) onSettled(result.bus, ignore, ignore)()
   }

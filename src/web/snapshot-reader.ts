@@ -10,7 +10,7 @@
  * - *Failed*: `stream_error` is the last frame.
  */
 
-import { isDurable, reportOnce, reserveSlot } from '../core/bus-hooks.ts'
+import { isDurable, reserveSlot } from '../core/bus-hooks.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../core/event.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
@@ -41,6 +41,7 @@ export class SnapshotReader {
   readonly #source: SnapshotOption
   readonly #context: AsyncContext
   readonly #onReady: () => void
+  readonly #onError: (error: unknown) => void
   /** Of the next snapshot. It is `'current'` once a snapshot was too old, or the client may be past a recent one. */
   #freshness: Freshness
   /** Reads the events. Undefined while a snapshot is asked for. */
@@ -62,6 +63,7 @@ export class SnapshotReader {
   /**
    * Subscribes as `options` say, and throws what `subscribe` throws. `onReady` is called as by `SubscriptionReader`, and perhaps
    * more often. `freshness` applies to the first snapshot. A snapshot function and later subscriptions run in `context`.
+   * `onError` receives the reason why no snapshot can be sent.
    */
   constructor(
     bus: BusLike,
@@ -70,6 +72,7 @@ export class SnapshotReader {
     freshness: Freshness,
     context: AsyncContext,
     onReady: () => void,
+    onError: (error: unknown) => void,
   ) {
     this.#bus = bus
     this.#options = options
@@ -77,6 +80,7 @@ export class SnapshotReader {
     this.#freshness = freshness
     this.#context = context
     this.#onReady = onReady
+    this.#onError = onError
     // A bus in memory never changes its epoch. On Redis, the projection may be that of another node.
     if (isProjection(source) && source.epoch !== bus.epoch && !isDurable(bus)) {
       throw invalidArgument('snapshot must be a projection of this bus')
@@ -140,13 +144,13 @@ export class SnapshotReader {
 
   /** The stream ends with a `stream_error`. */
   fail(error: unknown): void {
-    reportOnce(this.#bus, error)
     this.#error = error || createError('snapshot_failed', 'no reason was given')
     const isTooOld = hasCode(this.#error, 'snapshot_too_old')
     this.#lastFrame = controlFrame('stream_error', {
       error: 'the state cannot be sent',
       code: isTooOld ? 'snapshot_too_old' : 'snapshot_failed',
     })
+    this.#onError(error)
     this.#onReady()
   }
 

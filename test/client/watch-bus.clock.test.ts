@@ -198,7 +198,10 @@ describe.each(PATHS)('on %s', (path) => {
   })
 
   test('continues after callbacks that throw or reject, and reports them', async () => {
-    const reported = vi.spyOn(console, 'error').mockImplementation(() => {})
+    const reported = vi.fn()
+    vi.stubGlobal('reportError', reported)
+    vi.stubGlobal('document', new EventTarget())
+    onTestFinished(() => void vi.unstubAllGlobals())
     const site = new Site(path)
     const fail = () => {
       throw new Error('broken')

@@ -106,7 +106,6 @@ describe('the source', () => {
 
   test('uses the console only to report what would otherwise fail silently', () => {
     expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
-      'client/watch-bus.ts',
       'session/registry.ts',
       'util/misspelled-options.ts',
       'util/print-unhandled.ts',

@@ -327,9 +327,10 @@ describe('listeners', () => {
     expect(store.status).toBe('closed')
   })
 
-  test('that throw are reported to the platform, and so is the error that ends a store', async () => {
+  test('that throw are reported as uncaught in a page, and so is the error that ends a store', async () => {
     const reportError = vi.fn()
     vi.stubGlobal('reportError', reportError)
+    vi.stubGlobal('document', new EventTarget())
     const { store, send } = openStore()
     const ofListener = new Error('of a listener')
     store.subscribe(() => {

@@ -68,6 +68,7 @@ export class Agent {
       },
       onMessage: (message) => this.#receiveFromAgent(message),
       onInvalidMessage: () => host.report({ type: 'message_dropped', connectionId }),
+      onConnectError: (error) => host.report({ type: 'callback_error', error }),
       onError: (error) => host.report({ type: 'agent_error', connectionId, error }),
       onGone: () => this.#onPeerGone(),
     })
@@ -194,14 +195,8 @@ export class Agent {
   }
 
   async #start(message: Message): Promise<Initialized> {
-    const connect = async (signal: AbortSignal) => {
-      try {
-        return await this.#host.settings.connectAgent({ ...this.#context, signal })
-      } catch (error) {
-        if (!signal.aborted) this.#host.report({ type: 'callback_error', error })
-        throw error
-      }
-    }
+    const connect = async (signal: AbortSignal) =>
+      this.#host.settings.connectAgent({ ...this.#context, signal })
     try {
       const response = await this.#peer.start(connect, message)
       const replacement = 'result' in response ? this.#host.onInitialized() : undefined

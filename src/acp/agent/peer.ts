@@ -21,6 +21,8 @@ export interface AgentListener {
   onMessage(message: Message): Promise<void> | undefined
   /** The agent has sent something that is not a JSON-RPC message, or is nested too deeply. */
   onInvalidMessage(): void
+  /** `connect` has failed, or returned no usable streams, before the agent was closed. */
+  onConnectError(error: unknown): void
   /** The agent's output has failed before it was closed. */
   onError(error: unknown): void
   /** Called once, if the agent had started and is not closed before. */
@@ -76,6 +78,7 @@ export class AgentPeer {
       this.#reader = readable.getReader()
       this.#writer = writable.getWriter()
     } catch (error) {
+      if (this.#state !== 'closed') this.#listener.onConnectError(error)
       this.close()
       throw error
     }

@@ -8,6 +8,7 @@ import type { BridgeContext, Connection, ConnectionOptions } from './connection.
 import { checkHostAndOrigin } from './host-checks.ts'
 import { textResponse, unavailable } from './http.ts'
 import type { BridgeSettings } from './options.ts'
+import { report } from './report.ts'
 
 export const TOO_MANY_CONNECTIONS = 'Too many connections'
 export const TOO_MANY_AGENTS = 'Too many agents'
@@ -87,11 +88,7 @@ export class Connections implements BridgeContext {
   }
 
   report(diagnostic: AcpDiagnostic): void {
-    try {
-      this.settings.onDiagnostic?.(diagnostic)
-    } catch {
-      // There is no other place to report an error of `onDiagnostic`.
-    }
+    report(this.settings, diagnostic)
   }
 }
 

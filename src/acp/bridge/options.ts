@@ -161,7 +161,7 @@ export interface AcpBridgeOptions {
    * the timeout. After that, the agent receives the outcome `cancelled`. Default: `Infinity`.
    */
   permissionTimeoutMs?: number | undefined
-  /** Receives diagnostics for logs and metrics. Exceptions are ignored. */
+  /** Receives diagnostics for logs and metrics. Its exceptions are printed. Default: errors of agents and callbacks are printed. */
   onDiagnostic?: ((diagnostic: AcpDiagnostic) => void) | undefined
 }
 

@@ -25,6 +25,7 @@ import { undeliverable } from './errors.ts'
 import { EssentialMessages } from './essential-messages.ts'
 import type { BridgeSettings } from './options.ts'
 import { ReaderProgress } from './reader-progress.ts'
+import { reportOfBus } from './report.ts'
 
 export interface AcpStreamOptions {
   readonly registry: SessionRegistry
@@ -88,7 +89,11 @@ export class AcpStream {
     const { registry, id, graceMs, settings, onChange } = options
     const { ringSize, limits, connectionGraceMs } = settings
     this.#options = options
-    this.#bus = new EventBus({ ringSize, maxRingBytes: limits.maxRingBytes })
+    this.#bus = new EventBus({
+      ringSize,
+      maxRingBytes: limits.maxRingBytes,
+      onDiagnostic: (diagnostic) => reportOfBus(settings, diagnostic),
+    })
     this.#progress = new ReaderProgress(settings, () => this.isAttached)
     this.#essentials = new EssentialMessages(options.isPending)
     this.#delivery = registry.create({

@@ -8,7 +8,7 @@
  * - transport.ts is the interface to HTTP and WebSocket. A transport resumes after a disconnect without the other parts.
  */
 
-import { callSafely } from '../../client/internal.ts'
+import { reportSkipped } from '../../client/internal.ts'
 import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { limitDepth, tooDeepError } from '../depth-limit.ts'
@@ -140,7 +140,7 @@ export class AcpClient {
 
   #limitDepth(message: Message, respond: (response: Message) => void): Message | undefined {
     const limited = limitDepth(message, respond)
-    if (limited !== message) callSafely(() => this.#settings.onError?.(tooDeepError()))
+    if (limited !== message) reportSkipped(this.#settings.onError, tooDeepError())
     return limited
   }
 

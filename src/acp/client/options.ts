@@ -33,7 +33,7 @@ export interface AcpHttpStreamOptions
    */
   maxBufferSize?: number | undefined
   /**
-   * Called for each unreadable message, which is skipped. Fatal errors fail the stream instead. Exceptions are ignored.
+   * Called for each unreadable message, which is skipped. Fatal errors fail the stream instead. Default: a line is printed.
    */
   onError?: ((error: Error) => void) | undefined
   /**

@@ -1,6 +1,6 @@
 import { callSafely } from '../../client/internal.ts'
 
-/** The part of `sessionStorage` and `localStorage` that a client uses. Exceptions are ignored. */
+/** The part of `sessionStorage` and `localStorage` that a client uses. Exceptions are printed, and the client continues. */
 export interface PageStorage {
   /** Returns the stored value synchronously, if there is one. Called once, when the client is created. */
   getItem(key: string): string | null | undefined
@@ -25,7 +25,7 @@ export class SavedState {
   constructor(storage: PageStorage | undefined, url: string) {
     this.#storage = storage
     this.#key = `resumable-bus ${url}`
-    callSafely(() => this.#read(storage?.getItem(this.#key)))
+    callSafely(() => this.#read(storage?.getItem(this.#key)), 'state.getItem')
   }
 
   /** The ID of the last connection. */
@@ -67,6 +67,6 @@ export class SavedState {
 
   #write(): void {
     const value = JSON.stringify({ connection: this.#connection, sessions: this.#sessions })
-    callSafely(() => void this.#storage?.setItem(this.#key, value))
+    callSafely(() => this.#storage?.setItem(this.#key, value), 'state.setItem')
   }
 }

@@ -10,11 +10,11 @@
  */
 
 import {
-  callSafely,
   type FailedAttempt,
   onBrowserWake,
   plainHeaders,
   RetryPolicy,
+  reportSkipped,
   SseHttpError,
   throwIfAborted,
   type WakeReason,
@@ -113,7 +113,7 @@ export class SocketTransport implements Transport {
         url,
         headers,
         onCookies: (cookies) => storeCookies({ url: '', headers: cookies }),
-        onUnreadable: (error) => callSafely(() => onError?.(error)),
+        onUnreadable: (error) => reportSkipped(onError, error),
       })
       await socket.waitFor(socket.opened, connectTimeoutMs, signal)
       this.#retries.onConnected()
