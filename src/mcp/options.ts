@@ -94,6 +94,8 @@ export function createEventStore(options: MemoryStoreOptions | BusStoreOptions =
       ringSize,
       maxRingBytes: maxBytes,
       maxAgeMs: ttlMs,
+      // `storeEvent` rejects for an event that the bus rejects, so the bus need not print it.
+      onDiagnostic() {},
     })
     // The epoch is as random as a namespace has to be.
     return new BusEventStore(ownBus, namespace ?? ownBus.epoch)
