@@ -69,16 +69,17 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
       if (!isComplete) gone.abort()
     })
     const forgetClient = onDisconnect(req, res, onGone)
+    const hasClientLeft = () => gone.signal.aborted || isGone(req, res)
     let forgetRequest: (() => void) | undefined
     try {
       const request = requestOf(req, gone.signal)
       // Keeps the request, of which a handler may keep only the signal: that no longer aborts once the request was collected.
       forgetRequest = onAbort(gone.signal, () => request)
-      const response = await responseTo(handler, request, () => isGone(req, res))
+      const response = await responseTo(handler, request, hasClientLeft)
       if (gone.signal.aborted) await response.body?.cancel()
       else await sendResponse(response, req, res as ServerResponse, gone.signal)
     } catch (error) {
-      if (!isGone(req, res) && !isOwnEnd(error)) printUnhandled('a response of toNodeHandler failed', error)
+      if (!hasClientLeft() && !isOwnEnd(error)) printUnhandled('a response of toNodeHandler failed', error)
       await fail(res as ServerResponse, gone.signal)
     } finally {
       forgetClient()
