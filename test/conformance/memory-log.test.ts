@@ -8,7 +8,7 @@ const busOn = (server: MemoryServer, options: LogBusOptions) => createLogBus(ser
 
 for (const hint of ['entries', 'change'] as const) {
   describeBus(`a bus on a log in memory, with hints of ${hint}`, {
-    supports: ['ring figures', 'several nodes'],
+    supports: ['ring figures', 'several nodes', 'storage'],
     async open(options) {
       const server = new MemoryServer({ hint: () => hint })
       const buses: LogBus[] = []

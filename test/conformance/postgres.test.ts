@@ -19,7 +19,7 @@ describeWithDatabases('PostgreSQL', (databases) => {
   afterAll(() => idle.close())
 
   describeBus('the bus on PostgreSQL', {
-    supports: ['ring figures', 'several nodes'],
+    supports: ['ring figures', 'several nodes', 'storage'],
     open: async (options) => {
       const shared = { pool, key: uniqueName(), ...options }
       const buses: PostgresBus[] = []

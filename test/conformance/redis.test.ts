@@ -40,7 +40,7 @@ describeHere('Redis', () => {
     afterAll(() => idle.close())
 
     describeBus('the bus on Redis', {
-      supports: ['ring figures', 'several nodes'],
+      supports: ['ring figures', 'several nodes', 'storage'],
       open: async (options) => {
         const key = `resumable-bus:conformance:${process.pid}:${++logs}`
         const shared = { client, key, ttlMs: 1, ...options }

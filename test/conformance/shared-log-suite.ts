@@ -1,12 +1,14 @@
 import { describe } from 'vitest'
 import { failover } from './failover.ts'
 import { outages } from './outages.ts'
+import { readOnly } from './read-only.ts'
+import { retention } from './retention.ts'
 import type { StartSite } from './site.ts'
 import { states } from './states.ts'
 
-/** What every driver of `createLogBus` must also do: survive outages, announce lost data, and store states. */
+/** What every driver of `createLogBus` must also do: survive outages, announce lost data, store states, delete events, and open read-only. */
 export function describeSharedLog(name: string, start: StartSite): void {
   describe(name, { timeout: 60_000 }, () => {
-    for (const part of [outages, failover, states]) part(start)
+    for (const part of [outages, failover, states, retention, readOnly]) part(start)
   })
 }

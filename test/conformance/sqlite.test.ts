@@ -12,10 +12,16 @@ describe(`with ${SQLITE_LIBRARY}`, () => {
   afterAll(() => file.remove())
 
   describeBus('the bus in a file', {
-    supports: ['lasting replay', 'ring figures'],
+    supports: ['lasting replay', 'ring figures', 'storage'],
     open: async (options) => {
-      const bus = file.open(options, `bus ${++logs}`)
-      return { bus, close: async () => bus.close({ drain: false }) }
+      const key = `bus ${++logs}`
+      let bus = file.open(options, key)
+      const reopen = async () => {
+        bus.close()
+        bus = file.open(options, key)
+        return bus
+      }
+      return { bus, reopen, close: async () => bus.close({ drain: false }) }
     },
   })
 })

@@ -40,6 +40,29 @@ export function stats({ open, busWith, has }: World): void {
     })
   })
 
+  it('count subscribers that were refused at the limit', async () => {
+    const { bus } = await open({ maxSubscribers: 1 })
+    const admitted = bus.subscribe()
+    for (const options of [{}, { lastEventId: 0 }]) expect(() => bus.subscribe(options)).toThrow()
+    await admitted.return()
+    bus.subscribe()
+    expect(bus.stats().refused).toBe(2)
+  })
+
+  it('count as received only the events of other writers', async () => {
+    const { bus, another } = await open()
+    await publish(bus, 2)
+    expect(bus.stats()).toMatchObject({ published: 2, received: 0, backendAvailable: true })
+    if (!another) return
+    const other = await another()
+    await publish(other, 3)
+    await publish(bus, 1)
+    await other.catchUp?.()
+    await read(other.subscribe({ lastEventId: 0 }), 6)
+    expect(bus.stats()).toMatchObject({ published: 3, received: 3 })
+    expect(other.stats()).toMatchObject({ published: 3, received: 1 })
+  })
+
   it('show each subscriber', async () => {
     const bus = await busWith(3, { maxQueuedBytes: 10_000 })
     const live = bus.subscribe({ maxQueued: 7 })

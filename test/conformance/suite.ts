@@ -1,6 +1,6 @@
 /**
  * The contract of an event bus, over any backend: `describeBus('my bus', { supports, open })` in a test file declares every
- * test. Calls that may be asynchronous are awaited, frames too, whatever time they take; there is no clock in it.
+ * test. Calls that may be asynchronous are awaited, frames too, whatever time they take; there is no fake clock in it.
  *
  * What a backend must give: after `await publish(x)` on a node, that node's `lastEventId` is at least `x.id`, who was
  * subscribed there has x queued (or is evicted), and who subscribes there without a cursor does not get it; after
@@ -14,6 +14,7 @@
 import { afterEach, describe, test } from 'vitest'
 import { checkBus } from '../../src/testing/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
+import { aging } from './aging.ts'
 import { asyncContext } from './async-context.ts'
 import { backpressure } from './backpressure.ts'
 import { bytes } from './bytes.ts'
@@ -26,11 +27,14 @@ import { filters } from './filters.ts'
 import { following } from './following.ts'
 import { nodes } from './nodes.ts'
 import { options } from './options.ts'
+import { paging } from './paging.ts'
+import { projections } from './projections.ts'
 import { publishing } from './publishing.ts'
 import { reading } from './reading.ts'
 import { resuming } from './resuming.ts'
 import { schemas } from './schemas.ts'
 import { stats } from './stats.ts'
+import { trimming } from './trimming.ts'
 import { warnings } from './warnings.ts'
 import { type Backend, type Opened, type OpenOptions, publish, type World } from './world.ts'
 
@@ -53,6 +57,9 @@ const parts = {
   conservation,
   followBus: following,
   schemas,
+  trim: trimming,
+  readHistory: paging,
+  maxAgeMs: aging,
   'async context': asyncContext,
 }
 
@@ -66,6 +73,7 @@ export function describeBus(name: string, backend: Backend): void {
     const open = async (options: OpenOptions = {}) => {
       const backing = await backend.open(options)
       const one: Opened = {
+        ...(backing.another && { reopen: () => Promise.resolve(backing.bus.close()).then(backing.another) }),
         ...backing,
         close: async () => {
           if (opened.delete(one)) await backing.close()
@@ -86,7 +94,11 @@ export function describeBus(name: string, backend: Backend): void {
     test('passes checkBus', { timeout: 4 * PROPERTY_TIMEOUT }, () =>
       checkBus(async (options) => (await open(options)).bus, { ...runs(100), timeout: 10_000 }),
     )
-    const all = world.has('several nodes') ? { ...parts, nodes } : parts
+    const all = {
+      ...parts,
+      ...(world.has('several nodes') && { nodes }),
+      ...(world.has('storage') && { 'a projection with storeAs': projections }),
+    }
     for (const [title, part] of Object.entries(all)) describe(title, () => part(world))
   })
 }

@@ -3,17 +3,18 @@
  * not come yet: frames are awaited, and that nothing stands before an event is seen by publishing one.
  */
 
-import type {
-  BusEvent,
-  BusLike,
-  Diagnostic,
-  EventBus,
-  EventBusOptions,
-  Frame,
-  SchemaOptions,
+import {
+  type BusEvent,
+  type BusLike,
+  type Diagnostic,
+  type EventBus,
+  type EventBusOptions,
+  type Frame,
+  readHistory,
+  type SchemaOptions,
 } from '../../src/index.ts'
 import { eventOfSize } from '../support/bus.ts'
-import { DONE, EPOCH, type Notation, notationOf } from '../support/frames.ts'
+import { DONE, EPOCH, type Notation, notationOf, resync } from '../support/frames.ts'
 import { within } from '../support/until.ts'
 
 /** `BusLike`, and what else the contract gives every bus. */
@@ -38,6 +39,8 @@ export interface Opened {
   readonly bus: ConformingBus
   /** A further node on the same log, with the same options. */
   another?(): Promise<ConformingBus>
+  /** Closes `bus`, and opens its log again with the same options, as a new process would. Default: by way of `another`. */
+  reopen?(): Promise<ConformingBus>
   /** Closes every node and frees what they hold. */
   close(): Promise<void>
 }
@@ -50,6 +53,8 @@ export type Trait =
   | 'lasting replay'
   /** `stats()` has `ringEvents` and `ringBytes` of the log. */
   | 'ring figures'
+  /** `open` returns `reopen`, and projections may have `storeAs`. */
+  | 'storage'
   /** `open` returns `another`. */
   | 'several nodes'
 
@@ -81,6 +86,21 @@ export async function publish(bus: ConformingBus, count: number): Promise<number
   const ids: number[] = []
   for (let i = 0; i < count; i++) ids.push((await publishEvent(bus, { type: 'tick', data: i })).id)
   return ids
+}
+
+/** Publishes `count` events without waiting in between, and returns them. */
+export function publishMany(bus: ConformingBus, count: number): Promise<BusEvent[]> {
+  return Promise.all(Array.from({ length: count }, (_, data) => publishEvent(bus, { type: 'tick', data })))
+}
+
+/** The IDs of the newest page. */
+export async function pagedIds(bus: BusLike): Promise<number[]> {
+  return (await readHistory(bus)).events.map(({ id }) => id)
+}
+
+/** The resync for events of this bus that are no longer retained. */
+export function gap({ epoch }: BusLike, lastDeliveredId: number, earliestAvailableId: number): Notation {
+  return resync('ring_evicted', lastDeliveredId, earliestAvailableId, { epoch })
 }
 
 /** Publishes events whose envelopes are exactly that many bytes long. */
