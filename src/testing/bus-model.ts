@@ -4,12 +4,19 @@ import type { SubscribeOptions } from '../core/bus-like.ts'
 import type { BusEvent } from '../core/event.ts'
 import type { ReceivedFrame } from './invariants.ts'
 
+export interface PageQuery {
+  readonly before?: number
+  readonly after?: number
+  readonly limit: number
+}
+
 export class BusModel {
   readonly events: BusEvent[] = []
   /** Live frames that the subscriber has not read. A real control frame may have more data than the one here. */
   queue: ReceivedFrame[] = []
   isLive = false
   #mayWarn = true
+  #trimmedId = 0
   readonly #epoch: string
   readonly #ringSize: number
   readonly #maxQueued: number
@@ -25,7 +32,7 @@ export class BusModel {
   }
 
   get earliestAvailableId(): number {
-    return Math.max(1, this.lastEventId - this.#ringSize + 1)
+    return Math.max(this.#trimmedId, this.lastEventId - this.#ringSize) + 1
   }
 
   publish(event: BusEvent): void {
@@ -53,10 +60,32 @@ export class BusModel {
     else if (backlog <= 0.375 * maxQueued) this.#mayWarn = true
   }
 
+  trim(toId: number): void {
+    this.#trimmedId = Math.max(this.#trimmedId, toId)
+  }
+
+  /** The result of `readHistory`, with the IDs of its events. */
+  page({ before = Infinity, after, limit }: PageQuery): object {
+    const ids = this.events.map(({ id }) => id).filter((id) => id > (after ?? 0) && id < before)
+    const retained = ids.filter((id) => id >= this.earliestAvailableId)
+    const hasMore = retained.length > limit
+    const isForward = after !== undefined
+    return {
+      ids: isForward ? retained.slice(0, limit) : retained.slice(-limit),
+      hasMore,
+      truncated: retained.length < ids.length && (isForward || !hasMore),
+    }
+  }
+
   /** Replaces the subscriber, and returns its replay. */
-  subscribe({ lastEventId, epoch = this.#epoch, from }: SubscribeOptions): ReceivedFrame[] {
+  subscribe(options: SubscribeOptions): ReceivedFrame[] {
     this.queue = []
     this.isLive = this.#mayWarn = true
+    return this.replay(options)
+  }
+
+  /** `alreadyRead` is the number of events that the replay has delivered before this cursor. */
+  replay({ lastEventId, epoch = this.#epoch, from }: SubscribeOptions, alreadyRead = 0): ReceivedFrame[] {
     const { earliestAvailableId } = this
     const cursor = from ? earliestAvailableId - 1 : lastEventId
     if (cursor === undefined) return []
@@ -72,7 +101,7 @@ export class BusModel {
     return [
       ...(hasGap ? [{ type: 'state_resync_required', data: resync }] : []),
       ...replayed,
-      { type: 'replay_complete', data: { replayedCount: replayed.length } },
+      { type: 'replay_complete', data: { replayedCount: alreadyRead + replayed.length } },
     ]
   }
 

@@ -1,14 +1,21 @@
 import type { BusLike, SubscribeOptions } from '../core/bus-like.ts'
 import type { BusEvent } from '../core/event.ts'
+import { readHistory } from '../history/read-history.ts'
 import { check, wrongType } from '../util/check.ts'
-import { BusModel } from './bus-model.ts'
+import { hasCode, invalidArgument } from '../util/errors.ts'
+import { type OptionRules, readOptions } from '../util/read-options.ts'
+import { BusModel, type PageQuery } from './bus-model.ts'
 import { describeFrame, type ReceivedFrame, ReplayAudit } from './invariants.ts'
+import { ModelTime, type Moment } from './model-time.ts'
 import { assertProperty, type CheckParameters, type Trial } from './property.ts'
 import {
   type BusScenario,
   type BusStep,
   boundaryScenarios,
-  busScenarios,
+  type HistoryStep,
+  historyScenarios,
+  type ModelScenario,
+  modelScenarios,
   type StartPoint,
   sampleEvent,
   thresholdScenarios,
@@ -16,8 +23,31 @@ import {
 import { countOf, isEqual, show } from './values.ts'
 import { Violation } from './violation.ts'
 
-/** Creates a new, empty bus with these options. `checkBus` closes it. */
-export type BusFactory = (options: { ringSize: number; maxQueued: number }) => BusLike | Promise<BusLike>
+/** Creates a new, empty bus with these options. `checkBus` closes it. `maxAgeMs` is present only if `checkBus` was given it. */
+export type BusFactory = (options: {
+  ringSize: number
+  maxQueued: number
+  maxAgeMs?: number
+}) => BusLike | Promise<BusLike>
+
+/** The parameters of `checkBus`. */
+export interface BusParameters extends CheckParameters {
+  /**
+   * Passed to the factory, to check that events expire after this many milliseconds; at least 10. Default: none, and age is not checked.
+   * Without `advanceTime`, each scenario waits about this long, so use a low value and few runs.
+   */
+  maxAgeMs?: number | undefined
+  /** Makes the bus's events this many milliseconds older, for example with a fake clock. May be async. Default: waits in real time. */
+  advanceTime?: ((ms: number) => unknown) | undefined
+}
+
+const AGE_RULES = {
+  maxAgeMs: { type: 'number', min: 10, max: 2 ** 31 - 1 },
+  advanceTime: { type: 'function' },
+} as const satisfies OptionRules<Pick<BusParameters, 'maxAgeMs' | 'advanceTime'>>
+
+/** The share of `maxAgeMs` that one wait takes. An event survives one and not two, and neither is a close call. */
+const WAIT_SHARE = 0.6
 
 type FrameIterator = AsyncIterator<ReceivedFrame, unknown>
 
@@ -27,6 +57,8 @@ const AMPLE_QUEUE = 1024
 /**
  * Checks a bus against a model: IDs, replay, resync, the warning at 75% and its reset at 37.5%, eviction, `end` and
  * `close`. An asynchronous `publish` must resolve only when the subscribers of this bus have the event queued.
+ *
+ * If the bus has `trim`, it also checks that and `readHistory`, unless the bus refuses them as unsupported. To check age, pass `maxAgeMs`.
  *
  * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
@@ -39,21 +71,24 @@ const AMPLE_QUEUE = 1024
  * await checkBus(({ ringSize, maxQueued }) => new EventBus({ ringSize, maxQueued }))
  * ```
  */
-export async function checkBus(createBus: BusFactory, parameters: CheckParameters = {}): Promise<void> {
+export async function checkBus(createBus: BusFactory, parameters: BusParameters = {}): Promise<void> {
   check('createBus', createBus, 'function')
-  async function run(scenario: BusScenario, trial: Trial): Promise<void> {
+  const { maxAgeMs, advanceTime } = readOptions(check('parameters', parameters, 'object'), AGE_RULES)
+  if (advanceTime && !maxAgeMs) throw invalidArgument('maxAgeMs must be set to use advanceTime')
+  async function run(scenario: ModelScenario, trial: Trial): Promise<void> {
     const { ringSize, maxQueued } = scenario
     trial.step(`create a bus with ringSize ${ringSize} and maxQueued ${maxQueued}`)
-    const bus = await createBus({ ringSize, maxQueued })
+    const bus = await createBus({ ringSize, maxQueued, ...(maxAgeMs && { maxAgeMs }) })
     if (typeof bus?.subscribe !== 'function') throw wrongType('the result of createBus', 'a bus', bus)
     trial.defer(() => bus.close({ drain: false }))
-    await new BusRun(bus, new BusModel(bus.epoch, ringSize, maxQueued), trial).run(scenario)
+    const model = new BusModel(bus.epoch, ringSize, maxQueued)
+    await new BusRun(bus, model, trial, new ModelTime(advanceTime), maxAgeMs ?? Infinity).run(scenario)
   }
   await assertProperty(
     {
       name: 'checkBus',
-      scenarios: busScenarios(),
-      examples: [...boundaryScenarios(), ...thresholdScenarios()],
+      scenarios: modelScenarios(),
+      examples: [...boundaryScenarios(), ...thresholdScenarios(), ...historyScenarios()],
       run,
     },
     parameters,
@@ -64,16 +99,32 @@ class BusRun {
   readonly #bus: BusLike
   readonly #model: BusModel
   readonly #trial: Trial
+  readonly #time: ModelTime
+  readonly #maxAgeMs: number
+  /** When the events were published that the model has not let expire. */
+  #publishedAt: Moment[] = []
   #frames: FrameIterator | undefined
   #cursor = 0
 
-  constructor(bus: BusLike, model: BusModel, trial: Trial) {
+  constructor(bus: BusLike, model: BusModel, trial: Trial, time: ModelTime, maxAgeMs: number) {
     this.#bus = bus
     this.#model = model
     this.#trial = trial
+    this.#time = time
+    this.#maxAgeMs = maxAgeMs
   }
 
-  async run({ steps, ending }: BusScenario): Promise<void> {
+  async run(scenario: ModelScenario): Promise<void> {
+    try {
+      await this.#run(scenario)
+    } catch (error) {
+      // The steps took so long that events may have expired before the model expected it, so the mismatch proves nothing.
+      const oldestAgeMs = this.#time.now.most - (this.#publishedAt[0]?.most ?? Infinity)
+      if (!(error instanceof Violation && oldestAgeMs + 1 >= this.#maxAgeMs)) throw error
+    }
+  }
+
+  async #run({ steps, ending }: ModelScenario): Promise<void> {
     expectMembers('a new bus', this.#bus, { lastEventId: 0, ended: false, closed: false })
     // Nothing that the other subscriber does may affect this one.
     const bystander = this.#subscribe({ maxQueued: AMPLE_QUEUE })
@@ -86,8 +137,17 @@ class BusRun {
     )
   }
 
-  async #take(step: BusStep): Promise<void> {
-    if (step.kind === 'publish') {
+  async #take(step: BusStep | HistoryStep): Promise<void> {
+    if (step.kind === 'trim') await this.#trim(this.#idBefore(step.kept))
+    else if (step.kind === 'wait') await this.#wait()
+    else if (step.kind === 'page') {
+      const { before, after, limit } = step
+      await this.#page({
+        ...(before !== null && { before: this.#idBefore(before) }),
+        ...(after !== null && { after: this.#idBefore(after) }),
+        limit,
+      })
+    } else if (step.kind === 'publish') {
       this.#trial.step(`publish ${countOf(step.count, 'event')}`)
       for (let left = step.count; left > 0; left--) await this.#publish()
     } else if (step.kind === 'read') {
@@ -105,13 +165,74 @@ class BusRun {
   async #publish(): Promise<void> {
     const id = this.#model.lastEventId + 1
     const expected: BusEvent = { id, v: 1, ...sampleEvent(id) }
+    this.#publishedAt.push(this.#time.now)
     expectMembers('the result of publish', await this.#bus.publish(sampleEvent(id)), expected)
     this.#trial.noteProgress()
     this.#model.publish(expected)
-    expectMembers('the bus', this.#bus, {
-      lastEventId: id,
-      earliestAvailableId: this.#model.earliestAvailableId,
+    this.#expectRange()
+  }
+
+  #expectRange(): void {
+    const { lastEventId, earliestAvailableId } = this.#model
+    expectMembers('the bus', this.#bus, { lastEventId, earliestAvailableId })
+  }
+
+  #idBefore(count: number): number {
+    return Math.max(0, this.#model.lastEventId - count)
+  }
+
+  async #trim(toId: number): Promise<void> {
+    if (!this.#bus.trim) return
+    await this.#interruptReplay(`trim(${toId})`, async () => {
+      try {
+        await this.#bus.trim?.(toId)
+        this.#model.trim(toId)
+      } catch (error) {
+        if (!hasCode(error, 'backend_unsupported')) throw error
+      }
     })
+  }
+
+  async #wait(): Promise<void> {
+    const maxAgeMs = this.#maxAgeMs
+    if (maxAgeMs === Infinity || this.#publishedAt.length === 0) return
+    const ms = Math.round(WAIT_SHARE * maxAgeMs)
+    await this.#interruptReplay(`let ${ms} ms pass, with maxAgeMs ${maxAgeMs}`, async () => {
+      await this.#time.advance(ms)
+      // The backend's clock may be the only one that has moved.
+      await this.#bus.catchUp?.()
+      const { least } = this.#time.now
+      this.#publishedAt = this.#publishedAt.filter((at) => least - at.least < maxAgeMs)
+      this.#model.trim(this.#idBefore(this.#publishedAt.length))
+    })
+  }
+
+  /** Deletes events while another subscriber has read the first event of its replay, and must not get the deleted ones. */
+  async #interruptReplay(action: string, deleteEvents: () => Promise<void>): Promise<void> {
+    this.#trial.step(`${action}, during another subscriber's replay`)
+    const model = this.#model
+    const lastEventId = model.earliestAvailableId - 1
+    const first = model.events.slice(lastEventId, lastEventId + 1)
+    const frames = first.length > 0 ? this.#subscribe({ lastEventId }) : undefined
+    if (frames) await expectFrames(frames, first, 'that subscriber')
+    await deleteEvents()
+    if (frames)
+      await expectFrames(frames, model.replay({ lastEventId: lastEventId + 1 }, 1), 'that subscriber')
+    await frames?.return?.()
+    this.#expectRange()
+  }
+
+  async #page(query: PageQuery): Promise<void> {
+    if (!this.#bus.trim) return
+    this.#trial.step(`readHistory with ${show(query)}`)
+    try {
+      const { events, ...page } = await readHistory(this.#bus, query)
+      // Only the IDs, since a wrapper may store other data than it delivers.
+      expectMembers('the page', { ...page, ids: events.map(({ id }) => id) }, this.#model.page(query))
+    } catch (error) {
+      // The query is valid, so this is a bus of another package.
+      if (!hasCode(error, 'invalid_argument')) throw error
+    }
   }
 
   /** Reads the replay at once: an asynchronous bus is free to decide later where it ends. */

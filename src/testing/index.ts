@@ -1,6 +1,6 @@
 /* `resumable-bus/testing`: property tests of the replay invariants, for any test runner. Requires `fast-check`. */
 
-export { type BusFactory, checkBus } from './check-bus.ts'
+export { type BusFactory, type BusParameters, checkBus } from './check-bus.ts'
 export { type ConsumerSubject, checkConsumer } from './check-consumer.ts'
 export { checkEndpoint, type EndpointFactory, type EndpointParameters } from './check-endpoint.ts'
 export { type Fault, type FaultyFetchOptions, faultyFetch } from './faulty-fetch.ts'

@@ -9,6 +9,7 @@ import {
   integer,
   nat,
   oneof,
+  option,
   record,
 } from 'fast-check'
 import { wrongType } from '../util/check.ts'
@@ -77,8 +78,41 @@ export interface BusScenario {
   readonly ending: 'end' | 'close' | 'discard'
 }
 
+/** Not part of `BusStep`, since programs that run `busScenarios` themselves know only its kinds. IDs count back from the last one. */
+export type HistoryStep =
+  | { readonly kind: 'trim'; readonly kept: number }
+  | {
+      readonly kind: 'page'
+      readonly before: number | null
+      readonly after: number | null
+      readonly limit: number
+    }
+  | { readonly kind: 'wait' }
+
+/** A scenario of `checkBus`. */
+export interface ModelScenario extends Omit<BusScenario, 'steps'> {
+  readonly steps: readonly (BusStep | HistoryStep)[]
+}
+
 /** Returns a fast-check arbitrary of scenarios with up to 20 steps, and a ring and a queue small enough to overflow. */
 export function busScenarios(): Arbitrary<BusScenario> {
+  return scenariosWith<never>([])
+}
+
+export function modelScenarios(): Arbitrary<ModelScenario> {
+  const bound = option(nat(20), { freq: 2 })
+  const limit = integer({ min: 1, max: 8 })
+  const step: Arbitrary<HistoryStep> = oneof(
+    record({ kind: constant('trim' as const), kept: nat(8) }, PLAIN),
+    record({ kind: constant('page' as const), before: bound, after: bound, limit }, PLAIN),
+    record({ kind: constant('wait' as const) }, PLAIN),
+  )
+  return scenariosWith([{ weight: 2, arbitrary: step }])
+}
+
+function scenariosWith<Step>(
+  moreSteps: readonly { weight: number; arbitrary: Arbitrary<Step> }[],
+): Arbitrary<Omit<BusScenario, 'steps'> & { steps: (BusStep | Step)[] }> {
   const count = integer({ min: 1, max: 16 })
   const from = constantFrom<StartPoint>(
     'cursor',
@@ -94,6 +128,7 @@ export function busScenarios(): Arbitrary<BusScenario> {
     { weight: 5, arbitrary: record({ kind: constantFrom('publish', 'read'), count }, PLAIN) },
     { weight: 2, arbitrary: record({ kind: constant('connect'), from, racing: boolean() }, PLAIN) },
     { weight: 1, arbitrary: record({ kind: constant('disconnect') }, PLAIN) },
+    ...moreSteps,
   )
   return record(
     {
@@ -128,6 +163,18 @@ export function boundaryScenarios(): BusScenario[] {
     [connect('live', true)],
     [connect('cursor', true)],
     ...[1, 2].map((count) => [publish(3), connect('cursor'), read(count), connect('cursor')]),
+  ]
+  return plans.map((steps) => ({ steps, ringSize: 8, maxQueued: 16, ending: 'end' }))
+}
+
+/** A trim of some events and of all, and events that expire while younger ones stay. */
+export function historyScenarios(): ModelScenario[] {
+  const page: HistoryStep = { kind: 'page', before: null, after: null, limit: 8 }
+  const wait: HistoryStep = { kind: 'wait' }
+  const trim = (kept: number): HistoryStep => ({ kind: 'trim', kept })
+  const plans = [
+    [publish(5), trim(2), page, connect('cursor'), publish(1), trim(0), read(1), publish(1), page],
+    [publish(3), wait, publish(2), page, wait, page, connect('cursor'), wait, page, publish(1)],
   ]
   return plans.map((steps) => ({ steps, ringSize: 8, maxQueued: 16, ending: 'end' }))
 }

@@ -94,6 +94,14 @@ export function describeBus(name: string, backend: Backend): void {
     test('passes checkBus', { timeout: 4 * PROPERTY_TIMEOUT }, () =>
       checkBus(async (options) => (await open(options)).bus, { ...runs(100), timeout: 10_000 }),
     )
+    test('passes checkBus with maxAgeMs, in real time', { timeout: 4 * PROPERTY_TIMEOUT }, () =>
+      checkBus(async (options) => (await open(options)).bus, {
+        numRuns: 15,
+        seed: 1,
+        timeout: 10_000,
+        maxAgeMs: 200,
+      }),
+    )
     const all = {
       ...parts,
       ...(world.has('several nodes') && { nodes }),

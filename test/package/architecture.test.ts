@@ -32,7 +32,7 @@ const MAY_IMPORT: Record<string, string[]> = {
   sqlite: [...FOUNDATION, 'snapshot'],
   router: FOUNDATION,
   fetch: [...FOUNDATION, 'client'],
-  testing: [...FOUNDATION, 'client', 'web'],
+  testing: [...FOUNDATION, 'history', 'client', 'web'],
   state: [...FOUNDATION, 'snapshot', 'client'],
 }
 

@@ -248,3 +248,17 @@ export class MemoryServer {
     }
   }
 }
+
+/** A driver with only the required members, whose `sync` knows nothing of age. */
+export function minimalLog(server = new MemoryServer()): SharedLog {
+  const { sync, append, read, end } = server.log()
+  return {
+    append,
+    read,
+    end,
+    async sync(seen, freshEpoch, maxBytes) {
+      const { epoch, inheritedId, firstId, lastId, ended } = await sync(seen, freshEpoch, maxBytes)
+      return { epoch, inheritedId, firstId, lastId, ended }
+    },
+  }
+}
