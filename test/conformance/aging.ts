@@ -1,8 +1,8 @@
-/** `maxAgeMs` in real time. A slow machine only makes events older, so nothing here relies on one being young. See also age-suite.ts. */
+/** `maxAgeMs` in real time. A slow machine only makes events older, so nothing here relies on one being young. See also age.clock.test.ts. */
 
 import { expect, it } from 'vitest'
 import { readHistory } from '../../src/index.ts'
-import { complete, DONE, range } from '../support/frames.ts'
+import { complete, DONE } from '../support/frames.ts'
 import { until } from '../support/until.ts'
 import {
   type ConformingBus,
@@ -41,16 +41,16 @@ export function aging({ open, busWith, has }: World): void {
     await expect(open({ maxAgeMs } as never)).rejects.toMatchObject({ code: 'invalid_argument' })
   })
 
-  it('empties a quiet log, not before its time, and continues the IDs and the epoch', async () => {
-    const { bus } = await open({ maxAgeMs })
+  it('empties quiet and ended logs, not before their time, and continues the IDs and the epoch', async () => {
+    const startedAt = Date.now()
+    const [bus, ended] = [await busWith(3, { maxAgeMs }), await busWith(3, { maxAgeMs })]
     const { epoch } = bus
-    for (const lastEventId of [3, 6]) {
-      const startedAt = Date.now()
-      expect(await publish(bus, 3)).toEqual(range(lastEventId - 2, lastEventId))
-      await until(() => bus.earliestAvailableId > lastEventId)
-      expect(Date.now() - startedAt).toBeGreaterThanOrEqual(maxAgeMs - 1)
-      expect(bus).toMatchObject({ epoch, lastEventId })
-    }
+    await ended.end()
+    await until(() => bus.earliestAvailableId === 4 && ended.earliestAvailableId === 4)
+    expect(Date.now() - startedAt).toBeGreaterThanOrEqual(maxAgeMs - 1)
+    expect(await rest(ended.subscribe({ lastEventId: 0 }))).toEqual([gap(ended, 0, 4), complete(0), DONE])
+    expect(await publish(bus, 1)).toEqual([4])
+    expect(bus.epoch).toBe(epoch)
   })
 
   it('lets no replay or page have an expired event', async () => {
@@ -70,18 +70,12 @@ export function aging({ open, busWith, has }: World): void {
     const bus = await busWith(3, { maxAgeMs })
     const stream = bus.subscribe({ lastEventId: 0 })
     const [first] = await read(stream, 1)
-    await until(() => bus.earliestAvailableId === 4)
+    await expiry()
+    await bus.catchUp?.()
     await bus.end()
     const frames = [first, ...(await rest(stream))]
     expect(frames.slice(1).filter((frame) => typeof frame === 'number')).toEqual([])
     expect(frames.slice(-3)).toMatchObject([{ earliestAvailableId: 4 }, { type: 'replay_complete' }, DONE])
-  })
-
-  it('applies to a log that has ended', async () => {
-    const bus = await busWith(3, { maxAgeMs })
-    await bus.end()
-    await until(() => bus.earliestAvailableId === 4)
-    expect(await rest(bus.subscribe({ lastEventId: 0 }))).toEqual([gap(bus, 0, 4), complete(0), DONE])
   })
 
   if (!has('several nodes')) return

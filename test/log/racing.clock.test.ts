@@ -1,4 +1,4 @@
-/** The rules of ../conformance/racing.ts, on a driver that delays, repeats, reorders and loses requests and hints. */
+/** The rules of ../conformance/racing.ts, on a driver that delays, reorders and loses requests and hints. */
 
 import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
@@ -36,6 +36,8 @@ test(
           const stored: [number, unknown][] = []
           const server = new MemoryServer({
             ...network,
+            // Only the bus resends a batch. A copy that a driver sent without `isRepeat` could not be recognized after a trim.
+            request: () => network.request().replace('twice', 'late') as 'late',
             pageSize,
             onAppended: (entries) => {
               for (const { id, json } of entries) stored.push([id, JSON.parse(json).data])
