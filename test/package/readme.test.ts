@@ -33,6 +33,7 @@ const FRAMEWORKS = [
   '@ag-ui/client',
   '@tanstack/ai',
   '@tanstack/ai-client',
+  '@opentelemetry/api',
   'openai',
   'svelte',
   'zod',
