@@ -227,7 +227,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    * Returns the current counters, ring usage and subscriber backlogs. Takes time in proportion to the number of
    * subscribers.
    */
-  stats(): Required<BusStats> {
+  stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {
       ...this.#core.counts,

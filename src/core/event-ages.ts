@@ -36,7 +36,7 @@ export class EventAges {
   /** Records the time of the ring's last event: now, unless `storedAt` says otherwise. */
   note(storedAt: number | undefined): void {
     if (this.#untimedLeft > 0 && storedAt === undefined) this.#untimedLeft--
-    else this.#mark(storedAt ?? Date.now())
+    else this.#mark(storedAt ?? Date.now(), storedAt === undefined)
   }
 
   /** Trims the events that have reached the maximum age. */
@@ -56,10 +56,10 @@ export class EventAges {
     this.#deadline.set(Infinity)
   }
 
-  #mark(time: number): void {
+  #mark(time: number, isNow: boolean): void {
     const times = this.#times
     if (times[times.length - 1] === time) {
-      if (++this.#eventsInMark >= BURST) this.#openBurst()
+      if (isNow && ++this.#eventsInMark >= BURST) this.#openBurst()
       return
     }
     // The clock was set back. The earlier events must not wait for it.
@@ -69,7 +69,8 @@ export class EventAges {
     this.#firstIds.push(this.#ring.lastId)
     times.push(time)
     this.#eventsInMark = 1
-    // Marks of events that have left the ring are merged and not dropped, since a slow replay may still hold those events.
+    // Marks of events that have left the ring are merged and not dropped, since a slow replay may still hold those events. They
+    // expire with the oldest of them.
     while ((this.#firstIds[this.#oldest + 2] ?? Infinity) <= this.#ring.earliestId) {
       times[this.#oldest + 1] = times[this.#oldest++] as number
     }

@@ -159,8 +159,9 @@ export abstract class Replay implements ReplayRun {
         return loss
       }
       const passed = subscriber === undefined || withheld !== undefined || subscriber.passes(event)
-      // The filter is user code, and may have ended the subscription. Then this event was not delivered.
+      // The filter is user code, and may have ended the subscription or trimmed the bus. Then this event was not delivered.
       if (this.done) break
+      if (subscriber && this.trimmedId() >= event.id) continue
       this.withheld = passed && !this.mayServe() ? event : undefined
       if (this.withheld) break
       this.position = event.id

@@ -8,6 +8,8 @@ import type { LogErrorKind, SharedLog } from './shared-log.ts'
 
 const FIRST_RETRY_MS = 100
 const LONGEST_RETRY_MS = 1000
+/** Of the errors that this layer creates, which no driver knows. */
+const FATAL_CODES = ['invalid_log', 'backend_unsupported', 'read_only'] as const
 
 export function retryDelay(failures: number): number {
   return Math.min(FIRST_RETRY_MS * 2 ** failures, LONGEST_RETRY_MS)
@@ -30,7 +32,7 @@ export class Backend {
 
   classify(error: unknown): LogErrorKind {
     if (error === undefined) return 'unknown'
-    if (hasCode(error, 'invalid_log') || hasCode(error, 'backend_unsupported')) return 'fatal'
+    if (FATAL_CODES.some((code) => hasCode(error, code))) return 'fatal'
     return this.log.classify?.(error) ?? 'unknown'
   }
 

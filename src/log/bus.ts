@@ -35,9 +35,10 @@ import { after } from '../util/timer.ts'
 import { Backend } from './backend.ts'
 import { storedJsonOf } from './entries.ts'
 import { EphemeralRelay } from './ephemeral-relay.ts'
-import { invalidLog, readOnlyError, unsupported } from './errors.ts'
+import { invalidLog, readOnlyError } from './errors.ts'
 import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
 import { PublishQueue } from './publish-queue.ts'
+import { readOnlyLog } from './read-only-log.ts'
 import { readRange } from './read-range.ts'
 import { LogReplay } from './replay.ts'
 import type { SharedLog } from './shared-log.ts'
@@ -75,10 +76,10 @@ export async function createLogBus<
     check(`log.${method}`, check('log', log, 'object')[method], 'function')
   }
   const checked = checkLogOptions(options)
-  if (checked.readOnly && !log.inspect) throw unsupported('readOnly', 'a log with inspect')
-  const tail = new LogTail(new Backend(log, checked.timeoutMs), checked)
+  const driver = checked.readOnly ? readOnlyLog(log) : log
+  const tail = new LogTail(new Backend(driver, checked.timeoutMs), checked)
   try {
-    if (log.watch) log.watch(tail)
+    if (driver.watch) driver.watch(tail)
     else tail.onAvailable()
     await tail.backend.confirm('opening the bus', () => tail.catchUp())
   } catch (error) {
@@ -241,8 +242,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   /**
    * Like `EventBus.publishEphemeral`. Subscribers of this bus get the event immediately, and those in other processes at most
    * once: it is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses
-   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`. So is each call on a
-   * read-only bus, which returns undefined.
+   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`. So is the first
+   * write on a read-only bus, where this returns undefined.
    */
   publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
     if (this.readOnly) return void this.#refuseWrite('publishEphemeral')
@@ -381,7 +382,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   /** Returns the statistics of this bus, without a request. `published` counts its own publishes, and `ringBytes` the events in memory. */
-  stats(): Required<BusStats> {
+  stats(): BusStats {
     const { lastEventId, earliestAvailableId } = this
     return {
       ...this.#core.counts,
@@ -413,7 +414,6 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   async #saveState(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<void> {
-    if (this.readOnly) throw readOnlyError('saveState')
     const log = this.#stateStore()
     const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
     const { backend, window } = this.#tail
@@ -434,12 +434,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     })
   }
 
-  /** Reports the error too, since the caller may not be waiting for it. */
+  /** Reports the first one too, since the caller may not be waiting. Not each: an `onDiagnostic` that publishes would never stop. */
   #refuseWrite(operation: string): Error {
     const error = readOnlyError(operation)
-    const { reporting } = this.#core
-    // An `onDiagnostic` that publishes what went wrong would hear of that for ever.
-    if (!reporting) this.#core.reject({ ...rejection('not_stored'), error })
+    if (this.#core.counts.rejected++ === 0) this.#core.report({ ...rejection('not_stored'), error })
     return error
   }
 

@@ -182,7 +182,8 @@ export interface SharedLog {
   loadState?(name: string): Promise<LogState | null>
   /**
    * For `storeAs`. Replaces the saved state, unless that has the same epoch and a greater `lastEventId`. Also does nothing if
-   * `state.epoch` is not the log's epoch, or if `sync(seen)` would start a new one.
+   * `state.epoch` is not the log's epoch, if `sync(seen)` would start a new one, or if the entry after the state is
+   * deleted: a late save must not bring back what a `trim` has erased.
    */
   saveState?(name: string, state: LogState, seen: LogPosition): Promise<void>
   /** For `trim`, which waits for states that still need the events. Without it, only projections of the trimming bus are protected. */

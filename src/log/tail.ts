@@ -19,7 +19,7 @@ import { type Backend, retryDelay } from './backend.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
 import { EventWindow } from './event-window.ts'
 import type { CheckedLogOptions } from './options.ts'
-import type { InspectedLog, LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
+import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
 import { joinSweep, leaveSweep } from './sweep.ts'
 
 const MAX_BURST = 64
@@ -82,8 +82,6 @@ export class LogTail implements LogFollower {
   /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
   #isInterrupted = false
   #failures = 0
-  /** Stands in for a log that a read-only bus does not find. */
-  #missingLog: InspectedLog | undefined
   #cancelRetry: (() => void) | undefined
 
   constructor(backend: Backend, options: CheckedLogOptions) {
@@ -118,11 +116,9 @@ export class LogTail implements LogFollower {
     return this.isFollowing && this.#failures === 0
   }
 
-  /** The last event of an epoch that the log has deleted, by the last sync. */
+  /** The last event of an epoch that is gone, by the last sync. Nothing would ever trim or expire those of a replaced epoch. */
   trimmedIdOf(epoch: string): number {
-    const { bounds } = this
-    if (!bounds) return 0
-    return Math.min(bounds.firstId - 1, bounds.epoch === epoch ? Infinity : bounds.inheritedId)
+    return this.bounds?.epoch === epoch ? this.bounds.firstId - 1 : Infinity
   }
 
   onEntries(entries: readonly LogEntry[]): void {
@@ -285,11 +281,11 @@ export class LogTail implements LogFollower {
     const sentAt = now()
     let bounds = await this.#boundsSince(this.window.position)
     // A backup has brought back an epoch whose later IDs clients may hold. Claiming to have seen more starts a new one.
-    if (this.#pastEpochs.includes(bounds.epoch) && !this.#options.readOnly) {
+    if (this.#pastEpochs.includes(bounds.epoch)) {
       bounds = await this.#boundsSince({ epoch: bounds.epoch, lastId: Number.MAX_SAFE_INTEGER, dedupKey: '' })
     }
     this.backend.lastError = undefined
-    const isSameLog = bounds.epoch === this.epoch && !bounds.hasLost
+    const isSameLog = bounds.epoch === this.epoch
     // They may hold events that the log has already trimmed.
     if (isSameLog) await this.#deliverHints()
     this.#checkAvailable()
@@ -312,15 +308,11 @@ export class LogTail implements LogFollower {
     this.listener?.onFollowing()
   }
 
-  async #boundsSince(seen: LogPosition): Promise<LogBounds & Partial<InspectedLog>> {
+  async #boundsSince(seen: LogPosition): Promise<LogBounds> {
     const { log } = this.backend
-    const { readOnly, maxRingBytes } = this.#options
-    const age = this.expiry ? ([this.#options.maxAgeMs] as const) : ([] as const)
-    this.#checkAvailable()
-    if (!readOnly) return checkBounds(await log.sync(seen, freshEpoch(), maxRingBytes, ...age))
-    const bounds = await log.inspect?.(seen, maxRingBytes, ...age)
-    this.#missingLog = bounds ? undefined : (this.#missingLog ?? emptyLog())
-    return this.#missingLog ?? checkBounds(bounds as InspectedLog)
+    const { maxRingBytes, maxAgeMs } = this.#options
+    const age = this.expiry ? ([maxAgeMs] as const) : ([] as const)
+    return checkBounds(await this.#request(() => log.sync(seen, freshEpoch(), maxRingBytes, ...age)))
   }
 
   async #readToLastId(): Promise<void> {
@@ -391,17 +383,5 @@ export class LogTail implements LogFollower {
   #stopFollowing(error: unknown): void {
     this.isFollowing = false
     this.listener?.onFailure(error)
-  }
-}
-
-function emptyLog(): InspectedLog {
-  return {
-    epoch: freshEpoch(),
-    inheritedId: 0,
-    firstId: 1,
-    lastId: 0,
-    ended: false,
-    oldestAgeMs: 0,
-    hasLost: false,
   }
 }

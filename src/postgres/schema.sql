@@ -918,6 +918,8 @@ begin
   perform refuse_readers();
   select * into log from logs where key = log_key and epoch = state_epoch for share;
   if not found or log.epoch <> current_epoch(log.epoch) or has_lost(log, seen_id, seen_dedup_key) then return; end if;
+  -- Nothing can continue such a state, and it may hold what a trim has erased.
+  if state_id + 1 < log.first_id then return; end if;
   insert into states values (log_key, state_name, state_epoch, state_id, state_json)
   on conflict (key, name) do update set epoch = state_epoch, last_event_id = state_id, body = state_json
   where states.epoch <> state_epoch or states.last_event_id <= state_id;

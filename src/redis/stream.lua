@@ -281,6 +281,8 @@ function operations.save(epoch, head, mark, name, id, json, ttl)
   if is_taken() then return 'taken' end
   local stream = has_epoch(epoch) and describe()
   if not stream or is_older_copy(stream, tonumber(head), mark) then return end
+  -- Nothing can continue such a state, and it may hold what a trim has erased.
+  if tonumber(id) + 1 < stream.first then return end
   local stored_epoch, stored_id = string.match(redis.call('HGET', states, 'cursor:' .. name) or '', '^(.*):(%d+)$')
   if stored_epoch == epoch and tonumber(stored_id) > tonumber(id) then return end
   redis.call('HSET', states, 'cursor:' .. name, epoch .. ':' .. id, 'state:' .. name, json)

@@ -177,7 +177,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   /** Returns the totals of all buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
-  stats(): Required<BusRegistryStats> {
+  stats(): BusRegistryStats {
     const sums = this.#stats.sum(this.#all().map(({ bus }) => bus))
     this.#budget?.sweep()
     return { buses: this.size, ...sums, totalBytes: this.#budget?.bytes ?? 0 }

@@ -61,7 +61,7 @@ export class StatsCollector {
     this.#totals.refused++
   }
 
-  sum(buses: readonly (BusLike | undefined)[]): Omit<Required<BusRegistryStats>, 'buses' | 'totalBytes'> {
+  sum(buses: readonly (BusLike | undefined)[]): Omit<BusRegistryStats, 'buses' | 'totalBytes'> {
     const gauges = { subscribers: 0, ringEvents: 0, ringBytes: 0, backendAvailable: true }
     // One bus may have several names.
     for (const bus of new Set(buses)) {

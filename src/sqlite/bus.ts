@@ -160,7 +160,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * Like `EventBus.stats`. `received` counts the events of other buses with this key. `backendAvailable` is false while published
    * events wait for a file that does not take them.
    */
-  override stats(): Required<BusStats> {
+  override stats(): BusStats {
     return {
       ...super.stats(),
       published: this.#published,

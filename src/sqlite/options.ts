@@ -59,6 +59,9 @@ export type CheckedSqliteOptions = ReturnType<typeof checkSqliteOptions>
 export function checkSqliteOptions(options: SqliteBusOptions) {
   const { file, database, key, ttlMs, durability } = readOptions(options, SQLITE_RULES)
   checkName('key', key)
+  // Ignoring it would apply this bus's limits to the log, which can delete events.
+  if ((options as { readOnly?: unknown }).readOnly)
+    throw invalidArgument('readOnly requires a PostgreSQL or Redis bus')
   if (database !== undefined) {
     checkDatabase(database)
     if (file !== undefined) throw wrongType('file', 'omitted when database is set', file)

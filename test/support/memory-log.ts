@@ -112,6 +112,7 @@ export class MemoryServer {
       saveState: (name, state, seen) =>
         this.#request(() => {
           if (this.stored?.epoch !== state.epoch || this.#hasLost(seen)) return
+          if (state.lastEventId + 1 < (this.stored.entries[0]?.id ?? this.stored.lastId + 1)) return
           const saved = this.stored.states.get(name)
           if (saved?.epoch === state.epoch && saved.lastEventId > state.lastEventId) return
           this.stored.states.set(name, state)
