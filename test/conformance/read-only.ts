@@ -33,12 +33,12 @@ export function readOnly(start: StartSite): void {
       await publish(writer, 2)
       const { bus, reports } = await site.node(READ_ONLY)
       const error = { code: 'read_only' }
-      for (const write of [() => bus.publish({ type: 'a' }), () => bus.trim(), () => bus.end()]) {
-        await expect(write()).rejects.toMatchObject(error)
-      }
-      reports.length = 0
       expect(bus.publishEphemeral({ type: 'a' })).toBeUndefined()
+      await expect(bus.publish({ type: 'a' })).rejects.toMatchObject(error)
       expect(reports).toMatchObject([{ type: 'event_rejected', reason: 'not_stored', error }])
+      expect(bus.stats().rejected).toBe(2)
+      for (const write of [() => bus.trim(), () => bus.end()])
+        await expect(write()).rejects.toMatchObject(error)
       await bus.close()
       expect(await pagedIds(writer)).toEqual([1, 2])
       expect(writer.ended).toBe(false)
@@ -113,7 +113,7 @@ export function readOnly(start: StartSite): void {
       expect(follower.reasons).toEqual(['epoch_reset'])
     })
 
-    it('announces a restored backup, and leaves the new epoch to a writer', async () => {
+    it('announces a restored backup, under an epoch of its own, and leaves the stored one alone', async () => {
       const site = await start()
       const { bus: writer } = await site.node()
       const { epoch } = writer
@@ -131,6 +131,13 @@ export function readOnly(start: StartSite): void {
       })
       expect(await pagedIds(bus)).toEqual(range(1, 3))
       expect((await site.node(READ_ONLY)).bus.epoch).toBe(epoch)
+
+      // This writer has never seen the lost events, so it reuses their IDs under the stored epoch.
+      await publish((await site.node()).bus, 2)
+      expect(await pagedIds(bus)).toEqual(range(1, 5))
+      expect((await bus.subscribe({ lastEventId: 4, epoch }).next()).value).toMatchObject({
+        data: { reason: 'epoch_reset' },
+      })
     })
   })
 }

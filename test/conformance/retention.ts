@@ -86,7 +86,7 @@ export function retention(start: StartSite): void {
       await until(() => Date.now() > expiresAt)
       const stream = bus.subscribe({ lastEventId: 0 })
       await site.up()
-      await until(() => bus.stats().backendAvailable)
+      await until(() => bus.stats().backendAvailable === true)
       expect(await read(stream, 2)).toEqual([gap(bus, 0, 4), complete(0)])
       expect(await pagedIds((await site.node()).bus)).toEqual([])
     })

@@ -36,6 +36,17 @@ export function states(start: StartSite): void {
       },
     )
 
+    it('cannot store a state from before a trim, as a process that lags would', async () => {
+      const { bus } = await (await start()).node()
+      const { epoch } = bus
+      await publish(bus, 2)
+      await bus.trim()
+      await bus.saveState('ids', { data: [1], lastEventId: 1, epoch })
+      expect(await bus.loadState('ids')).toBeNull()
+      await bus.saveState('ids', { data: [1, 2], lastEventId: 2, epoch })
+      expect(await bus.loadState('ids')).toMatchObject({ data: [1, 2] })
+    })
+
     it('does not keep a bus from closing while `save` hangs', async () => {
       const { bus } = await (await start()).node({ timeoutMs: 1000 })
       const load = () => ({ data: [0], lastEventId: 0 })

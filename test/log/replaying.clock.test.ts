@@ -196,7 +196,7 @@ describe('a cursor', () => {
     ])
   })
 
-  test('with live events in its queue replays from memory, and then hears of a replaced log', async () => {
+  test('with live events in its queue gets those, but no replay of a replaced log', async () => {
     const { bus, log, server, follower } = await openAfter(1)
     await bus.publish(TICK)
     const reply = holdReply(log.sync)
@@ -207,9 +207,8 @@ describe('a cursor', () => {
     server.replace('next', 1)
     await reply()
     expect(await readAll(subscription)).toEqual([
-      resync('ring_evicted', 0, 2),
-      2,
-      complete(1, 2),
+      resync('ring_evicted', 0, 3),
+      complete(0),
       3,
       resync('epoch_reset', 3, 1, { epoch: 'next' }),
       1,

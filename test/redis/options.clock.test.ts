@@ -235,6 +235,6 @@ describeOnRedis('a bus without onDiagnostic', () => {
     onTestFinished(() => printed.mockRestore())
     const { url } = await RedisServer.start('--rename-command', 'SSUBSCRIBE', '')
     await node(url, { onDiagnostic: undefined })
-    expect(printed.mock.calls).toMatchObject([[expect.any(String), { code: 'pubsub_unavailable' }]])
+    expect(printed.mock.calls).toMatchObject([[expect.stringContaining('pubsub_unavailable')]])
   })
 })

@@ -197,7 +197,7 @@ describe('deletion is retried', () => {
     publishNotes(file.open({ database, maxAgeMs }), 1)
     disk.isFull = true
     await pass(maxAgeMs + 5 * SWEEP_MS)
-    expect(printed.mock.calls).toMatchObject([[expect.stringContaining('expired'), { code: 'file_full' }]])
+    expect(printed.mock.calls).toMatchObject([[expect.stringMatching(/expired.*file_full/s)]])
     disk.isFull = false
     await pass(SWEEP_MS)
     expect(file.notes()).toEqual([])
@@ -214,7 +214,7 @@ test('a damaged log does not keep the events of others', async () => {
   await pass(maxAgeMs)
   file.open({}, 'unrelated')
   expect(file.notes()).toEqual([])
-  expect(printed.mock.calls).toMatchObject([[expect.any(String), { code: 'file_damaged' }]])
+  expect(printed.mock.calls).toMatchObject([[expect.stringContaining('file_damaged')]])
 })
 
 test('the option adds no statement to a publish, and no statement or timer to an idle room', async () => {

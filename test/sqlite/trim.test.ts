@@ -197,3 +197,8 @@ if (SQLITE_LIBRARY.endsWith(':sqlite')) {
     expect([bytes.includes('secret'), bytes.includes('public')]).toEqual([false, true])
   })
 }
+
+test('readOnly is refused, since ignoring it would let the limits of this bus delete events', () => {
+  const open = () => TestFile.forTest().open({ readOnly: true } as never)
+  expect(open).toThrow(expect.objectContaining({ code: 'invalid_argument' }))
+})
