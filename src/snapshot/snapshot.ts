@@ -55,7 +55,7 @@ export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: strin
 /** The ring no longer has every event after a snapshot. */
 export function snapshotTooOld(lastEventId: number): Error {
   const message =
-    `the bus no longer has all events after ${lastEventId}, the last one in the state: pass storeAs or load to createProjection, ` +
+    `the bus no longer has all events after ${lastEventId}, the last one in the state: pass storeAs or load to createProjection (both, with maxAgeMs), ` +
     'increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
   return createError('snapshot_too_old', message)
 }

@@ -127,10 +127,8 @@ class BusProjection<State> implements Projection<State> {
       this.#hooks.onClose(() => this.#end(closedError('the bus was closed'))),
       this.#hooks.onEvent((frame) => this.#onFrame(frame)),
     ]
-    const { saveNow } = storage
-    // A projection that cannot start has nothing to store. Its stored state then decides whether the trim may go ahead.
     const leaveTrim =
-      saveNow && (bus as BusLike & RemoteStateKeeper).beforeTrim?.(() => this.ready.then(saveNow, () => {}))
+      storage.saveNow && (bus as BusLike & RemoteStateKeeper).beforeTrim?.(() => this.#saveNow())
     if (leaveTrim) this.#cleanups.push(leaveTrim)
     this.#renewReady()
     if (bus.closed) this.#end(closedError('the bus was closed'))
@@ -151,6 +149,12 @@ class BusProjection<State> implements Projection<State> {
   close(): void {
     this.#hooks.flush()
     this.#end(closedError('the projection was closed'))
+  }
+
+  /** A projection that cannot start has nothing to store, and is not waited for. Its stored state decides whether a trim may go ahead. */
+  async #saveNow(): Promise<void> {
+    if (this.#failures === 0) await this.ready.catch(() => {})
+    await this.#storage.saveNow?.()
   }
 
   #restore({ data, lastEventId, events }: StoredState): void {

@@ -36,6 +36,17 @@ export function states(start: StartSite): void {
       },
     )
 
+    it('does not hold up a trim while it waits to retry', async () => {
+      const { bus } = await (await start()).node()
+      await publish(bus, 2)
+      const load = vi.fn(() => Promise.reject(new Error('no state')))
+      await expect(createProjection(bus, { ...ids, storeAs: 'ids', load }).ready).rejects.toThrow('no state')
+      // From now on it would never be ready.
+      load.mockImplementation(() => new Promise(() => {}))
+      await bus.trim()
+      expect(bus.earliestAvailableId).toBe(3)
+    })
+
     it('cannot store a state from before a trim, as a process that lags would', async () => {
       const { bus } = await (await start()).node()
       const { epoch } = bus

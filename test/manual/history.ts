@@ -19,6 +19,10 @@ const { olderMessages } = importPrinted<{
   olderMessages(room: root.BusLike, request: Request): Promise<Response>
 }>('history.md', 'messages-route.ts', { 'resumable-bus': root })
 
+const { startOver } = importPrinted<{
+  startOver(bus: root.BusLike, initial: Message[]): () => Promise<state.Snapshot<Message[]>>
+}>('history.md', 'start-over.ts')
+
 export interface Storage {
   /** Another bus on the same log. */
   open(): root.BusLike | Promise<root.BusLike>
@@ -83,6 +87,20 @@ export function historyRecipes(create: () => Storage | Promise<Storage>): void {
     await eraseUser(script, ada.userId)
     expect(messages.value).toEqual([bob, bob, bob])
     expect(await dump()).not.toContain(ada.text)
+  })
+
+  test('a projection whose events are gone starts over with the retained ones', async () => {
+    const room = await (await create()).open()
+    await talk(room)
+    await room.trim?.(3)
+    const messages = state.createProjection(room, {
+      initial: [],
+      reduce,
+      storeAs: 'late',
+      load: startOver(room, []),
+    })
+    await messages.ready
+    expect(messages.value).toEqual([ada, bob])
   })
 
   test('the paging route walks back to the first retained message', async () => {
