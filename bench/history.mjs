@@ -21,9 +21,12 @@ const PAGE_EVENTS = 100
 /** A shared-log bus has the newest 1,024 events in memory, so pages before those come from the server. */
 const CACHED_EVENTS = 1024
 
-/** `publishes` and `pages` are per sample. `connect` resolves with `open(options)`, and with `requests()` if there is a server. */
+/**
+ * `publishes` and `pages` are per sample. `connect` resolves with `open(options)`, and with `requests()` if there is a server.
+ * In memory, `publish` differs by a third between processes with the same code, so it needs many rounds.
+ */
 const BACKENDS = [
-  { name: 'memory', connect: connectMemory, publishes: 200_000, pages: 500, rounds: 5 },
+  { name: 'memory', connect: connectMemory, publishes: 200_000, pages: 500, rounds: 20 },
   { name: 'SQLite', connect: connectSqlite, publishes: 3000, pages: 500, rounds: 3 },
   { name: 'Redis', connect: connectRedis, publishes: 2000, pages: 100, rounds: 3 },
   { name: 'PostgreSQL', connect: connectPostgres, publishes: 400, pages: 100, rounds: 3 },

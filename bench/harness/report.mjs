@@ -55,7 +55,6 @@ function cellsOf({ title, unit, median, baselines }) {
 }
 
 function number(value) {
-  if (value === 0) return '0'
-  if (value >= 100) return Math.round(value).toLocaleString('en')
+  if (value >= 100 || Number.isInteger(value)) return Math.round(value).toLocaleString('en')
   return value.toPrecision(value >= 1 ? 3 : 2)
 }
