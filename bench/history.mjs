@@ -27,9 +27,9 @@ const CACHED_EVENTS = 1024
  */
 const BACKENDS = [
   { name: 'memory', connect: connectMemory, publishes: 200_000, pages: 500, rounds: 20 },
-  { name: 'SQLite', connect: connectSqlite, publishes: 3000, pages: 500, rounds: 3 },
-  { name: 'Redis', connect: connectRedis, publishes: 2000, pages: 100, rounds: 3 },
-  { name: 'PostgreSQL', connect: connectPostgres, publishes: 400, pages: 100, rounds: 3 },
+  { name: 'SQLite', connect: connectSqlite, publishes: 3000, pages: 500, rounds: 8 },
+  { name: 'Redis', connect: connectRedis, publishes: 2000, pages: 100, rounds: 8 },
+  { name: 'PostgreSQL', connect: connectPostgres, publishes: 400, pages: 100, rounds: 8 },
 ]
 
 export default [...BACKENDS.map(publishing), ...BACKENDS.map(paging), ...BACKENDS.map(idling)]
