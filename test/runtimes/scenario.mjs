@@ -118,7 +118,7 @@ async function ended(root) {
 }
 
 function refused({ EventBus }) {
-  const bus = new EventBus({ epoch: 'e', maxSubscribers: 1 })
+  const bus = new EventBus({ epoch: 'e', maxSubscribers: 1, onDiagnostic: () => {} })
   bus.subscribe()
   const inputs = [
     null,
