@@ -80,9 +80,11 @@ describe(`connections that are cut ${CUTS} times at any byte and in any way`, ()
         // A client that has fallen back to polling waits too long to give up on a response.
         longPolling: false,
         // Holds every eighth response until the client has given up on it and received the next. Its connection stays open.
-        fetch: () => {
+        fetch: (ended) => {
           let responses = 0
           let releaseHeld = () => {}
+          // No response follows a client's last one, whose connection would stay open for good.
+          ended.addEventListener('abort', () => releaseHeld())
           return async (url, { signal, ...init }) => {
             const pending = new AbortController()
             const abort = () => pending.abort(signal?.reason)

@@ -148,8 +148,8 @@ export interface ChaosOptions {
   readonly restarts?: number
   /** The option of `connectBus`. */
   readonly longPolling?: boolean
-  /** Creates each client's `fetch`, instead of the platform's. */
-  readonly fetch?: () => Fetch
+  /** Creates each client's `fetch`, instead of the platform's. `ended` aborts when the clients are closed. */
+  readonly fetch?: (ended: AbortSignal) => Fetch
   /** What is made of the connection before the books see it. */
   readonly through?: (connection: AsyncIterable<Frame>, origin: Origin, books: Books) => AsyncIterable<Frame>
 }
@@ -191,7 +191,7 @@ export async function chaos(
       // Whoever meets a silence has only these; on a busy machine they may end others too, which is one cut more.
       connectTimeoutMs: 150,
       idleTimeoutMs: 80,
-      fetch: withShortPolls(options.fetch?.() ?? fetch),
+      fetch: withShortPolls(options.fetch?.(signal) ?? fetch),
       signal,
       onRetry: ({ error }) => {
         const { message, cause } = (error ?? new Error('ended')) as Error
