@@ -7,7 +7,6 @@
  */
 
 import { callSafely } from '../util/call-safely.ts'
-import { printUnhandled } from '../util/print-unhandled.ts'
 import type { BusHooks } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
@@ -240,12 +239,7 @@ export class BusCore implements BusHooks {
     this.inTurn(() => {
       if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
       this.reporting = diagnostic
-      for (const handler of this.#handlers) {
-        callSafely(
-          () => handler(diagnostic),
-          (error) => printUnhandled('onDiagnostic failed', error),
-        )
-      }
+      for (const handler of this.#handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
       this.reporting = undefined
     })
   }
