@@ -17,7 +17,7 @@ const quiet = { name: 'No replay', replay: false }
 
 export default {
   section: 'HTTP',
-  sampling: { rounds: 1, warmups: 1, samples: 5 },
+  sampling: { rounds: 1, warmups: 1, samples: 15 },
   prepare,
   rows: [
     {
@@ -91,8 +91,8 @@ export async function runClients({ port, clients }) {
     else readMissed(message.bytes)
   })
 
-  const request = (head = '') => {
-    const socket = connect(port, '127.0.0.1')
+  const request = (head = '', onread = undefined) => {
+    const socket = connect({ port, host: '127.0.0.1', onread })
     socket.write(`GET / HTTP/1.1\r\nHost: bench\r\n${head}\r\n`)
     return socket
   }
@@ -109,12 +109,15 @@ export async function runClients({ port, clients }) {
 
   function readMissed(bytes) {
     let left = bytes
-    const socket = request('Last-Event-ID: 0\r\n')
-    socket.on('data', (chunk) => {
-      left -= chunk.length
-      if (left > 0) return
-      socket.destroy()
-      process.send('done')
+    // One buffer for all reads. Collecting 150 MB of garbage here would take the CPU from the live clients.
+    const socket = request('Last-Event-ID: 0\r\n', {
+      buffer: Buffer.alloc(65_536),
+      callback(length) {
+        left -= length
+        if (left > 0) return
+        socket.destroy()
+        process.send('done')
+      },
     })
   }
 

@@ -8,27 +8,30 @@ import { EventBus } from '../dist/index.js'
 import { serveSse } from '../dist/node.js'
 import { forkCompanion, retainedMemory } from './harness/tools.mjs'
 
+const bus = { name: '1,000 clients', create: createBusHandler, count: 1000 }
+const bare = { name: 'Bare response', create: createBareHandler, count: 1000 }
+
 export default {
   section: 'Memory',
   sampling: { rounds: 1, warmups: 1, samples: 3 },
   execArgv: ['--expose-gc'],
   prepare,
   rows: [
+    { title: '1,000 idle SSE clients, heap each', unit: 'B', subject: bus, baselines: [bare] },
     {
-      title: '5,000 idle SSE clients, heap each',
+      title: '… 10,000 clients',
       unit: 'B',
-      subject: { name: 'serveSse', create: createBusHandler },
-      baselines: [{ name: 'Bare response', create: createBareHandler }],
+      subject: { ...bus, name: '10,000 clients', count: 10_000 },
+      baselines: [bus, { ...bare, count: 10_000 }],
     },
   ],
 }
 
-const CLIENTS = 5000
 /** Node holds on to a closed connection for some 200 ms. */
 const REST_MS = 500
 
-async function prepare({ create }) {
-  const server = createServer(create()).listen(0, '127.0.0.1')
+async function prepare({ create, count }) {
+  const server = createServer(create(count)).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const clients = forkCompanion({
     file: import.meta.url,
@@ -36,11 +39,11 @@ async function prepare({ create }) {
     options: { port: server.address().port },
   })
 
-  /** Opens or closes connections until there are `count`. */
-  async function setClients(count) {
-    clients.send(count)
+  /** Opens or closes connections until there are `wanted`. */
+  async function setClients(wanted) {
+    clients.send(wanted)
     await once(clients, 'message')
-    while ((await connections(server)) !== count) await setTimeout(1)
+    while ((await connections(server)) !== wanted) await setTimeout(1)
     await setTimeout(REST_MS)
   }
 
@@ -51,10 +54,10 @@ async function prepare({ create }) {
   return {
     async sample() {
       const before = retainedMemory().heapUsed
-      await setClients(CLIENTS)
+      await setClients(count)
       const bytes = retainedMemory().heapUsed - before
       await setClients(0)
-      return bytes / CLIENTS
+      return bytes / count
     },
   }
 }
@@ -64,8 +67,8 @@ const connections = (server) =>
     server.getConnections((error, count) => (error ? reject(error) : resolve(count))),
   )
 
-function createBusHandler() {
-  const bus = new EventBus({ maxSubscribers: CLIENTS })
+function createBusHandler(maxSubscribers) {
+  const bus = new EventBus({ maxSubscribers })
   return (req, res) => serveSse(bus, req, res)
 }
 
