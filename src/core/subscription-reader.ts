@@ -17,15 +17,9 @@ export class SubscriptionReader {
   /** A frame that came while `onReady` was awaited. */
   #arrived: Frame | undefined
   #isWaiting = false
-  // Made once: two closures for each frame would be a part of what an event costs.
-  readonly #onResult = ({ value, done }: IteratorResult<Frame, undefined>) => {
-    this.#arrived = value
-    this.#settle(done === true)
-  }
-  readonly #onError = (error: unknown) => {
-    this.error = error
-    this.#settle(true)
-  }
+  // Bound once. Closures would take more memory, and their context would cost each delivery a cache miss.
+  readonly #resolve = this.#onResult.bind(this)
+  readonly #reject = this.#onError.bind(this)
 
   /**
    * `onReady` is called once after each `next` that returned undefined: when there is a frame, or the end. It may be called
@@ -72,7 +66,17 @@ export class SubscriptionReader {
 
   #wait(): void {
     this.#isWaiting = true
-    this.subscription.receive(this.#onResult, this.#onError)
+    this.subscription.receive(this.#resolve, this.#reject)
+  }
+
+  #onResult({ value, done }: IteratorResult<Frame, undefined>): void {
+    this.#arrived = value
+    this.#settle(done === true)
+  }
+
+  #onError(error: unknown): void {
+    this.error = error
+    this.#settle(true)
   }
 
   #settle(hasEnded: boolean): void {

@@ -21,7 +21,7 @@ export class ResponseWriter {
     res.on('drain', this.#onDrain)
   }
 
-  write(chunk: Uint8Array | string): 'ready' | 'blocked' {
+  writeBody(chunk: Uint8Array | string): 'ready' | 'blocked' {
     const isReady = this.res.write(chunk)
     this.#flush?.()
     return isReady ? 'ready' : 'blocked'

@@ -1,6 +1,9 @@
+import { Buffer } from 'node:buffer'
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
+import type { Chunk } from '../stream/chunk.ts'
 import { type NodeRequest, type NodeResponse, onDisconnect, tear } from './exchange.ts'
 import { ResponseWriter } from './response-writer.ts'
+import { tryWriteToSocket } from './socket-write.ts'
 
 /**
  * A response as the sink of a stream. The first event that says that the client has gone counts, and every listener goes with
@@ -8,16 +11,23 @@ import { ResponseWriter } from './response-writer.ts'
  */
 export class NodeSink extends ResponseWriter implements Sink {
   readonly #pump: BytePump
+  #hasSentHead = false
   readonly #forgetClient: () => void
   readonly #onClosed: () => void
 
   /** `onClosed` is called last, when nothing listens to the response any more. */
   constructor(req: NodeRequest, res: NodeResponse, pump: BytePump, onClosed: () => void) {
     super(res)
-    this.onReady = () => pump.onReady()
+    this.onReady = pump.onReady.bind(pump)
     this.#pump = pump
-    this.#forgetClient = onDisconnect(req, res, () => pump.onClosed('disconnected'))
+    this.#forgetClient = onDisconnect(req, res, pump.onClosed.bind(pump, 'disconnected'))
     this.#onClosed = onClosed
+  }
+
+  write(chunk: Chunk): 'ready' | 'blocked' {
+    if (this.#hasSentHead && tryWriteToSocket(this.res, chunk)) return 'ready'
+    this.#hasSentHead = true
+    return this.writeBody('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
   }
 
   unsentBytes(): number {

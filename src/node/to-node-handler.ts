@@ -13,6 +13,7 @@ import { hasCode, invalidArgument } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { after } from '../util/timer.ts'
+import { atEndOfTick } from './end-of-tick.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,
@@ -184,7 +185,7 @@ async function sendBody(
     if (gone.aborted || done) return
     // A socket may hold a chunk beyond the next read, for which the source may reuse its buffer.
     const chunk = typeof value === 'string' ? value : Buffer.copyBytesFrom(value)
-    if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
+    if (writer.writeBody(chunk) === 'blocked') await untilReady(writer, gone)
     // The socket is written to with the next tick. Until then, the body gathers what comes, and it leaves as one chunk.
     // Chunks that were ready leave together anyway.
     else if (hasWaited) await nextTick()
@@ -192,18 +193,30 @@ async function sendBody(
 }
 
 /** Sends a body without a promise for each chunk. */
-async function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSignal): Promise<void> {
-  onAbort(gone, () => source.cancel())
-  while (!gone.aborted) {
-    const chunk = source.next()
-    if (chunk === null) return
-    if (chunk === undefined) {
-      // With the next tick, so that what comes until then leaves as one chunk.
-      await new Promise<void>((resolve) => {
-        source.onReady = () => process.nextTick(resolve)
-      })
-    } else if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
-  }
+function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    // At the end of the tick, so that what comes until then leaves as one chunk.
+    const sendSoon = () => atEndOfTick(send)
+    const send = () => {
+      try {
+        while (!gone.aborted) {
+          const chunk = source.next()
+          if (chunk === null) break
+          if (chunk === undefined) source.onReady = sendSoon
+          if (chunk === undefined || writer.writeBody(chunk) === 'blocked') return
+        }
+        resolve()
+      } catch (error) {
+        reject(error)
+      }
+    }
+    writer.onReady = send
+    onAbort(gone, () => {
+      source.cancel()
+      resolve()
+    })
+    send()
+  })
 }
 
 function untilReady(writer: ResponseWriter, gone: AbortSignal): Promise<void> {

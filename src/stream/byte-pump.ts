@@ -13,6 +13,7 @@
 
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { after, now } from '../util/timer.ts'
+import type { Chunk } from './chunk.ts'
 import { limitDuration } from './max-duration.ts'
 
 /**
@@ -44,7 +45,7 @@ export interface Sink {
    * Takes a chunk. `ready`: it takes the next one at once. Otherwise it calls `pump.onReady` when it does. Until then, the
    * chunk was `accepted`, or is `blocked`: it waits for room itself.
    */
-  write(chunk: Uint8Array): 'ready' | 'accepted' | 'blocked'
+  write(chunk: Chunk): 'ready' | 'accepted' | 'blocked'
   /** About how many bytes it holds that the client has not taken. */
   unsentBytes(): number
   /** Ends the stream after what was written, then calls `pump.onClosed`. */
@@ -65,7 +66,7 @@ export interface Source {
    * The next chunk, or the reason why there will be none. Undefined if there is nothing yet; the source then calls `pump.wake` once
    * there is. A source that throws ends the stream with `error`.
    */
-  next(): Uint8Array | EndReason | undefined
+  next(): Chunk | EndReason | undefined
   /** The sink has room for the last chunk. */
   onAccepted?(): void
   /** The chunk for an idle stream; may be empty. */
@@ -237,7 +238,7 @@ export class BytePump {
     }
   }
 
-  #write(chunk: Uint8Array): void {
+  #write(chunk: Chunk): void {
     this.bytes += chunk.length
     this.#lastWriteAt = now()
     if (this.#isIdle) this.#expectProgress()
@@ -265,7 +266,7 @@ export class BytePump {
     if (this.#isClosed) return
     const heartbeatIn = this.#endReason ? Infinity : this.#lastWriteAt + this.#heartbeatMs - now()
     const lookIn = this.#isIdle ? Infinity : this.#stallTimeoutMs / LOOKS_PER_STALL
-    this.#cancelTimer = after(Math.ceil(Math.min(heartbeatIn, lookIn)), () => this.#onTimer())
+    this.#cancelTimer = after(Math.ceil(Math.min(heartbeatIn, lookIn)), this.#onTimer.bind(this))
   }
 
   #onTimer(): void {

@@ -1,10 +1,10 @@
 import { now } from '../util/timer.ts'
 
 /** How long the streams may write, all together, in one turn of the event loop. */
-const TURN_MS = 5
+const TURN_MS = 1
 
 /**
- * Shares the event loop among streams, so that timers and other clients get their turn every few milliseconds.
+ * Shares the event loop among streams, so that timers and other clients get their turn about every millisecond.
  *
  * A client that takes bytes as fast as they come never makes its stream wait for the network: a replay of 150 MB held the
  * loop for more than a second. So a stream that goes on after a large write does that through here.

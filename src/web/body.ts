@@ -5,6 +5,7 @@
 
 import { utf8 } from '../core/encoding-cache.ts'
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
+import type { Chunk } from '../stream/chunk.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { LoopShare } from '../stream/loop-share.ts'
 import { markEndedByShutdown } from '../stream/shutdown.ts'
@@ -93,14 +94,14 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     this.#pump.abort('disconnected')
   }
 
-  write(chunk: Uint8Array): 'ready' | 'accepted' | 'blocked' {
+  write(chunk: Chunk): 'ready' | 'accepted' | 'blocked' {
     this.#lastSize = chunk.length
     this.#bytesInTurn += chunk.length
     this.#isWriting = true
     this.#hasNextRead = false
     // A copy, since all streams share the bytes of an event, and a reader may transfer or overwrite what it is given. Not
     // `slice`, which gives a view of a Buffer.
-    this.#controller.enqueue(new Uint8Array(chunk))
+    this.#controller.enqueue('parts' in chunk ? joinBytes(chunk.parts, chunk.length) : new Uint8Array(chunk))
     this.#isWriting = false
     if (this.#hasNextRead) return 'ready'
     return this.#isTaken ? 'accepted' : 'blocked'

@@ -24,7 +24,7 @@ import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { callUser } from './call-user.ts'
-import { type Bytes, type EncodedFrame, errorFrame, FrameEncoder } from './encoder.ts'
+import { type Bytes, type EncodedFrame, errorFrame, type FrameEncoder } from './encoder.ts'
 import { EphemeralBuffer } from './ephemeral-buffer.ts'
 import { joined } from './join.ts'
 import type { Load, LoadKind } from './load-budget.ts'
@@ -41,6 +41,9 @@ import type { StreamClient } from './request.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
 
 export const CHUNK_BYTES = 65_536
+
+/** A larger frame is a chunk of its own. Copying the frames of a large replay would make V8 collect the whole heap every 64 MB. */
+const MAX_JOINED_BYTES = 8192
 
 /** A poll ends after this much, since a proxy may hold all of it. */
 const MAX_POLL_BYTES = 2 ** 20
@@ -108,9 +111,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   ) {
     OpenStreams.checkLimit(bus)
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
-    // An event calls back within its `publish`, which is not to wait for formats and sockets.
-    const wake = () => this.pump.wake()
-    const onReady = shared?.wake ?? (() => runSoon(wake))
+    const onReady = shared?.wake ?? this.#wakeSoon.bind(this)
     // A format may redact events, and knows nothing of these.
     if (client.wantsEphemeral && !settings.format && settings.data === 'envelope') {
       this.#ephemeral = new EphemeralBuffer()
@@ -142,7 +143,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     this.#client = client
     this.#isPoll = client.isPoll
     this.#bytes = bytes
-    this.#encoder = new FrameEncoder(hooks, settings, bytes)
+    this.#encoder = this.#streams.encoderFor(settings, bytes)
     this.#startId = this.#reader.subscription.lastDeliveredId
     this.pump = createPump(this)
     this.#streams.add(this)
@@ -203,9 +204,9 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     // Most often there is one frame, and no list is made.
     let next = this.#peek()
     let size = first.bytes.length
-    if (!next || size + next.bytes.length > CHUNK_BYTES) return first.bytes
+    if (!next || size > MAX_JOINED_BYTES || !joins(size, next)) return first.bytes
     const chunks = [first.bytes]
-    for (; next && size + next.bytes.length <= CHUNK_BYTES; next = this.#peek()) {
+    for (; next && joins(size, next); next = this.#peek()) {
       this.#take(next)
       chunks.push(next.bytes)
       size += next.bytes.length
@@ -278,6 +279,11 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     const cutOff = () => this.pump.abort('closed')
     if (closeTimeoutMs === 0) cutOff()
     else this.#cancelDeadline ??= after(closeTimeoutMs, cutOff)
+  }
+
+  /** An event calls back within its `publish`, which is not to wait for formats and sockets. */
+  #wakeSoon(): void {
+    runSoon(() => this.pump.wake())
   }
 
   #reportFailure(error: unknown): void {
@@ -465,6 +471,11 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     if (text) this.#frameCount++
     return text
   }
+}
+
+/** Whether a frame is added to a chunk of this size. */
+function joins(size: number, { bytes }: EncodedFrame): boolean {
+  return bytes.length <= MAX_JOINED_BYTES && size + bytes.length <= CHUNK_BYTES
 }
 
 /** Counts the events of a replay, for the `replay_complete` after it. */

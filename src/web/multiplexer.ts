@@ -3,6 +3,7 @@
 import { type ChannelEntry, markerBlock } from '../protocol/channels.ts'
 import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
+import { type Chunk, MAX_PARTS_BYTES } from '../stream/chunk.ts'
 import { createError } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
@@ -98,7 +99,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     }
   }
 
-  next(): Uint8Array | EndReason | undefined {
+  next(): Chunk | EndReason | undefined {
     // Not left to the heartbeat: while one channel is busy, there is none.
     if (now() - this.#cursorsRefreshedAt >= CURSOR_MS) this.#refreshCursors()
     if (this.isPoll && this.#hasLoadedEnough) this.budget.close()
@@ -121,8 +122,9 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
       chunks.push(chunk)
       size += chunk.length
     }
-    if (chunks.length > 0) return chunks.length === 1 ? chunks[0] : joined(this.bytes, chunks, size)
-    return this.#openCount === 0 ? this.#lastEndReason : undefined
+    if (chunks.length === 0) return this.#openCount === 0 ? this.#lastEndReason : undefined
+    if (chunks.length === 1) return chunks[0]
+    return size <= MAX_PARTS_BYTES ? { parts: chunks, length: size } : joined(this.bytes, chunks, size)
   }
 
   heartbeat(): Uint8Array {

@@ -216,6 +216,8 @@ export interface StreamSettings
   readonly opening: string
   /** Runs a callback in the async context of the call that passed these options. */
   readonly context: AsyncContext
+  /** They hold nothing of one request, and many streams share them. */
+  readonly isPlain?: boolean
 }
 
 /** `heartbeatMs` is `Infinity` if there are no heartbeats, `stallTimeoutMs` if a client may be stuck for ever. */
@@ -252,7 +254,22 @@ export function checkServerOptions(
   readonly settings: StreamSettings
   readonly headers: Headers
 } {
-  return { settings: checkSettings(options, known), headers: responseHeaders(options.headers) }
+  const settings = isEmpty(options) ? defaultSettings() : checkSettings(options, known)
+  return { settings, headers: responseHeaders(options.headers) }
+}
+
+let defaults: StreamSettings | undefined
+
+function defaultSettings(): StreamSettings {
+  defaults ??= { ...checkSettings({}), isPlain: true }
+  return defaults
+}
+
+/** An instance of a class may have its options as getters. */
+function isEmpty(options: object): boolean {
+  return (
+    !!options && Object.getPrototypeOf(options) === Object.prototype && Reflect.ownKeys(options).length === 0
+  )
 }
 
 /** `checkServerOptions` without the headers. */

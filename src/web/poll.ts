@@ -5,6 +5,7 @@
 
 import { MIN_POLL_MS, POLL_START, type PollResult, pollEnd } from '../protocol/stream-params.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
+import type { Chunk } from '../stream/chunk.ts'
 import { after, now } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
 import { commentBlock, type StreamSettings } from './options.ts'
@@ -71,7 +72,7 @@ class Poll implements Source {
     this.#source.onOpened?.()
   }
 
-  next(): Uint8Array | EndReason | undefined {
+  next(): Chunk | EndReason | undefined {
     // The client asked to be disconnected. `ended` would tell `onClose` that the bus has ended.
     if (this.#isOver) return 'disconnected'
     const chunk = this.#source.next()

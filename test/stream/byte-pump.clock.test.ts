@@ -20,7 +20,7 @@ function pumping({ heartbeatMs = Infinity, stallTimeoutMs = Infinity } = {}) {
   }
   const sink: Sink = {
     write(chunk) {
-      log.push(new TextDecoder().decode(chunk))
+      log.push(new TextDecoder().decode(chunk as Uint8Array))
       held += chunk.length
       return 'ready'
     },

@@ -19,9 +19,9 @@ function sharing() {
 describe('a turn of the event loop', () => {
   it('is shared by all streams: once its time is over, the others wait for the next ones, in their order', () => {
     const { ran, enter, nextTurn } = sharing()
-    for (const name of ['a', 'b', 'c', 'd', 'e']) enter(name, 3)
+    for (const name of ['a', 'b', 'c', 'd', 'e']) enter(name, 0.6)
     expect(ran).toEqual(['a', 'b'])
-    enter('a again', 3)
+    enter('a again', 0.6)
     nextTurn()
     expect(ran).toEqual(['a', 'b', 'c', 'd'])
     nextTurn()
