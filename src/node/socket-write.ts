@@ -8,6 +8,7 @@ import { OutgoingMessage, type ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import process from 'node:process'
 import { type Chunk, type ChunkParts, MAX_PARTS_BYTES } from '../stream/chunk.ts'
+import { batched } from '../util/batched.ts'
 
 const { write: nativeWrite } = OutgoingMessage.prototype
 
@@ -25,19 +26,16 @@ export function tryWriteToSocket(res: ServerResponse, chunk: Chunk): boolean {
   return true
 }
 
-let corked: Socket[] = []
+const uncorkAtEndOfTick = /* @__PURE__ */ batched<Socket>(
+  (callback) => process.nextTick(callback),
+  (socket) => socket.uncork(),
+)
 
 /** What is written in one tick leaves in one system call. */
 function corkForThisTick(socket: Socket): void {
   if (socket.writableCorked > 0) return
   socket.cork()
-  if (corked.push(socket) === 1) process.nextTick(uncorkAll)
-}
-
-function uncorkAll(): void {
-  const sockets = corked
-  corked = []
-  for (const socket of sockets) socket.uncork()
+  uncorkAtEndOfTick(socket)
 }
 
 let scratch: Buffer | undefined

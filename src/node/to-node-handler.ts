@@ -8,12 +8,12 @@ import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { hasEndedByShutdown } from '../stream/shutdown.ts'
 import { bindContext } from '../util/async-context.ts'
+import { batched } from '../util/batched.ts'
 import { check } from '../util/check.ts'
 import { hasCode, invalidArgument } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { after } from '../util/timer.ts'
-import { atEndOfTick } from './end-of-tick.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,
@@ -191,6 +191,12 @@ async function sendBody(
     else if (hasWaited) await nextTick()
   }
 }
+
+/** Like `process.nextTick`, but all responses share one tick. */
+const atEndOfTick = /* @__PURE__ */ batched<() => void>(
+  (callback) => process.nextTick(callback),
+  (task) => task(),
+)
 
 /** Sends a body without a promise for each chunk. */
 function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSignal): Promise<void> {
