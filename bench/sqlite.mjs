@@ -13,7 +13,14 @@ export default [
     sampling: { rounds: 2, warmups: 2, samples: 7 },
     options: { burst: 1, count: 10_000 },
     prepare,
-    rows: [{ title: '`publish` with libsql, CPU per event', unit: 'µs', subject: bus, baselines: [inserts] }],
+    rows: [
+      {
+        title: '`publish` with libsql, WAL and `synchronous = NORMAL`, CPU per event',
+        unit: 'µs',
+        subject: bus,
+        baselines: [inserts],
+      },
+    ],
   },
   {
     section: 'SQLite',
@@ -65,8 +72,15 @@ function cpuTime(before) {
   return user + system
 }
 
-function openBus(file) {
+/** With the durability that the bus has by default. On a connection with another one, it would switch before and after each commit. */
+function openDatabase(file) {
   const database = new Database(file)
+  database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL')
+  return database
+}
+
+function openBus(file) {
+  const database = openDatabase(file)
   const bus = createSqliteBus({ database, key: 'bus' })
   return {
     publish(input, count) {
@@ -79,10 +93,9 @@ function openBus(file) {
   }
 }
 
-/** A prepared insert per event and a transaction per burst, with the same pragmas. Deletes nothing. */
+/** A prepared insert per event and a transaction per burst. Deletes nothing. */
 function openTable(file) {
-  const database = new Database(file)
-  database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL')
+  const database = openDatabase(file)
   database.exec('CREATE TABLE events (id INTEGER PRIMARY KEY, json TEXT NOT NULL)')
   const insert = database.prepare('INSERT INTO events (id, json) VALUES (?, ?)')
   const begin = database.prepare('BEGIN')
