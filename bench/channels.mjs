@@ -27,9 +27,9 @@ const REST_MS = 300
 
 /** Each turn of the event loop publishes `events` events to each of the next `rooms` rooms. */
 const WORKLOADS = {
-  single: { rooms: 1, events: 1, turns: 40 },
-  burst: { rooms: 1, events: 16, turns: 4 },
-  spread: { rooms: 40, events: 1, turns: 2 },
+  single: { rooms: 1, events: 1, turns: 80 },
+  burst: { rooms: 1, events: 16, turns: 20 },
+  spread: { rooms: 40, events: 1, turns: 10 },
 }
 
 const multiplexed = { name: 'serveChannels', create: createChannels, open: openChannels }

@@ -238,7 +238,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   protected append(value: T, bytes: number): void {
     const read = this.#firstRead
     // A read may wait although something is queued: one that was made by the code of a run is served a moment later.
-    if (read !== undefined && this.#isEmpty()) {
+    if (read !== undefined && this.#slots.length === 0) {
       this.#firstRead = read.next
       this.handedOut(value)
       read.resolve({ value: (read.isBatch ? [value] : value) as never, done: false })
@@ -261,16 +261,11 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.#serveReads()
   }
 
-  // These are methods because V8 in Node 20 calls into its runtime for each read of a private getter.
+  // These two are methods because V8 in Node 20 calls into its runtime for each read of a private getter.
 
   /** A read made now has to wait: others wait before it, or it comes out of a run's own code. */
   #mustWait(): boolean {
     return this.#isPulling || !!this.#firstRead
-  }
-
-  /** Judged by the counts: with many subscribers, looking at the slots is a cache miss. */
-  #isEmpty(): boolean {
-    return this.#size === 0 && this.#entryCount === 0
   }
 
   /** The queue holds bare values only and nobody waits: the usual case, which saves a tenth of a delivery. */
@@ -316,7 +311,6 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
   }
 
   #take(): T | typeof NOTHING {
-    if (this.#isEmpty()) return NOTHING
     if (this.#closed && this.#head < this.#slots.length && this.abandoned()) this.close({ drain: false })
     while (this.#head < this.#slots.length && !this.#isPulling) {
       const entry = this.#slots[this.#head]

@@ -73,8 +73,6 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   evicted = false
   readonly #core: BusCore
   readonly #options: CheckedSubscribeOptions
-  /** Copied from `#options`, which a delivery would otherwise have to fetch from memory. */
-  readonly #filter: Filter | undefined
   readonly #retained: RetainedEvents
   readonly #forgetSignal: (() => void) | undefined
   /** The replay that is being read. */
@@ -99,10 +97,8 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     super(options)
     this.#core = core
     this.#options = options
-    this.#filter = options.filter
     this.#retained = retained
-    // Rounded, since V8 stores a fraction in an object of its own.
-    this.#uneventfulSize = Math.ceil(options.maxSize * WARNING_LEVEL) - 1
+    this.#uneventfulSize = options.maxSize * WARNING_LEVEL - 1
     this.#judgedId = this.lastDeliveredId = head
     this.epoch = options.epoch
     const { signal, filter } = options
@@ -209,7 +205,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   offer(event: BusEvent, bytes: number): void {
     // It may have ended, or fallen behind, since the bus began to fan this event out.
     if (event.id <= this.#judgedId || this.closed || this.isBehind) return
-    const filter = this.#filter
+    const { filter } = this.#options
     if (filter && filter.onFound !== true) {
       const passed = this.passes(event, filter.onFound)
       // The filter is user code, and may have ended the subscription.

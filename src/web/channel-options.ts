@@ -123,6 +123,6 @@ export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSet
   const own = { snapshot, view, filter, from, signal, label, onOpen, onClose }
   const create = () => checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })
   if (Object.values(own).some((value) => value !== undefined)) return create()
-  if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = { ...create(), isPlain: true }
+  if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = create()
   return plainSettings
 }

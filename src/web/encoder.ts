@@ -69,10 +69,6 @@ export class FrameEncoder {
     this.#isShared = settings.format === undefined && settings.view === undefined
   }
 
-  isFor(settings: StreamSettings, bytes: Bytes): boolean {
-    return settings === this.#settings && bytes === this.#bytes
-  }
-
   /** An event, or null if the format leaves it out. */
   event(frame: BusEvent, epoch: string): EncodedFrame | null {
     const cache = this.#hooks.cacheOf(frame)

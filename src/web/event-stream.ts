@@ -24,7 +24,7 @@ import { onAbort } from '../util/on-abort.ts'
 import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { callUser } from './call-user.ts'
-import { type Bytes, type EncodedFrame, errorFrame, type FrameEncoder } from './encoder.ts'
+import { type Bytes, type EncodedFrame, errorFrame, FrameEncoder } from './encoder.ts'
 import { EphemeralBuffer } from './ephemeral-buffer.ts'
 import { joined } from './join.ts'
 import type { Load, LoadKind } from './load-budget.ts'
@@ -143,7 +143,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     this.#client = client
     this.#isPoll = client.isPoll
     this.#bytes = bytes
-    this.#encoder = this.#streams.encoderFor(settings, bytes)
+    this.#encoder = new FrameEncoder(hooks, settings, bytes)
     this.#startId = this.#reader.subscription.lastDeliveredId
     this.pump = createPump(this)
     this.#streams.add(this)

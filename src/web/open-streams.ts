@@ -1,7 +1,5 @@
 import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
-import { type Bytes, FrameEncoder } from './encoder.ts'
-import type { StreamSettings } from './options.ts'
 
 /** A stream, as far as it concerns the others of its bus. */
 interface OpenStream {
@@ -25,7 +23,6 @@ const streamsByBus = /* @__PURE__ */ new WeakMap<BusLike, OpenStreams>()
  */
 export class OpenStreams {
   readonly #bus: BusLike
-  readonly #hooks: BusHooks
   readonly #forgetBus: () => void
   readonly #streams = new Set<OpenStream>()
   /**
@@ -34,7 +31,6 @@ export class OpenStreams {
    */
   #lastHeldHead = 0
   #headHeldBefore = 0
-  #plainEncoder: FrameEncoder | undefined
 
   /** To be followed by `add`. */
   static of(bus: BusLike, hooks: BusHooks): OpenStreams {
@@ -51,18 +47,9 @@ export class OpenStreams {
 
   private constructor(bus: BusLike, hooks: BusHooks) {
     this.#bus = bus
-    this.#hooks = hooks
     this.#forgetBus = hooks.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)
     })
-  }
-
-  /** Streams with plain settings share an encoder, which then stays in the CPU's cache. */
-  encoderFor(settings: StreamSettings, bytes: Bytes): FrameEncoder {
-    if (this.#plainEncoder?.isFor(settings, bytes)) return this.#plainEncoder
-    const encoder = new FrameEncoder(this.#hooks, settings, bytes)
-    if (settings.isPlain) this.#plainEncoder = encoder
-    return encoder
   }
 
   add(stream: OpenStream): void {

@@ -216,8 +216,6 @@ export interface StreamSettings
   readonly opening: string
   /** Runs a callback in the async context of the call that passed these options. */
   readonly context: AsyncContext
-  /** They hold nothing of one request, and many streams share them. */
-  readonly isPlain?: boolean
 }
 
 /** `heartbeatMs` is `Infinity` if there are no heartbeats, `stallTimeoutMs` if a client may be stuck for ever. */
@@ -261,7 +259,7 @@ export function checkServerOptions(
 let defaults: StreamSettings | undefined
 
 function defaultSettings(): StreamSettings {
-  defaults ??= { ...checkSettings({}), isPlain: true }
+  defaults ??= checkSettings({})
   return defaults
 }
 
