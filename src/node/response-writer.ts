@@ -1,6 +1,9 @@
+import { Buffer } from 'node:buffer'
 import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
+import type { Chunk } from '../stream/chunk.ts'
 import { addedFlush, type NodeResponse, nodeLoop } from './exchange.ts'
+import { bytesInSocket, tryWriteToSocket } from './socket-write.ts'
 
 /** Writes the body of a response with backpressure. A client that has gone calls nothing back: see `onDisconnect`. */
 export class ResponseWriter {
@@ -12,6 +15,8 @@ export class ResponseWriter {
   readonly #flush: (() => void) | undefined
   readonly #onDrain = () => nodeLoop.enter(() => this.onReady?.())
   #onFinish: (() => void) | undefined
+  /** The last `res.write` reached the socket. So the head has left, and the response may have a body. */
+  #isDirect = false
 
   constructor(res: NodeResponse) {
     this.res = res as ServerResponse
@@ -21,8 +26,12 @@ export class ResponseWriter {
     res.on('drain', this.#onDrain)
   }
 
-  writeBody(chunk: Uint8Array | string): 'ready' | 'blocked' {
-    const isReady = this.res.write(chunk)
+  write(chunk: Chunk): 'ready' | 'blocked' {
+    const { res } = this
+    if (this.#isDirect && tryWriteToSocket(res, chunk)) return 'ready'
+    const before = bytesInSocket(res)
+    const isReady = res.write('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
+    this.#isDirect = !this.#flush && bytesInSocket(res) > before
     this.#flush?.()
     return isReady ? 'ready' : 'blocked'
   }

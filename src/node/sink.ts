@@ -1,9 +1,6 @@
-import { Buffer } from 'node:buffer'
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
-import type { Chunk } from '../stream/chunk.ts'
 import { type NodeRequest, type NodeResponse, onDisconnect, tear } from './exchange.ts'
 import { ResponseWriter } from './response-writer.ts'
-import { tryWriteToSocket } from './socket-write.ts'
 
 /**
  * A response as the sink of a stream. The first event that says that the client has gone counts, and every listener goes with
@@ -11,7 +8,6 @@ import { tryWriteToSocket } from './socket-write.ts'
  */
 export class NodeSink extends ResponseWriter implements Sink {
   readonly #pump: BytePump
-  #hasSentHead = false
   readonly #forgetClient: () => void
   readonly #onClosed: () => void
 
@@ -22,12 +18,6 @@ export class NodeSink extends ResponseWriter implements Sink {
     this.#pump = pump
     this.#forgetClient = onDisconnect(req, res, pump.onClosed.bind(pump, 'disconnected'))
     this.#onClosed = onClosed
-  }
-
-  write(chunk: Chunk): 'ready' | 'blocked' {
-    if (this.#hasSentHead && tryWriteToSocket(this.res, chunk)) return 'ready'
-    this.#hasSentHead = true
-    return this.writeBody('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
   }
 
   unsentBytes(): number {

@@ -184,8 +184,8 @@ async function sendBody(
     const { done, value } = await reading
     if (gone.aborted || done) return
     // A socket may hold a chunk beyond the next read, for which the source may reuse its buffer.
-    const chunk = typeof value === 'string' ? value : Buffer.copyBytesFrom(value)
-    if (writer.writeBody(chunk) === 'blocked') await untilReady(writer, gone)
+    const chunk = typeof value === 'string' ? Buffer.from(value) : Buffer.copyBytesFrom(value)
+    if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
     // The socket is written to with the next tick. Until then, the body gathers what comes, and it leaves as one chunk.
     // Chunks that were ready leave together anyway.
     else if (hasWaited) await nextTick()
@@ -203,19 +203,20 @@ function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSign
   return new Promise((resolve, reject) => {
     // At the end of the tick, so that what comes until then leaves as one chunk.
     const sendSoon = () => atEndOfTick(send)
-    const send = () => {
+    // The shared tick has the async context of another request.
+    const send = bindContext(() => {
       try {
         while (!gone.aborted) {
           const chunk = source.next()
           if (chunk === null) break
           if (chunk === undefined) source.onReady = sendSoon
-          if (chunk === undefined || writer.writeBody(chunk) === 'blocked') return
+          if (chunk === undefined || writer.write(chunk) === 'blocked') return
         }
         resolve()
       } catch (error) {
         reject(error)
       }
-    }
+    })
     writer.onReady = send
     onAbort(gone, () => {
       source.cancel()

@@ -1,11 +1,17 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
 import * as http from 'node:http'
 import * as https from 'node:https'
+import { connect, type Socket } from 'node:net'
+import { Writable } from 'node:stream'
 import compression from 'compression'
 import express from 'express'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
+import { resumable } from '../../src/fetch/index.ts'
+import { serveChannels, sseTransport, toNodeHandler } from '../../src/node/index.ts'
 import { ended, heard } from '../support/http-client.ts'
+import { serve, spyOnWrites } from '../support/http-server.ts'
 import { makeBus, publishNotes, serveBus } from '../support/http-surfaces.ts'
-import { hops } from '../support/until.ts'
+import { hops, settle, until } from '../support/until.ts'
 import { bodyOf, describeWrites, listen } from '../support/write-rules.ts'
 
 describeWrites('over HTTP/1.1', async (listener, path) =>
@@ -67,4 +73,161 @@ describe.each(['1.1', '1.0'] as const)('a response of HTTP/%s', (version) => {
     await ended(client)
     expect(client.transcript.ids).toEqual([1, 2])
   })
+
+  it('goes through a `write` that is wrapped later', async () => {
+    const { bus, client, res } = await open()
+    const writes = spyOnWrites(res)
+    publishNotes(bus, 1)
+    await heard(client, ({ ids }) => ids.length === 1)
+    expect(writes).toEqual([expect.stringContaining('id: e1:1')])
+  })
+
+  it('calls an added `flush` after each write', async () => {
+    const flush = vi.fn()
+    const { bus, client } = await open((_req, res) => Object.assign(res, { flush }))
+    flush.mockClear()
+    publishNotes(bus, 1)
+    await heard(client, ({ ids }) => ids.length === 1)
+    expect(flush).toHaveBeenCalledOnce()
+  })
+
+  it('does not exceed a strict `Content-Length`', async () => {
+    const { bus, client, res } = await open((_req, res) => {
+      res.strictContentLength = true
+      res.setHeader('Content-Length', 150)
+    })
+    publishNotes(bus, 5)
+    await until(() => res.destroyed && client.closed)
+    expect(client.transcript.ids).toEqual([])
+  })
+
+  it('has no body if its status allows none', async () => {
+    const bus = makeBus()
+    const before = (_req: unknown, res: unknown) => (res as http.ServerResponse).writeHead(204).flushHeaders()
+    const client = await (await serveBus(bus, {}, { before })).open({ version })
+    const bytesOfHead = client.socket.bytesRead
+    publishNotes(bus, 1)
+    await settle()
+    bus.end()
+    await until(() => bus.subscriberCount === 0)
+    await settle()
+    expect(client.socket.bytesRead).toBe(bytesOfHead)
+  })
+})
+
+/** A fetch handler whose bodies stay open. */
+function openBodies() {
+  const bodies: ReadableStreamDefaultController<Uint8Array>[] = []
+  const handler = () => new Response(new ReadableStream({ start: (body) => void bodies.push(body) }))
+  const send = (text: string) => {
+    for (const body of bodies) body.enqueue(Buffer.from(text))
+  }
+  return { handler, send }
+}
+
+describe('a chunked response', () => {
+  async function open() {
+    const { handler, send } = openBodies()
+    const server = await serve(toNodeHandler(handler))
+    const client = await server.open()
+    send(': first\n\n')
+    await heard(client, ({ comments }) => comments.length === 1)
+    return { client, send, res: (await server.exchange()).res as http.ServerResponse }
+  }
+
+  // Fails if a version of Node.js is no longer recognized, which would silently cost speed.
+  it('takes one write of the socket for a small chunk', async () => {
+    const { client, send, res } = await open()
+    const write = vi.spyOn(res.socket as Socket, 'write')
+    send(': second\n\n')
+    await heard(client, ({ comments }) => comments.length === 2)
+    expect(write.mock.calls).toEqual([['a\r\n: second\n\n\r\n', 'latin1']])
+  })
+
+  it('does not end at an empty chunk', async () => {
+    const { client, send } = await open()
+    send('')
+    send(': second\n\n')
+    await heard(client, ({ comments }) => comments.length === 2)
+    expect(client.ended).toBe(false)
+  })
+
+  it('keeps its order while other code has corked it', async () => {
+    const { client, send, res } = await open()
+    res.cork()
+    res.write(': second\n\n')
+    send(': third\n\n')
+    await settle()
+    res.uncork()
+    await heard(client, ({ comments }) => comments.length === 3)
+    expect(client.transcript.comments).toEqual(['first', 'second', 'third'])
+  })
+})
+
+it('calls a wrapped `write` of a resumable response in the async context of its request', async () => {
+  const user = new AsyncLocalStorage<string | undefined>()
+  const { handler, send } = openBodies()
+  const route = toNodeHandler(resumable(handler))
+  const seen: unknown[] = []
+  const server = await serve((req, res) => {
+    const write = res.write.bind(res)
+    res.write = (chunk) => {
+      if (`${Buffer.from(chunk)}`.includes('news')) seen.push([req.url, user.getStore()])
+      return write(chunk)
+    }
+    return user.run(req.url, route, req, res)
+  })
+  for (const path of ['/a', '/b']) {
+    const headers = { 'Idempotency-Key': path.slice(1), 'Resumable-Run': 'start 0123456789abcdef' }
+    await server.open({ path, headers })
+  }
+  send(': news\n\n')
+  await until(() => seen.length === 2)
+  expect(seen).toEqual([
+    ['/a', '/a'],
+    ['/b', '/b'],
+  ])
+})
+
+it('gives bytes to a socket that ignores encodings, as those of serverless adapters do', async () => {
+  const bus = makeBus()
+  let text = ''
+  const socket = new Writable({
+    decodeStrings: false,
+    write(chunk, _encoding, done) {
+      text += chunk
+      done()
+    },
+  }) as Socket
+  const req = Object.assign(new http.IncomingMessage(socket), {
+    method: 'GET',
+    url: '/?channels=[["a"],["b"]]',
+  })
+  const res = new http.ServerResponse(req)
+  res.assignSocket(socket)
+  const done = serveChannels(() => ({ bus }), req, res)
+  await until(() => bus.subscriberCount === 2)
+  publishNotes(bus, 1, '日本')
+  await until(() => text.includes('event: note'))
+  socket.destroy()
+  await done
+  expect(text).toContain('日本')
+})
+
+it('sends the head of a pipelined transport before what is sent when it gets its socket', async () => {
+  const server = await serve(async (req, res) => {
+    if (req.url === '/first') return until(() => server.exchanges.length === 2).then(() => res.end())
+    const transport = sseTransport(req, res)
+    void transport.send('one')
+    res.once('socket', () => transport.send('two'))
+    return transport.closed
+  })
+  let text = ''
+  const socket = connect(server.port, '127.0.0.1').on('data', (chunk) => {
+    text += chunk
+  })
+  socket.write(['/first', '/'].map((path) => `GET ${path} HTTP/1.1\r\nHost: test\r\n\r\n`).join(''))
+  await until(() => text.includes('"one"') && text.includes('"two"'))
+  socket.destroy()
+  expect(text).toMatch(/event-stream.*"one".*"two"/s)
 })
