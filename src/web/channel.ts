@@ -28,7 +28,8 @@ export interface ChannelHost {
   readonly startedAt: number
   /** The channel has something to write. */
   schedule(channel: Channel): void
-  onChannelEnded(reason: EndReason): void
+  /** `isOverdue`: the client has had its time to read the rest. */
+  onChannelEnded(reason: EndReason, isOverdue: boolean): void
 }
 
 export class Channel implements Outlet, ResolutionHandler {
@@ -110,7 +111,7 @@ export class Channel implements Outlet, ResolutionHandler {
   }
 
   abort(reason: EndReason): void {
-    this.#end(reason, 'end')
+    this.#end(reason, 'end', true)
   }
 
   refuse(): void {
@@ -211,10 +212,10 @@ export class Channel implements Outlet, ResolutionHandler {
     this.wake()
   }
 
-  #end(reason: EndReason, marker: ChannelMarker): void {
+  #end(reason: EndReason, marker: ChannelMarker, isOverdue = false): void {
     if (this.isFinishing) return
     this.#write(this.#host.bytes.encode(markerBlock(marker)))
     this.close(reason)
-    this.#host.onChannelEnded(reason)
+    this.#host.onChannelEnded(reason, isOverdue)
   }
 }

@@ -158,11 +158,11 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     this.#enqueue(channel)
   }
 
-  onChannelEnded(reason: EndReason): void {
+  onChannelEnded(reason: EndReason, isOverdue: boolean): void {
     this.#lastEndReason = reason
     // As at a shutdown, which a stuck client must not hold up.
     if (--this.#openCount === 0 && reason === 'closed') {
-      this.pump.limitStall(Math.max(1, this.endpoint.settings.closeTimeoutMs))
+      this.pump.limitStall(Math.max(1, isOverdue ? 0 : this.endpoint.settings.closeTimeoutMs))
     }
   }
 

@@ -1,11 +1,12 @@
 import type { Server } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../src/index.ts'
-import { serveSse } from '../../src/node/index.ts'
+import { serveChannels, serveSse } from '../../src/node/index.ts'
 import { sseResponse } from '../../src/web/index.ts'
 import { ended, heard, over } from '../support/http-client.ts'
 import { fakeExchange } from '../support/http-fakes.ts'
 import { handle } from '../support/http-fetch-handler.ts'
+import { serve } from '../support/http-server.ts'
 import {
   type CloseInfo,
   fakeClock,
@@ -68,6 +69,21 @@ describe('`bus.close()` and `server.close()`', () => {
     await clock.pass(500)
     await within(closed, 'server.close()')
     expect(bus.subscriberCount).toBe(0)
+  })
+
+  it('do not wait twice for a client of channels that has stopped reading', async () => {
+    const bus = makeBus({ maxQueued: 100_000 })
+    const clock = fakeClock()
+    const server = await serve((req, res) => serveChannels(() => ({ bus }), req, res))
+    const stuck = await server.open({ path: '/?channels=[["a"],["b"]]' })
+    await heard(stuck, (t) => t.cursors.length === 2)
+    stuck.stopReading()
+    const { res } = await server.exchange()
+    await jam(bus, res)
+    const closed = closeServer(server.server as Server)
+    bus.close()
+    await clock.pass(505)
+    await within(closed, 'server.close()')
   })
 
   it.each([
