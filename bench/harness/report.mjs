@@ -17,6 +17,7 @@ const SECTION_ORDER = [
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
 A "bare" baseline is minimal code without limits or error handling. Other libraries are pinned in \`bench/package.json\`.
+A usual ACP session has 10 turns with 20 KB of output each.
 
 Lower is better. Parentheses give the median ratio of paired samples: 0.5× means half the cost of the comparison.
 Results below a microsecond can vary by 10% or more between runs.`
