@@ -39,6 +39,7 @@ import {
 } from './exchange.ts'
 import { requestOf } from './request.ts'
 import { NodeSink } from './sink.ts'
+import { type UncorkSoon, uncorkInOwnTick, uncorkInSharedTick } from './socket-write.ts'
 
 export type {
   ChannelResolver,
@@ -226,7 +227,7 @@ export function sseTransport(
   else {
     const answer = answerTransport(req, open)
     if (answer.stream && req.socket) transportSockets.add(req.socket)
-    begin(req, res, answer)
+    begin(req, res, answer, () => {}, uncorkInOwnTick)
   }
   return open.transport
 }
@@ -237,7 +238,13 @@ function checkPair(req: NodeRequest, res: NodeResponse): void {
 }
 
 /** Sends the head, and starts the stream if there is one. `onEnded` is called when the response needs no more care. */
-function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded = () => {}): void {
+function begin(
+  req: NodeRequest,
+  res: NodeResponse,
+  answer: SseAnswer,
+  onEnded: () => void,
+  uncorkSoon: UncorkSoon = uncorkInSharedTick,
+): void {
   const { status, headers, stream, body } = answer
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
@@ -251,7 +258,7 @@ function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded =
     return
   }
   discardUnreadBody(req)
-  stream.start(new NodeSink(req, res, stream, onEnded))
+  stream.start(new NodeSink(req, res, stream, onEnded, uncorkSoon))
   // The head leaves with the opening. Where that is empty, the head has to leave alone.
   if (stream.bytes > 0) return
   ;(res as ServerResponse).flushHeaders()

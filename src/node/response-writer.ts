@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
 import type { Chunk } from '../stream/chunk.ts'
 import { addedFlush, type NodeResponse, nodeLoop } from './exchange.ts'
-import { bytesInSocket, tryWriteToSocket } from './socket-write.ts'
+import { bytesForSocket, tryWriteToSocket, type UncorkSoon, uncorkInOwnTick } from './socket-write.ts'
 
 /** Writes the body of a response with backpressure. A client that has gone calls nothing back: see `onDisconnect`. */
 export class ResponseWriter {
@@ -13,12 +13,14 @@ export class ResponseWriter {
   /** The session of HTTP/2. Read at the start, since a stream that has ended does not know it any more. */
   readonly session: Http2Session | undefined
   readonly #flush: (() => void) | undefined
+  readonly #uncorkSoon: UncorkSoon
   readonly #onDrain = () => nodeLoop.enter(() => this.onReady?.())
   #onFinish: (() => void) | undefined
   /** The last `res.write` reached the socket. So the head has left, and the response may have a body. */
   #isDirect = false
 
-  constructor(res: NodeResponse) {
+  constructor(res: NodeResponse, uncorkSoon: UncorkSoon = uncorkInOwnTick) {
+    this.#uncorkSoon = uncorkSoon
     this.res = res as ServerResponse
     this.session = (res as Http2ServerResponse).stream?.session
     this.#flush = addedFlush(res)
@@ -28,10 +30,10 @@ export class ResponseWriter {
 
   write(chunk: Chunk): 'ready' | 'blocked' {
     const { res } = this
-    if (this.#isDirect && tryWriteToSocket(res, chunk)) return 'ready'
-    const before = bytesInSocket(res)
+    if (this.#isDirect && tryWriteToSocket(res, chunk, this.#uncorkSoon)) return 'ready'
+    const before = bytesForSocket(res)
     const isReady = res.write('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
-    this.#isDirect = !this.#flush && bytesInSocket(res) > before
+    this.#isDirect = !this.#flush && bytesForSocket(res) > before
     this.#flush?.()
     return isReady ? 'ready' : 'blocked'
   }

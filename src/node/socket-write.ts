@@ -10,6 +10,8 @@ import process from 'node:process'
 import { type Chunk, MAX_PARTS_BYTES } from '../stream/chunk.ts'
 import { batched } from '../util/batched.ts'
 
+export type UncorkSoon = (socket: Socket) => void
+
 /** What the chunked coding adds to a chunk of up to `MAX_PARTS_BYTES`. */
 const MAX_FRAMING_BYTES = 8
 
@@ -19,42 +21,47 @@ const nativeWrite = /* @__PURE__ */ (() => {
   return `${write}`.includes('write_(this') ? write : undefined
 })()
 
-/** The bytes that wait in the socket of a response. Always 0 over HTTP/2, for a mock, and while a pipelined response has no socket. */
-export function bytesInSocket(res: ServerResponse): number {
-  return res.write === nativeWrite && res.socket instanceof Socket ? res.socket.writableLength : 0
+/** The bytes that wait for the socket of a response. Always 0 over HTTP/2, for a mock, and while a pipelined response has no socket. */
+export function bytesForSocket(res: ServerResponse): number {
+  return res.write === nativeWrite && res.socket instanceof Socket ? res.writableLength : 0
 }
 
 /**
  * Writes a chunk as `res.write` would, or returns false if that is needed: for middleware, a response that has ended or counts its
  * bytes, and a write that has to report backpressure. An earlier `res.write` must have reached the socket.
  */
-export function tryWriteToSocket(res: ServerResponse, chunk: Chunk): boolean {
+export function tryWriteToSocket(res: ServerResponse, chunk: Chunk, uncorkSoon: UncorkSoon): boolean {
   const { socket, chunkedEncoding } = res
   const { length } = chunk
   if (res.write !== nativeWrite || res.writableEnded || res.strictContentLength) return false
   if (!socket?.writable || length > MAX_PARTS_BYTES) return false
   if (socket.writableLength + length + MAX_FRAMING_BYTES >= socket.writableHighWaterMark) return false
   // An empty chunk would end the body, and a corked response holds earlier chunks itself.
-  if (chunkedEncoding && (length === 0 || res.writableCorked > 0)) return false
+  if (chunkedEncoding && (length === 0 || res.writableCorked !== 0)) return false
 
-  corkForThisTick(socket)
+  // What is written in one tick leaves in one system call.
+  if (socket.writableCorked === 0) {
+    socket.cork()
+    uncorkSoon(socket)
+  }
   if (chunkedEncoding) socket.write(`${length.toString(16)}\r\n${binaryStringOf(chunk)}\r\n`, 'latin1')
   else if ('parts' in chunk) socket.write(binaryStringOf(chunk), 'latin1')
   else socket.write(chunk)
   return true
 }
 
-const uncorkAtEndOfTick = /* @__PURE__ */ batched<Socket>(
-  (callback) => process.nextTick(callback),
-  (socket) => socket.uncork(),
-)
-
-/** What is written in one tick leaves in one system call. */
-function corkForThisTick(socket: Socket): void {
-  if (socket.writableCorked > 0) return
-  socket.cork()
-  uncorkAtEndOfTick(socket)
+function uncork(socket: Socket): void {
+  socket.uncork()
 }
+
+/** As `res.write` does it. The write, and a `finish` that has to wait for it, keep the async context of the caller. */
+export const uncorkInOwnTick: UncorkSoon = (socket) => process.nextTick(uncork, socket)
+
+/** For the streams of a bus, whose writes share an async context anyway. */
+export const uncorkInSharedTick: UncorkSoon = /* @__PURE__ */ batched(
+  (callback) => process.nextTick(callback),
+  uncork,
+)
 
 let scratch: Buffer | undefined
 

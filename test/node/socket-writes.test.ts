@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { once } from 'node:events'
 import * as http from 'node:http'
 import * as https from 'node:https'
 import { connect, type Socket } from 'node:net'
@@ -24,13 +25,15 @@ describeWrites('behind compression', async (listener, path) => {
   return bodyOf(http.get({ ...(await listen(http.createServer(app))), path, headers }), 'gzip')
 })
 
-describeWrites('over TLS', async (listener, path) => {
+async function connectOverTls(listener: http.RequestListener, path: string) {
   // A pre-shared key needs no certificate.
   const psk = Buffer.alloc(32, 1)
   const server = https.createServer({ pskCallback: () => psk }, listener)
   const tls = { pskCallback: () => ({ psk, identity: 'test' }), checkServerIdentity: () => undefined }
   return bodyOf(https.get({ ...(await listen(server)), ...tls, path }))
-})
+}
+
+describeWrites('over TLS', connectOverTls)
 
 describe.each(['1.1', '1.0'] as const)('a response of HTTP/%s', (version) => {
   async function open(before?: (req: unknown, res: http.ServerResponse) => void) {
@@ -187,6 +190,44 @@ it('calls a wrapped `write` of a resumable response in the async context of its 
     ['/a', '/a'],
     ['/b', '/b'],
   ])
+})
+
+describe('responses that write in the same tick, and end before that has left', () => {
+  /** Each returns a function that sends a last chunk, and one that ends the response. */
+  const servers = {
+    toNodeHandler(req: http.IncomingMessage, res: http.ServerResponse) {
+      const { readable, writable } = new TransformStream()
+      const writer = writable.getWriter()
+      void writer.write(Buffer.from('first'))
+      void toNodeHandler(() => new Response(readable))(req, res)
+      return [() => writer.write(Buffer.from('last')), () => writer.close()]
+    },
+    sseTransport(req: http.IncomingMessage, res: http.ServerResponse) {
+      const transport = sseTransport(req, res)
+      return [() => transport.send('last'), () => transport.close()]
+    },
+  }
+
+  // With TLS, a write is always asynchronous, and `finish` inherits its context.
+  it.each(Object.entries(servers))('finish in their own async context (%s)', async (_name, respond) => {
+    const user = new AsyncLocalStorage<string | undefined>()
+    const seen: Record<string, unknown> = {}
+    const ends: (() => unknown)[] = []
+    const listener: http.RequestListener = (req, res) => {
+      res.on('finish', () => Object.assign(seen, { [`${req.url}`]: user.getStore() }))
+      const steps = user.run(req.url, respond, req, res)
+      ends.push(async () => {
+        for (const step of steps) {
+          void user.run(req.url, step)
+          await new Promise((resolve) => process.nextTick(resolve))
+        }
+      })
+    }
+    for (const path of ['/a', '/b']) await once(await connectOverTls(listener, path), 'data')
+    await Promise.all(ends.map((end) => end()))
+    await until(() => Object.keys(seen).length === 2)
+    expect(seen).toEqual({ '/a': '/a', '/b': '/b' })
+  })
 })
 
 it('gives bytes to a socket that ignores encodings, as those of serverless adapters do', async () => {
