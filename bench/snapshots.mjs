@@ -26,7 +26,8 @@ async function prepare({ shared, clients }) {
 
 async function sample({ shared, clients }) {
   const request = new Request('http://localhost/', { headers: { 'last-event-id': 'before:7' } })
-  const bus = new EventBus({ maxSubscribers: clients })
+  // The bus reports the `toJSON` that counts the serializations.
+  const bus = new EventBus({ maxSubscribers: clients, onDiagnostic() {} })
   let serialized = 0
   const state = {
     toJSON() {

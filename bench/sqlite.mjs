@@ -72,15 +72,10 @@ function cpuTime(before) {
   return user + system
 }
 
-/** With the durability that the bus has by default. On a connection with another one, it would switch before and after each commit. */
-function openDatabase(file) {
-  const database = new Database(file)
-  database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL')
-  return database
-}
-
 function openBus(file) {
-  const database = openDatabase(file)
+  const database = new Database(file)
+  // The default of the bus. On a connection with another setting, it would switch before and after each commit.
+  database.exec('PRAGMA synchronous = NORMAL')
   const bus = createSqliteBus({ database, key: 'bus' })
   return {
     publish(input, count) {
@@ -93,9 +88,10 @@ function openBus(file) {
   }
 }
 
-/** A prepared insert per event and a transaction per burst. Deletes nothing. */
+/** A prepared insert per event and a transaction per burst, with the same pragmas. Deletes nothing. */
 function openTable(file) {
-  const database = openDatabase(file)
+  const database = new Database(file)
+  database.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL')
   database.exec('CREATE TABLE events (id INTEGER PRIMARY KEY, json TEXT NOT NULL)')
   const insert = database.prepare('INSERT INTO events (id, json) VALUES (?, ?)')
   const begin = database.prepare('BEGIN')
