@@ -41,6 +41,7 @@ export class BusCore implements BusHooks {
   flush: () => void = nothingToFlush
   /** Called when `hasReaders` may have changed. */
   onReadersChange: (() => void) | undefined
+  outage: BusHooks['outage']
   isStale: (() => boolean) | undefined
   readRange: BusHooks['readRange']
   /** The diagnostic that the handlers are being called with. */

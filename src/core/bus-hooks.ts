@@ -6,6 +6,13 @@ import type { EncodingCache } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
 import type { EventRing, RingBudget } from './ring.ts'
 
+/** Tells whether a bus has been without its backend for so long that its readers must not be taken as up to date. */
+export interface Outage {
+  readonly isProlonged: boolean
+  /** Calls back when an outage becomes prolonged, and periodically while it lasts. Returns a function that removes the listener. */
+  onProlonged(listener: () => void): () => void
+}
+
 export interface BusHooks {
   /**
    * Calls back when the bus closes. `hadEnded` means that it ended first, so reading to the end yields all its events.
@@ -43,6 +50,8 @@ export interface BusHooks {
   joinBudget?(budget: RingBudget): void
   /** Whether the bus stopped following its log while it was idle, and has yet to catch up. */
   isStale?: (() => boolean) | undefined
+  /** Only on a shared log. */
+  readonly outage?: Outage | undefined
   /** Whether all events after this id are in memory, have JSON, and take at most `maxBytes` of it. Missing on a wrapper. */
   hasSmallReplay?(afterId: number, maxBytes: number): boolean
 }

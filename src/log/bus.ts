@@ -44,7 +44,7 @@ import { LogReplay } from './replay.ts'
 import type { SharedLog } from './shared-log.ts'
 import { LogSubscription } from './subscription.ts'
 import { LogTail } from './tail.ts'
-import { trimLog } from './trim.ts'
+import { TrimTarget, trimLog } from './trim.ts'
 
 /**
  * Opens a bus on a shared log, for a backend of your own. The bus owns `log` from then on: closing the bus closes it, as does a
@@ -122,6 +122,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
   /** Each makes one projection store its state. */
   readonly #stateSavers = new Set<() => Promise<void>>()
+  /** The calls of `trim` without an ID that are in progress. */
+  #trims: Set<TrimTarget> | undefined
   #published = 0
   #received = 0
   /** By the last diagnostic about the backend; true before the first one. */
@@ -145,11 +147,13 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     this.#queue = queue
     this.#ended = tail.hasEnded
     core.onReadersChange = () => tail.setIdle(this.#ended || !core.hasReaders)
+    core.outage = tail.outage
     core.isStale = () => tail.isStale
     core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
     tail.listener = {
       onEvent: (event, bytes, dedupKey) => {
         if (!queue.isOwn(dedupKey)) this.#received++
+        else if (this.#trims) for (const trim of this.#trims) trim.spare(event.id)
         core.deliver(event, bytes)
         queue.onEvent(event, dedupKey)
       },
@@ -182,7 +186,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return this.#tail.epoch
   }
 
-  /** The last ID that this bus has read. Another process may be ahead, especially while nobody reads this bus: see `catchUp`. */
+  /** The last ID that this bus has read. Another process may be slightly ahead: see `catchUp`. */
   get lastEventId(): number {
     return this.#tail.head
   }
@@ -296,7 +300,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * replay or page them. Other processes drop them from memory and from replays in progress as soon as they are notified, and
    * a subscriber that needs one gets `state_resync_required`. Live events that are already on their way to a subscriber still arrive.
    *
-   * The default is this bus's `lastEventId` at the call. Pass `Infinity` to include what it has yet to read.
+   * The default is the backend's last ID, even if this bus has yet to read that far. It spares what this bus publishes meanwhile.
    *
    * Projections with `storeAs` survive: those of this bus store their states first, and those of other processes get three seconds to
    * do so. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and deletes nothing; see `force`.
@@ -305,13 +309,16 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * driver, and with `BackendUnavailableError` if a step takes longer than `timeoutMs`. The events may then be deleted or not, and
    * it is safe to repeat.
    */
-  async trim(toId: number = this.lastEventId, options: TrimOptions = {}): Promise<void> {
-    const force = checkTrim(this, toId, options)
+  async trim(toId?: number, options: TrimOptions = {}): Promise<void> {
+    const requestedId = toId === undefined ? Infinity : toId
+    const force = checkTrim(this, requestedId, options)
     if (this.readOnly) throw readOnlyError('trim')
     const saveStates = () => Promise.all(Array.from(this.#stateSavers, (save) => save()))
-    const trimming = trimLog(this.#tail, toId, force, saveStates)
+    const target = new TrimTarget(this.#tail, requestedId)
+    if (toId === undefined) this.#trims = (this.#trims ?? new Set<TrimTarget>()).add(target)
+    const trimming = trimLog(this.#tail, target, force, saveStates)
     this.stayOpenFor(trimming)
-    await trimming
+    await trimming.finally(() => this.#trims?.delete(target))
   }
 
   /**

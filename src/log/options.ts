@@ -28,9 +28,11 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
    */
   maxEventBytes?: number | undefined
   /**
-   * Milliseconds between safety checks, the requests that find changes whose notification was lost. They run only while the bus has
-   * a subscriber or a projection. Default: 1000. Values below 100, including 0, are refused. `Infinity` disables the check, and such a
-   * change is then found with the next event, resume or `catchUp`.
+   * Milliseconds between safety checks, the requests that find changes whose notification was lost. They run while the bus has a
+   * subscriber or a projection, or gets no notifications. Default: 1000. Values below 100, including 0, are refused.
+   *
+   * `Infinity` disables the check, and such a change is then found with the next event, resume or `catchUp`. It also lets an unread bus
+   * stop polling and reconnecting. Its next subscriber may then get old events as live ones, unless you await `catchUp()` first.
    */
   checkIntervalMs?: number | undefined
   /**
@@ -65,4 +67,9 @@ const SPARE_ENTRIES = 1000
 
 export function maxEntriesOf(ringSize: number): number {
   return ringSize + SPARE_ENTRIES
+}
+
+/** Whether a driver may stop following the log for a bus, to spare a host that bills requests or suspends. */
+export function mayPause(isIdle: boolean, checkIntervalMs: number): boolean {
+  return isIdle && checkIntervalMs === Infinity
 }

@@ -163,12 +163,12 @@ export interface SharedLog {
   watch?(follower: LogFollower): void
   /**
    * Called with false when the bus gets its first reader, and with true when the last one leaves. A handle starts idle. While
-   * it is idle, the driver should send no periodic requests for it, such as pings or polls, and may stop its hints. Must not throw.
+   * it is idle, the driver should send no pings for it, and may stop its hints if it says so with `isPaused`. Must not throw.
    */
   setIdle?(isIdle: boolean): void
   /**
-   * Whether the driver has stopped its hints because the handle is idle. Read just before `setIdle(false)`. If so, the bus
-   * reads the log, and replays and projections wait for that. Default: true without `watch`, otherwise false.
+   * Whether hints are stopped or incomplete while the handle is idle. Read after each `sync` and around `setIdle`. If so, the idle bus
+   * keeps its safety check, and catches up for its first reader. Default: true without `watch`, otherwise false.
    */
   readonly isPaused?: boolean | undefined
   /**

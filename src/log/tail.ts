@@ -19,6 +19,7 @@ import { type Backend, retryDelay } from './backend.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
 import { EventWindow } from './event-window.ts'
 import type { CheckedLogOptions } from './options.ts'
+import { OutageTimer } from './outage.ts'
 import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
 import { joinSweep, leaveSweep } from './sweep.ts'
 
@@ -68,6 +69,7 @@ export class LogTail implements LogFollower {
   listener: TailListener | undefined
   /** Set with `maxAgeMs`. */
   readonly expiry: AgeLimit | undefined
+  readonly outage = new OutageTimer()
   readonly #options: CheckedLogOptions
   /** Events delivered without yielding. They arrive hundreds at a time, which must not evict a fast subscriber. */
   readonly #burst: number
@@ -78,6 +80,7 @@ export class LogTail implements LogFollower {
   #waiters: Set<Waiter> | undefined
   #isBusy = false
   #isIdle = true
+  #isInSweep = false
   #caughtUpAt = 0
   /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
   #isInterrupted = false
@@ -168,18 +171,16 @@ export class LogTail implements LogFollower {
     return new Promise((resolve) => (schedule ?? afterTurn)(resolve))
   }
 
-  /** A bus that nobody reads needs no safety check: whoever resumes on it, or publishes to it, asks the log. */
+  /** A bus is idle while nobody reads it. */
   setIdle(isIdle: boolean): void {
     if (isIdle === this.#isIdle || this.backend.isClosed) return
     this.#isIdle = isIdle
-    const { log } = this.backend
-    if (isIdle) leaveSweep(this, this.#options.checkIntervalMs)
-    else joinSweep(this, this.#options.checkIntervalMs)
-    if (!isIdle && (log.isPaused ?? !log.watch)) {
+    if (!isIdle && this.#lacksHints) {
       this.isStale = now() - this.#caughtUpAt > FRESH_MS
       this.onChange()
     }
-    log.setIdle?.(isIdle)
+    this.backend.log.setIdle?.(isIdle)
+    this.#updateSweep()
   }
 
   close(): Promise<void> {
@@ -189,7 +190,25 @@ export class LogTail implements LogFollower {
     this.setIdle(true)
     this.expiry?.stop()
     this.window.ring.clear()
-    return this.backend.close()
+    const closing = this.backend.close()
+    this.#updateSweep()
+    this.outage.stop()
+    return closing
+  }
+
+  get #lacksHints(): boolean {
+    const { log } = this.backend
+    return log.isPaused ?? !log.watch
+  }
+
+  /** An idle bus goes without the safety check only while hints keep it current. */
+  #updateSweep(): void {
+    const mayFallBehind = !this.hasEnded && (this.#lacksHints || !this.isFollowing)
+    const needsCheck = !this.backend.isClosed && (!this.#isIdle || mayFallBehind)
+    if (needsCheck === this.#isInSweep) return
+    this.#isInSweep = needsCheck
+    if (needsCheck) joinSweep(this, this.#options.checkIntervalMs)
+    else leaveSweep(this, this.#options.checkIntervalMs)
   }
 
   #wait(needsRead: boolean, signal: AbortSignal | undefined): Promise<void> {
@@ -261,6 +280,7 @@ export class LogTail implements LogFollower {
       for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
       await this.#readToLastId()
       this.#failures = 0
+      if (this.isFollowing) this.outage.stop()
       this.isStale = false
       this.#caughtUpAt = now()
       if (this.hasEnded) this.listener?.onEnd()
@@ -275,6 +295,7 @@ export class LogTail implements LogFollower {
         this.#cancelRetry = after(retryDelay(this.#failures++), () => this.onChange())
       for (const waiter of waiters) waiter.reject(error)
     }
+    this.#updateSweep()
   }
 
   async #sync(): Promise<void> {
@@ -353,6 +374,7 @@ export class LogTail implements LogFollower {
 
   #request<T>(send: () => Promise<T>): Promise<T> {
     this.#checkAvailable()
+    this.outage.start()
     return send()
   }
 
@@ -367,6 +389,7 @@ export class LogTail implements LogFollower {
 
   #deliver(event: BusEvent, dedupKey: string): void {
     this.#sinceYield++
+    this.outage.stop()
     const bytes = this.#options.measured ? sizeOf(event) : 0
     this.window.append(event, bytes, dedupKey)
     this.expiry?.onEvent()
@@ -382,6 +405,7 @@ export class LogTail implements LogFollower {
 
   #stopFollowing(error: unknown): void {
     this.isFollowing = false
+    if (!this.backend.isClosed) this.outage.start()
     this.listener?.onFailure(error)
   }
 }

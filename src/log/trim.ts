@@ -11,30 +11,49 @@ import type { LogTail } from './tail.ts'
 const STATE_WAIT_MS = 3000
 const STATE_POLL_MS = 100
 
+/** The last event that a trim deletes. Once read, it can only move back. */
+export class TrimTarget {
+  readonly #tail: LogTail
+  #epoch: string
+  #id: number
+
+  constructor(tail: LogTail, toId: number) {
+    this.#tail = tail
+    this.#epoch = tail.epoch
+    this.#id = toId
+  }
+
+  /** A new epoch has other events under the IDs that it did not inherit. */
+  lastId(): number {
+    const { epoch, head, window } = this.#tail
+    const isSameLog = this.#epoch === epoch || this.#id === Infinity
+    this.#epoch = epoch
+    this.#id = Math.min(this.#id, isSameLog ? head : window.inheritedId)
+    return this.#id
+  }
+
+  /** Keeps the events from this ID on. */
+  spare(id: number): void {
+    this.#id = Math.min(this.lastId(), id - 1)
+  }
+}
+
 /** `saveStates` makes the projections of this bus store their states. */
 export async function trimLog(
   tail: LogTail,
-  toId: number,
+  target: TrimTarget,
   force: boolean,
   saveStates: () => Promise<unknown>,
 ): Promise<void> {
   const { backend } = tail
   const { log } = backend
   if (!log.trim) throw unsupported('trim', 'a log with trim')
-  let cursor = { epoch: tail.epoch, id: toId }
-  /** The last ID to delete. A new epoch has other events under the IDs that it did not inherit. */
-  const lastId = () => {
-    const isSameLog = cursor.epoch === tail.epoch || cursor.id === Infinity
-    cursor = { epoch: tail.epoch, id: Math.min(cursor.id, isSameLog ? tail.head : tail.window.inheritedId) }
-    return cursor.id
-  }
-
   await backend.confirm('trim', (timeout) => tail.catchUp(timeout))
-  const id = lastId()
+  const id = target.lastId()
   await backend.confirm('trim', saveStates)
   if (!force) await awaitStates(tail, id)
   await backend.confirm('trim', async (timeout) => {
-    const result = await log.trim?.(tail.epoch, lastId())
+    const result = await log.trim?.(tail.epoch, target.lastId())
     await tail.catchUp(timeout)
     if (result === 'epoch') throw createError('backend_unavailable', 'the log has another epoch')
   })

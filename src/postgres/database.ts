@@ -1,26 +1,21 @@
 /*
  * What the buses of a process share for one database: the connections and the cleanup. It lasts while one of them is open.
  * Read-only buses share another, which writes nothing.
- *
- * Maintenance has no timer. It accompanies the requests of the buses, including their safety checks, so it follows
- * `checkIntervalMs` and stops while they are idle.
  */
 
 import { now, settlesWithin } from '../util/timer.ts'
+import { Cleanup } from './cleanup.ts'
 import type { Query } from './connection.ts'
 import { isReadOnly } from './errors.ts'
 import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
 import { copyOf, identityOf, type Pool } from './pool.ts'
 import { RequestPool } from './request-pool.ts'
-import { isSchemaMissing, outdatedFor } from './schema.ts'
+import { HISTORY_REVISION, isSchemaMissing, outdatedFor } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
 const MAX_CONNECTIONS = 4
-const MIN_CLEANUP_INTERVAL_MS = 5000
-/** Each holds up publishers of its key until the transaction ends. */
-const LOGS_PER_CLEANUP = 20
 /** How long closing waits for a server that is silent. */
 const CLOSE_MS = 1000
 
@@ -40,7 +35,7 @@ export class Database {
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener
-  #cleanUpAt: number
+  readonly #cleanup: Cleanup | undefined
   readonly #outbox = new Outbox(async (payloads) => {
     await this.request('select resumable_bus.broadcast($1)', [payloads])
   })
@@ -56,12 +51,14 @@ export class Database {
   private constructor(identity: string, { pool, listenPool, readOnly }: DatabaseSettings) {
     this.#identity = identity
     this.#requests = new RequestPool(copyOf(pool, MAX_CONNECTIONS))
-    this.#listener = new Listener(copyOf(listenPool, 1), this.#requests, readOnly)
-    this.#cleanUpAt = readOnly ? Infinity : 0
+    this.#listener = new Listener(copyOf(listenPool, 1), this.#requests, readOnly, (delayMs) =>
+      this.#cleanup?.runWithin(delayMs),
+    )
+    this.#cleanup = readOnly ? undefined : new Cleanup(this.query, this.#listener)
   }
 
-  get isPausedForIdle(): boolean {
-    return this.#listener.isPausedForIdle
+  get lacksNotifications(): boolean {
+    return this.#listener.lacksNotifications
   }
 
   /** Whether the pools still have the settings that its connections use. */
@@ -73,14 +70,15 @@ export class Database {
     this.#listener.add(key, watcher)
   }
 
-  setIdle(key: string, watcher: KeyWatcher, isIdle: boolean): void {
-    this.#listener.setIdle(key, watcher, isIdle)
+  setFollowed(key: string, watcher: KeyWatcher, isFollowed: boolean): void {
+    this.#listener.setFollowed(key, watcher, isFollowed)
   }
 
   async unwatch(key: string, watcher: KeyWatcher): Promise<void> {
     this.#listener.delete(key, watcher)
     if (!this.#listener.isEmpty) return
     databases.delete(this.#identity)
+    this.#cleanup?.stop()
     const deadline = now() + CLOSE_MS
     await settlesWithin(CLOSE_MS, this.#outbox.idle)
     const graceMs = Math.max(0, Math.ceil(deadline - now()))
@@ -91,22 +89,22 @@ export class Database {
   readonly request: Query = async (text, values) => {
     await this.#listener.ready()
     const rows = await this.query(text, values)
-    if (now() >= this.#cleanUpAt) void this.#cleanUp()
+    this.#cleanup?.onRequest()
     return rows
   }
 
-  /** As of the last check. Rejects like `request`. */
-  async isSchemaOutdated(): Promise<boolean> {
+  /** Whether the schema was below `HISTORY_REVISION` at the last check. Rejects like `request`. */
+  async lacksHistory(): Promise<boolean> {
     await this.#listener.ready()
-    return this.#listener.isSchemaOutdated
+    return this.#listener.revision < HISTORY_REVISION
   }
 
   /** Rejects with `code: 'schema_outdated'`. Calling a function that is missing would instead restart the listener. */
-  async requireLatestSchema(feature: string): Promise<void> {
-    if (!(await this.isSchemaOutdated())) return
+  async requireHistory(feature: string): Promise<void> {
+    if (!(await this.lacksHistory())) return
     // Its owner may have upgraded it since.
     this.#listener.requireCheck()
-    if (await this.isSchemaOutdated()) throw outdatedFor(feature)
+    if (await this.lacksHistory()) throw outdatedFor(feature)
   }
 
   /** Runs one statement in a transaction of its own. */
@@ -128,19 +126,5 @@ export class Database {
   /** Returns each warning once. */
   takeWarnings(): Error[] {
     return this.#listener.takeWarnings()
-  }
-
-  async #cleanUp(): Promise<void> {
-    this.#cleanUpAt = Infinity
-    try {
-      // After an outage, open buses first need time to renew their logs.
-      for (let hasMore = true; hasMore && this.#listener.msSinceOutage >= MIN_CLEANUP_INTERVAL_MS; ) {
-        const rows = await this.query('select where resumable_bus.cleanup($1)', [LOGS_PER_CLEANUP])
-        hasMore = rows.length > 0
-      }
-    } catch {
-      // The next one tries again.
-    }
-    this.#cleanUpAt = now() + MIN_CLEANUP_INTERVAL_MS
   }
 }

@@ -4,8 +4,8 @@
  *
  * - *connected*: it has a session.
  * - *dormant*: it has none, and connects at the next request or reader. It starts in this state, and returns to it if the session
- *   ends while no bus is read. A host that suspends an idle database ends its sessions, and reconnecting would wake it again.
- * - *in an outage*: it failed to connect, or lost the session while a bus was read. It retries until it succeeds, since the buses
+ *   ends while every bus has paused. A host that suspends an idle database ends its sessions, and reconnecting would wake it again.
+ * - *in an outage*: it failed to connect, or lost the session while a bus needed it. It retries until it succeeds, since the buses
  *   send no requests meanwhile.
  */
 
@@ -28,9 +28,10 @@ export class Listener {
   readonly #pool: Pool
   readonly #requests: RequestPool
   readonly #isReadOnly: boolean
+  readonly #onDue: (delayMs: number) => void
   readonly #watchers = new WatchersByKey()
-  /** The watchers whose buses are read. */
-  readonly #readers = new WatchersByKey()
+  /** The watchers whose buses must stay current. */
+  readonly #followed = new WatchersByKey()
   #session: Session | undefined
   /** Set while `#session` is being opened. Never rejects. */
   #opening: Promise<void> | undefined
@@ -39,7 +40,9 @@ export class Listener {
   #isClosed = false
   readonly #reportedCodes = new Set<Warning['code']>()
 
-  constructor(pool: Pool, requests: RequestPool, isReadOnly: boolean) {
+  /** `onDue` is told when something in the database will expire. */
+  constructor(pool: Pool, requests: RequestPool, isReadOnly: boolean, onDue: (delayMs: number) => void) {
+    this.#onDue = onDue
     this.#pool = pool
     this.#requests = requests
     this.#isReadOnly = isReadOnly
@@ -49,14 +52,19 @@ export class Listener {
     return this.#watchers.isEmpty
   }
 
-  /** Whether idle buses are told of no changes although the server may be up. */
-  get isPausedForIdle(): boolean {
+  /** Whether paused buses are told of no changes although the server may be up. */
+  get lacksNotifications(): boolean {
     return !this.#outage && (this.#opening !== undefined || !this.#session?.isListening)
   }
 
-  /** Whether the session found an earlier revision of the schema at its last check. */
-  get isSchemaOutdated(): boolean {
-    return (this.#session?.revision ?? SCHEMA_REVISION) < SCHEMA_REVISION
+  /** The revision of the schema at the session's last check. */
+  get revision(): number {
+    return this.#session?.revision ?? SCHEMA_REVISION
+  }
+
+  /** Whether some bus must stay current. */
+  get isFollowed(): boolean {
+    return !this.#followed.isEmpty
   }
 
   get msSinceOutage(): number {
@@ -71,16 +79,16 @@ export class Listener {
 
   delete(key: string, watcher: KeyWatcher): void {
     this.#watchers.delete(key, watcher)
-    this.#readers.delete(key, watcher)
+    this.#followed.delete(key, watcher)
   }
 
-  setIdle(key: string, watcher: KeyWatcher, isIdle: boolean): void {
-    if (isIdle) {
-      this.#readers.delete(key, watcher)
+  setFollowed(key: string, watcher: KeyWatcher, isFollowed: boolean): void {
+    if (!isFollowed) {
+      this.#followed.delete(key, watcher)
       return
     }
-    this.#readers.add(key, watcher)
-    this.#session?.onReader()
+    if (!this.#followed.add(key, watcher)) return
+    this.#session?.onFollowed()
     // The bus learns of a failure through `onUnavailable`, or from its own requests.
     this.ready().catch(() => {})
   }
@@ -123,7 +131,8 @@ export class Listener {
       query: this.#requests.query,
       isReadOnly: this.#isReadOnly,
       watchers: this.#watchers,
-      readers: this.#readers,
+      followed: this.#followed,
+      onDue: this.#onDue,
       onEnd: (error) => this.#onEnd(error),
     })
     this.#session = session
@@ -136,10 +145,12 @@ export class Listener {
     if (this.#outage) this.#recoveredAt = now()
     this.#opening = this.#outage = undefined
     for (const watcher of this.#watchers) watcher.onAvailable()
+    // Announcements were missed while there was no session.
+    this.#onDue(0)
   }
 
   #onEnd(error: unknown): void {
-    const isNeeded = this.#opening !== undefined || !this.#readers.isEmpty
+    const isNeeded = this.#opening !== undefined || this.isFollowed
     this.#session = this.#opening = undefined
     if (this.#isClosed) return
     this.#requests.rejectWaiting(error)

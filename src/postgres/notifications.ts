@@ -3,6 +3,7 @@
  *
  * - `[key]`: the log has changed.
  * - `[key, epoch, lastId, batchKey]`: a batch was appended. If its events fit, a line with the JSON of each follows.
+ * - `[null, ms]`: a log or an event may expire after this time. A process that does not know this payload finds no such key.
  * - `reset`: `reset_epochs()` has run, and the channel has changed.
  * - `<n>/<count> <text>`: a part of a broadcast. Joined, the parts have two lines for each message: the key as JSON, and the message.
  *   They are sent in one transaction, so they arrive together. The numbers also keep PostgreSQL from dropping equal parts.
@@ -49,18 +50,26 @@ export class NotificationReader {
   readonly #watchers: WatchersByKey
   readonly #senders: SenderCheck
   readonly #onReset: () => void
+  readonly #onDue: (delayMs: number) => void
   #parts: string[] = []
 
-  constructor(watchers: WatchersByKey, senders: SenderCheck, onReset: () => void) {
+  constructor(
+    watchers: WatchersByKey,
+    senders: SenderCheck,
+    onReset: () => void,
+    onDue: (delayMs: number) => void,
+  ) {
     this.#watchers = watchers
     this.#senders = senders
     this.#onReset = onReset
+    this.#onDue = onDue
   }
 
   /** Never throws: it runs in an event listener of `pg`. */
   read({ payload, processId }: Notification): void {
     try {
       if (payload === 'reset') this.#onReset()
+      else if (payload.startsWith('[null')) this.#onDue(Number(JSON.parse(payload)[1]) || 0)
       else if (payload.startsWith('[')) this.#readChange(payload, processId)
       else this.#readPart(payload, processId)
     } catch {

@@ -51,7 +51,8 @@ export type CheckedPostgresOptions = ReturnType<typeof checkPostgresOptions>
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkPostgresOptions(options: PostgresBusOptions) {
   const { pool, listenPool = pool, key, prefix, ttlMs } = readOptions(options, POSTGRES_RULES)
-  const { ringSize, maxRingBytes, maxEventBytes, schemas, readOnly } = checkLogOptions(options)
+  const { ringSize, maxRingBytes, maxEventBytes, schemas, readOnly, checkIntervalMs } =
+    checkLogOptions(options)
   return {
     pool: checkPool('pool', pool),
     listenPool: checkPool('listenPool', listenPool),
@@ -62,6 +63,7 @@ export function checkPostgresOptions(options: PostgresBusOptions) {
     maxEventBytes,
     schemas,
     readOnly,
+    checkIntervalMs,
   }
 }
 

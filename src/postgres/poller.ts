@@ -1,4 +1,4 @@
-/* Stands in for `LISTEN`. It asks about the keys of buses that are read, and sends nothing while there are none. */
+/* Stands in for `LISTEN`. It asks about the keys of buses that have not paused, and sends nothing while there are none. */
 
 import { after, now } from '../util/timer.ts'
 import type { Query } from './connection.ts'
@@ -10,7 +10,7 @@ const LONGEST_PAUSE_MS = 5000
 const PAUSE_FACTOR = 10
 
 export class Poller {
-  readonly #readers: WatchersByKey
+  readonly #followed: WatchersByKey
   readonly #query: Query
   /** The state of each log at the last poll. */
   #marks = new Map<string, string>()
@@ -18,12 +18,12 @@ export class Poller {
   #isStopped = false
 
   /** A failed query stops the poller. */
-  constructor(readers: WatchersByKey, query: Query) {
-    this.#readers = readers
+  constructor(followed: WatchersByKey, query: Query) {
+    this.#followed = followed
     this.#query = query
   }
 
-  /** Polls until no bus is read. */
+  /** Polls until every bus has paused. */
   resume(): void {
     if (this.#isRunning) return
     this.#isRunning = true
@@ -35,7 +35,7 @@ export class Poller {
   }
 
   async #run(): Promise<void> {
-    while (!this.#isStopped && !this.#readers.isEmpty) {
+    while (!this.#isStopped && !this.#followed.isEmpty) {
       const startedAt = now()
       await this.#poll()
       const pauseMs = Math.max(SHORTEST_PAUSE_MS, PAUSE_FACTOR * (now() - startedAt))
@@ -46,13 +46,13 @@ export class Poller {
   }
 
   async #poll(): Promise<void> {
-    const marks = new Map(this.#readers.keys().map((key) => [key, this.#marks.get(key) ?? '']))
+    const marks = new Map(this.#followed.keys().map((key) => [key, this.#marks.get(key) ?? '']))
     this.#marks = marks
     const sql = 'select * from resumable_bus.poll($1, $2)'
     const changes = (await this.#query(sql, [[...marks.keys()], [...marks.values()]])) as [string, string][]
     for (const [key, mark] of changes) {
       marks.set(key, mark)
-      for (const watcher of this.#readers.of(key)) watcher.onChange()
+      for (const watcher of this.#followed.of(key)) watcher.onChange()
     }
   }
 }

@@ -1,7 +1,7 @@
 /* The `SharedLog` of one bus. Each method is one call of a function in schema.sql. */
 
 import { Renewals } from '../log/expiry.ts'
-import { maxEntriesOf } from '../log/options.ts'
+import { maxEntriesOf, mayPause } from '../log/options.ts'
 import type {
   InspectedLog,
   ListedState,
@@ -61,12 +61,12 @@ export class PostgresLog implements SharedLog {
   }
 
   get isPaused(): boolean {
-    return this.#database.isPausedForIdle
+    return this.#mayPause && this.#database.lacksNotifications
   }
 
   setIdle(isIdle: boolean): void {
     this.#isIdle = isIdle
-    this.#database.setIdle(this.#options.key, this.#watcher, isIdle)
+    this.#database.setFollowed(this.#options.key, this.#watcher, !this.#mayPause)
   }
 
   /** The database names the epochs, since SQL publishers create logs too. */
@@ -78,10 +78,9 @@ export class PostgresLog implements SharedLog {
   ): Promise<LogBounds> {
     const { ringSize, ttlMs } = this.#options
     const values = [epoch, lastId, dedupKey, maxEntriesOf(ringSize), byteLimitOf(maxBytes), intervalOf(ttlMs)]
-    if (maxAgeMs) await this.#requireLatestSchema('maxAgeMs')
+    if (maxAgeMs) await this.#requireHistory('maxAgeMs')
     // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
-    const setsAge =
-      maxAgeMs || (epoch === '' && !(await this.#send((database) => database.isSchemaOutdated())))
+    const setsAge = maxAgeMs || (epoch === '' && !(await this.#send((database) => database.lacksHistory())))
     const bounds = await (setsAge
       ? this.#json<LogBounds>(
           'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
@@ -98,7 +97,7 @@ export class PostgresLog implements SharedLog {
     maxBytes: number,
     maxAgeMs?: number,
   ): Promise<InspectedLog | null> {
-    await this.#requireLatestSchema('readOnly')
+    await this.#requireHistory('readOnly')
     const sql = 'select resumable_bus.inspect($1, $2, $3, $4, $5, $6)'
     return this.#json(sql, epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs))
   }
@@ -120,7 +119,7 @@ export class PostgresLog implements SharedLog {
   }
 
   async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
-    await this.#requireLatestSchema('trim')
+    await this.#requireHistory('trim')
     return this.#json('select resumable_bus.trim_log($1, $2, $3)', epoch, toId)
   }
 
@@ -142,7 +141,7 @@ export class PostgresLog implements SharedLog {
   }
 
   async listStates(): Promise<ListedState[]> {
-    await this.#requireLatestSchema('trim')
+    await this.#requireHistory('trim')
     const rows = (await this.#query('select * from resumable_bus.list_states($1)')) as ListedStateRow[]
     return rows.map(([name, epoch, lastEventId]) => ({ name, epoch, lastEventId: Number(lastEventId) }))
   }
@@ -157,10 +156,14 @@ export class PostgresLog implements SharedLog {
     return this.#database.takeWarnings()
   }
 
+  get #mayPause(): boolean {
+    return mayPause(this.#isIdle, this.#options.checkIntervalMs)
+  }
+
   #join(): void {
     this.#database = Database.of(this.#options)
     this.#database.watch(this.#options.key, this.#watcher)
-    if (!this.#isIdle) this.setIdle(false)
+    this.setIdle(this.#isIdle)
   }
 
   /**
@@ -186,8 +189,8 @@ export class PostgresLog implements SharedLog {
     }
   }
 
-  #requireLatestSchema(feature: string): Promise<void> {
-    return this.#send((database) => database.requireLatestSchema(feature))
+  #requireHistory(feature: string): Promise<void> {
+    return this.#send((database) => database.requireHistory(feature))
   }
 
   /** `$1` is the key. */

@@ -1,4 +1,4 @@
--- The schema of resumable-bus, version 1, revision 3. One statement, which installs or upgrades it, and otherwise does nothing.
+-- The schema of resumable-bus, version 1, revision 4. One statement, which installs or upgrades it, and otherwise does nothing.
 --
 -- How an event from a transaction gets its ID:
 --   1. publish() inserts it into "pending" and takes no lock, so an open transaction blocks nobody.
@@ -18,7 +18,7 @@
 -- mark, percent sign, backslash, numbered parameter, or name after a single colon.
 do $install$
 declare
-  revision constant integer := 3;
+  revision constant integer := 4;
   -- Null until the schema is installed.
   schema_owner name;
   installed_revision integer;
@@ -277,6 +277,13 @@ begin
   perform pg_notify(channel, payload) from settings where singleton;
 end $$;
 
+-- Tells every process when to call cleanup(). A time that moves later needs no announcement: they ask ms_until_due() at the earlier one.
+create or replace function resumable_bus.announce_due(due_time timestamptz) returns void language plpgsql as $$
+begin
+  if due_time is null then return; end if;
+  perform notify(json_build_array(null, ceil(1000 * extract(epoch from due_time - clock_timestamp())))::text);
+end $$;
+
 -- The oldest ID from which the events fit into the limit.
 create or replace function resumable_bus.first_id_within(log resumable_bus.logs, byte_limit bigint) returns bigint language plpgsql as $$
 begin
@@ -346,6 +353,7 @@ declare
   old_first_id constant bigint := log.first_id;
   kept_id bigint := greatest(log.first_id, log.last_id + 1 - log.max_entries);
   needs_due_time boolean;
+  due_time timestamptz;
 begin
   if log.max_bytes is not null then
     kept_id := greatest(kept_id, least(first_id_within(log, log.max_bytes), spared_id));
@@ -358,7 +366,10 @@ begin
   if found then
     if kept_id > old_first_id then delete from marks where key = log.key and last_id between old_first_id and kept_id - 1; end if;
     perform mark(log);
-    if needs_due_time then update age_limits set due_at = oldest_time(log) + max_age where key = log.key; end if;
+    if needs_due_time then
+      update age_limits set due_at = oldest_time(log) + max_age where key = log.key returning due_at into due_time;
+      perform announce_due(due_time);
+    end if;
   end if;
   -- Rounded up, so that most updates of a busy log leave its indexes alone.
   log.expires_at := date_trunc('second', clock_timestamp()) + interval '1 second' + log.ttl;
@@ -416,6 +427,7 @@ begin
     select log_key, current_epoch(random_name()), coalesce(ring_size, 8000) + 1000, ttl, clock_timestamp() + ttl
     from (select) as one left join settings on singleton
     returning * into log;
+    perform announce_due(log.expires_at);
   elsif log.epoch <> current_epoch(log.epoch) then
     update logs set epoch = current_epoch(epoch), inherited_id = last_id where key = log_key returning * into log;
   end if;
@@ -627,6 +639,12 @@ begin
   return greatest(numbered, aged, deleted, expire(max_logs)) = max_logs;
 end $$;
 
+-- When cleanup() next has a log or an event to delete, or null. Volatile, so that it sees what cleanup() did in the same statement.
+create or replace function resumable_bus.ms_until_due() returns numeric
+language sql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
+  select ceil(1000 * extract(epoch from least((select min(expires_at) from logs), (select min(due_at) from age_limits)) - clock_timestamp()))
+$$;
+
 -- Starts a new epoch in every log, which keeps its events. Running processes reconnect when they find that the channel has changed.
 create or replace function resumable_bus.reset_epochs() returns void
 language plpgsql security definer set search_path = resumable_bus, pg_temp as $$
@@ -717,6 +735,7 @@ begin
       end if;
       log.max_entries := entry_limit;
       log.max_bytes := byte_limit;
+      if log.ttl is distinct from lifetime then perform announce_due(clock_timestamp() + lifetime); end if;
       log.ttl := lifetime;
     elsif has_lost(log, seen_id, seen_dedup_key) then
       log.epoch := current_epoch(random_name());
@@ -765,6 +784,7 @@ returns json
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 declare
   bounds json;
+  has_changed boolean;
   log resumable_bus.logs;
 begin
   loop
@@ -779,7 +799,9 @@ begin
       log := lock_log(log_key);
       insert into age_limits values (log_key, age_limit) on conflict (key) do update set max_age = age_limit
       where age_limits.max_age is distinct from age_limit;
+      has_changed := found;
       perform expire_events(log);
+      if has_changed then perform announce_due(due_at) from age_limits where key = log_key; end if;
     elsif age_limit is null then
       return bounds;
     end if;
@@ -877,7 +899,7 @@ begin
   perform refuse_readers();
   is_on_time := exists (select from logs where key = log_key and expires_at > clock_timestamp());
   update logs set expires_at = clock_timestamp() + ttl where key = log_key;
-  -- An idle process sends nothing else that could delete expired logs. After an outage, other buses first need time to renew theirs.
+  -- For idle processes that do not use ms_until_due(). After an outage, other buses first need time to renew theirs.
   if is_on_time and is_read_committed() then perform expire(20); end if;
 end $$;
 

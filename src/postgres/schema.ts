@@ -11,7 +11,11 @@ export const POSTGRES_SCHEMA_SQL: string = sql
 
 /** See the header of schema.sql. */
 const SCHEMA_VERSION = 1
-export const SCHEMA_REVISION = 3
+export const SCHEMA_REVISION = 4
+/** The first revision with the functions for `maxAgeMs`, `trim` and `readOnly`. */
+export const HISTORY_REVISION = 3
+/** The first revision that says when something expires. */
+export const DUE_TIME_REVISION = 4
 
 const HOW_TO_UPGRADE = 'Run POSTGRES_SCHEMA_SQL as its owner'
 

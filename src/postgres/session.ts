@@ -22,8 +22,9 @@ export interface SessionOwner {
   readonly query: Query
   readonly isReadOnly: boolean
   readonly watchers: WatchersByKey
-  /** The watchers whose buses are read. */
-  readonly readers: WatchersByKey
+  /** The watchers whose buses must stay current. */
+  readonly followed: WatchersByKey
+  readonly onDue: (delayMs: number) => void
   /** Called once, also if the session fails to open. */
   onEnd(error: unknown): void
 }
@@ -76,8 +77,8 @@ export class Session {
     this.#owner.onEnd(error)
   }
 
-  /** A bus has got its first reader. */
-  onReader(): void {
+  /** A bus has opened, or is no longer paused. */
+  onFollowed(): void {
     this.#poller?.resume()
   }
 
@@ -109,7 +110,7 @@ export class Session {
   }
 
   async #start(): Promise<void> {
-    const { query, readers, isReadOnly } = this.#owner
+    const { query, followed, isReadOnly } = this.#owner
     if (isReadOnly) await requireSchema(query)
     else this.warnings.push(...(await prepareSchema(query)))
     this.#schema = await readSchemaState(query)
@@ -125,7 +126,7 @@ export class Session {
           'receives no ephemeral events. Pass a direct connection as listenPool',
       ),
     )
-    this.#poller = new Poller(readers, this.#query)
+    this.#poller = new Poller(followed, this.#query)
     this.#poller.resume()
   }
 
@@ -138,7 +139,12 @@ export class Session {
     try {
       if (!isDirect && !(await this.#hearsProbe())) return false
       const senders = new SenderCheck((processId) => this.#isTrusted(processId))
-      const reader = new NotificationReader(this.#owner.watchers, senders, () => this.#ping())
+      const reader = new NotificationReader(
+        this.#owner.watchers,
+        senders,
+        () => this.#ping(),
+        this.#owner.onDue,
+      )
       client.on('notification', (notification) => reader.read(notification))
       await listen(query, channel)
       return true

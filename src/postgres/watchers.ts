@@ -15,8 +15,12 @@ export class WatchersByKey {
     return this.#watchers.size === 0
   }
 
-  add(key: string, watcher: KeyWatcher): void {
-    this.#watchers.set(key, (this.#watchers.get(key) ?? new Set<KeyWatcher>()).add(watcher))
+  /** Returns whether the watcher is new. */
+  add(key: string, watcher: KeyWatcher): boolean {
+    const watchers = this.#watchers.get(key) ?? new Set<KeyWatcher>()
+    if (watchers.has(watcher)) return false
+    this.#watchers.set(key, watchers.add(watcher))
+    return true
   }
 
   delete(key: string, watcher: KeyWatcher): void {

@@ -16,7 +16,7 @@ import { runScript, type Script } from './scripts.ts'
 import { watchSentinels } from './sentinel-watch.ts'
 import { RedisServer } from './server.ts'
 import { nameOf, SlotMap, slotOf } from './slots.ts'
-import { WatchedStream } from './watched-stream.ts'
+import { type StreamUse, WatchedStream } from './watched-stream.ts'
 
 /** Between two queries of the slots. While slots move, every command may be redirected. */
 const REFRESH_PAUSE_MS = 100
@@ -108,12 +108,12 @@ export class Deployment {
     return route.stream
   }
 
-  /** `checkIntervalMs` is undefined for a bus without a reader. */
-  setReading({ key, follower }: Member, checkIntervalMs: number | undefined): void {
+  setUse({ key, follower }: Member, use: StreamUse): void {
     const { stream, server } = this.#routes.get(key) as Route
-    const wasRead = stream.isRead
-    stream.followers.set(follower, checkIntervalMs)
-    if (checkIntervalMs !== undefined) server?.onReader(stream, wasRead)
+    const wasFollowed = stream.isFollowed
+    stream.followers.set(follower, use)
+    if (!wasFollowed) server?.link?.reader.resume(stream)
+    if (!use.isIdle) server?.onReader(stream)
   }
 
   leave(member: Member): void {

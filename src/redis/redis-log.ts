@@ -67,14 +67,15 @@ export class RedisLog implements SharedLog {
     })
   }
 
+  /** Even while the fallback reads the stream, since `XREAD` notices neither a trim nor a deletion. */
   get isPaused(): boolean {
-    return this.#link?.reader.isPaused(this.#stream) === true
+    return this.#link?.reader.isResponsibleFor(this.#stream) === true
   }
 
   setIdle(isIdle: boolean): void {
     this.#isIdle = isIdle
-    if (this.#member)
-      this.#deployment.setReading(this.#member, isIdle ? undefined : this.#options.checkIntervalMs)
+    const { checkIntervalMs } = this.#options
+    if (this.#member) this.#deployment.setUse(this.#member, { isIdle, checkIntervalMs })
   }
 
   /** What opening has found that the user should know. Each warning goes to one bus only. */

@@ -96,11 +96,9 @@ export class RedisServer {
     }
   }
 
-  /** One of the stream's buses has gained a reader. `wasRead` tells whether another had one. */
-  onReader(stream: WatchedStream, wasRead: boolean): void {
+  /** One of the stream's buses has gained a reader. */
+  onReader(stream: WatchedStream): void {
     this.#probe.include(stream)
-    if (wasRead) return
-    this.link?.reader.resume(stream)
     // The reader would otherwise wait on a dropped connection until the next probe, if there is one.
     if (this.#link?.subscriber.isStale) this.#link.subscriber.ping()
   }

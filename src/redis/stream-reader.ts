@@ -2,7 +2,7 @@
  * The fallback for streams whose events are not announced: a blocking `XREAD` over all of them, on a third connection.
  *
  * It reads the streams that this process may not subscribe to. After an entry from a writer that does not announce, such as an
- * earlier version during a rolling deploy, it reads all streams for a while. Streams without a reader are left out.
+ * earlier version during a rolling deploy, it reads all streams for a while. Streams whose buses have all paused are left out.
  *
  * `XREAD` has no limit in bytes. It therefore only waits for one entry, once `read.lua` has read everything page by page.
  */
@@ -71,12 +71,12 @@ export class StreamReader {
     }
   }
 
-  /** Whether a stream needs the fallback, but is left out because its buses are idle. */
-  isPaused(stream: WatchedStream): boolean {
-    return this.#isResponsibleFor(stream) && !stream.isRead
+  /** Whether a stream needs the fallback. */
+  isResponsibleFor(stream: WatchedStream): boolean {
+    return this.#isReadingAll || this.unsubscribed.has(stream)
   }
 
-  /** To be called when a stream gets its first reader. */
+  /** To be called when a stream may no longer be paused. */
   resume(stream: WatchedStream): void {
     if (!this.#needsReading(stream)) return
     // Its buses catch up by themselves. Their sync then includes the stream.
@@ -93,11 +93,7 @@ export class StreamReader {
   }
 
   #needsReading(stream: WatchedStream): boolean {
-    return this.#isResponsibleFor(stream) && stream.isRead
-  }
-
-  #isResponsibleFor(stream: WatchedStream): boolean {
-    return this.#isReadingAll || this.unsubscribed.has(stream)
+    return this.isResponsibleFor(stream) && stream.isFollowed
   }
 
   async #run(): Promise<void> {
@@ -213,7 +209,7 @@ async function pauseAfterRead({ size }: Positions): Promise<boolean> {
 function positionsOf(streams: Iterable<WatchedStream>): Positions {
   const positions = new Map<WatchedStream, number>()
   for (const stream of streams) {
-    if (stream.hintedId !== undefined && stream.isRead) positions.set(stream, stream.hintedId)
+    if (stream.hintedId !== undefined && stream.isFollowed) positions.set(stream, stream.hintedId)
   }
   return positions
 }

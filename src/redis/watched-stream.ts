@@ -1,14 +1,20 @@
+import { mayPause } from '../log/options.ts'
 import type { LogBounds, LogEntry, LogFollower } from '../log/shared-log.ts'
 import { after } from '../util/timer.ts'
 
 /** Bounds the syncs that a busy writer without `maxAgeMs` causes. */
 const RECORD_TIME_DELAY_MS = 100
 
+/** How one bus uses its stream. */
+export interface StreamUse {
+  readonly isIdle: boolean
+  readonly checkIntervalMs: number
+}
+
 /** A key that has open buses in this process. They share one subscription. */
 export class WatchedStream {
   readonly key: string
-  /** The `checkIntervalMs` of each bus, or undefined while it is idle. */
-  readonly followers = new Map<LogFollower, number | undefined>()
+  readonly followers = new Map<LogFollower, StreamUse>()
   /** Undefined while it is being subscribed. */
   status: { readonly isAvailable: boolean; readonly error?: unknown } | undefined
   /** Every follower was told of the events up to here. Undefined unless the stream is known to exist and to take events. */
@@ -26,22 +32,22 @@ export class WatchedStream {
     this.key = key
   }
 
-  /** Whether any of its buses has a reader. */
-  get isRead(): boolean {
-    for (const intervalMs of this.followers.values()) if (intervalMs !== undefined) return true
+  /** Whether any of its buses must stay current. */
+  get isFollowed(): boolean {
+    for (const use of this.followers.values()) if (!mayPause(use.isIdle, use.checkIntervalMs)) return true
     return false
   }
 
   /** The shortest of the buses that have a reader, or `Infinity`. */
   get checkIntervalMs(): number {
     let shortestMs = Infinity
-    for (const intervalMs of this.followers.values())
-      shortestMs = Math.min(shortestMs, intervalMs ?? Infinity)
+    for (const { isIdle, checkIntervalMs } of this.followers.values())
+      if (!isIdle) shortestMs = Math.min(shortestMs, checkIntervalMs)
     return shortestMs
   }
 
   add(follower: LogFollower): void {
-    this.followers.set(follower, undefined)
+    this.followers.set(follower, { isIdle: true, checkIntervalMs: Infinity })
     if (this.status?.isAvailable) follower.onAvailable()
     else if (this.status) follower.onUnavailable(this.status.error)
   }

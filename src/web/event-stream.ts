@@ -48,6 +48,8 @@ const MAX_JOINED_BYTES = 8192
 /** A poll ends after this much, since a proxy may hold all of it. */
 const MAX_POLL_BYTES = 2 ** 20
 
+const OUTAGE = { code: 'backend_unavailable', error: 'the server cannot reach its backend' } as const
+
 /** What takes the chunks of a stream: the pump of its response, or one channel of a response. */
 export type Outlet = Pick<BytePump, 'bytes' | 'isFinishing' | 'wake' | 'finish' | 'abort'>
 
@@ -184,8 +186,11 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   opening(): Uint8Array {
     const { cursor, invalid } = this.#client
     if (invalid !== undefined) hooksOf(this.#bus).report({ type: 'invalid_last_event_id', value: invalid })
-    const text = this.#settings.opening
-    return this.#bytes.encode(cursor || this.#bus.closed ? text : text + this.#firstCursor())
+    let text = this.#settings.opening
+    if (!cursor && !this.#bus.closed) text += this.#firstCursor()
+    // In the same chunk as the cursor, which by itself tells a page that it is live.
+    if (this.#opensDuringOutage) text += this.#countedText(controlFrame('stream_error', OUTAGE))
+    return this.#bytes.encode(text)
   }
 
   onOpened(): void {
@@ -193,6 +198,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     const { cursor } = this.#client
     if (signal) this.#forgetSignal = onAbort(signal, () => this.#onAbort())
     context(callUser<StreamOpened>, this.#bus, onOpen, { cursor, resumed: cursor !== undefined })
+    if (this.#opensDuringOutage) this.onOutage()
   }
 
   next(): Uint8Array | EndReason | undefined {
@@ -223,11 +229,10 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
 
   handover(end: (result: PollResult) => string = handoverEnd): Uint8Array {
     const cursor = this.lastCursorUpdate()
-    const { cursor: writesIds } = this.#settings
-    const hasCursor = this.#lastId !== undefined || this.#client.cursor !== undefined
     // A client that cannot resume may miss events, so its reader has to see a disconnect.
-    const canResume = writesIds && (hasCursor || this.#snapshotReader !== undefined)
-    return this.#bytes.encode(canResume ? cursor + commentBlock(end(this.isUpToDate ? 'done' : 'more')) : '')
+    return this.#bytes.encode(
+      this.#canResume ? cursor + commentBlock(end(this.isUpToDate ? 'done' : 'more')) : '',
+    )
   }
 
   /** A cursor block for a stream that is about to end, unless the client still lacks a frame before that position. */
@@ -279,6 +284,25 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     const cutOff = () => this.pump.abort('closed')
     if (closeTimeoutMs === 0) cutOff()
     else this.#cancelDeadline ??= after(closeTimeoutMs, cutOff)
+  }
+
+  /**
+   * A disconnect tells the client that it is not up to date, and lets it try another server. Here, its replay waits for the backend. A
+   * client that cannot resume stays, since it might lose events.
+   */
+  onOutage(): void {
+    if (this.#canResume && !this.#bus.ended) this.pump.finish('error')
+  }
+
+  get #canResume(): boolean {
+    const hasCursor = this.#lastId !== undefined || this.#client.cursor !== undefined
+    return this.#settings.cursor !== false && (hasCursor || this.#snapshotReader !== undefined)
+  }
+
+  /** The opening has given the client its first cursor, and no replay or snapshot would make it wait for the backend. */
+  get #opensDuringOutage(): boolean {
+    if (this.#lastId === undefined || this.#client.cursor || this.#bus.ended) return false
+    return hooksOf(this.#bus, this.#reader.subscription).outage?.isProlonged === true
   }
 
   /** An event calls back within its `publish`, which is not to wait for formats and sockets. */

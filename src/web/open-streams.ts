@@ -9,13 +9,15 @@ interface OpenStream {
   readonly isReplaying: boolean
   /** `hadEnded`: the bus had ended before, and its last events may still be read. */
   onBusClose(hadEnded: boolean): void
+  /** The bus has long been without its backend. */
+  onOutage(): void
   evict(): void
 }
 
 const streamsByBus = /* @__PURE__ */ new WeakMap<BusLike, OpenStreams>()
 
 /**
- * The open streams of one bus. They share one listener for its close, and a bound on what they keep alive of its ring.
+ * The open streams of one bus. They share listeners for its close and its outages, and a bound on what they keep alive of its ring.
  *
  * A client that is given what it missed holds the ring as it was when that began. So one slow client costs as much memory as
  * the ring, and forty that came at different times cost forty times as much. To bound that, such a client that is more than
@@ -24,6 +26,7 @@ const streamsByBus = /* @__PURE__ */ new WeakMap<BusLike, OpenStreams>()
 export class OpenStreams {
   readonly #bus: BusLike
   readonly #forgetBus: () => void
+  readonly #forgetOutages: (() => void) | undefined
   readonly #streams = new Set<OpenStream>()
   /**
    * Clients that are replaying keep old copies of the ring. These are the last events of the newest copy, and of the one before
@@ -50,6 +53,9 @@ export class OpenStreams {
     this.#forgetBus = hooks.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)
     })
+    this.#forgetOutages = hooks.outage?.onProlonged(() => {
+      for (const stream of this.#streams) stream.onOutage()
+    })
   }
 
   add(stream: OpenStream): void {
@@ -60,6 +66,7 @@ export class OpenStreams {
     this.#streams.delete(stream)
     if (this.#streams.size > 0) return
     this.#forgetBus()
+    this.#forgetOutages?.()
     streamsByBus.delete(this.#bus)
   }
 

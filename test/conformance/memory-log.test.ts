@@ -27,6 +27,10 @@ describeSharedLog('a log in memory', async () => {
   const server = new MemoryServer()
   return {
     node: (options) => openNode((all) => busOn(server, all), options),
+    nodeWithoutNotifications(options) {
+      const { watch, ...unwatched } = server.log()
+      return openNode((all) => createLogBus(unwatched, all), options)
+    },
     kill: async () => server.kill(),
     up: async () => server.up(),
     backup() {

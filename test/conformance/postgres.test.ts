@@ -1,8 +1,8 @@
 import pg from 'pg'
 import { afterAll, beforeAll } from 'vitest'
-import { createPostgresBus, type PostgresBus } from '../../src/postgres/index.ts'
-import { describeWithDatabases, node, poolOf, uniqueName } from '../support/postgres-bus.ts'
-import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
+import { createPostgresBus, POSTGRES_SCHEMA_SQL, type PostgresBus } from '../../src/postgres/index.ts'
+import { describeWithDatabases, node, sql, uniqueName } from '../support/postgres-bus.ts'
+import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres-server.ts'
 import { describeSharedLog } from './shared-log-suite.ts'
 import { describeBus } from './suite.ts'
 
@@ -34,17 +34,14 @@ describeWithDatabases('PostgreSQL', (databases) => {
   })
 })
 
-describeOnPostgres('outages and failovers of PostgreSQL', () => {
+describeOnPgBouncer('outages and failovers of PostgreSQL', () => {
   describeSharedLog('a server of its own', async () => {
     const server = await PostgresServer.start()
+    await sql(server.url, POSTGRES_SCHEMA_SQL)
     return {
-      async node(options) {
-        // These rules are for a process that is in use. An idle one does not reconnect: see test/postgres/idle.clock.test.ts.
-        const pool = poolOf(server.url)
-        const other = await node(server.url, { pool, key: 'other' })
-        other.bus.subscribe()
-        return node(server.url, { ...options, pool })
-      },
+      node: (options) => node(server.url, options),
+      nodeWithoutNotifications: async (options) =>
+        node(await startPgBouncer(server.url, 'transaction'), options),
       kill: () => server.kill(),
       up: () => server.up(),
       backup: () => server.backup(),

@@ -72,6 +72,10 @@ describeOnRedis('Redis', () => {
           client: (nodes++ % 2 ? separateIoRedis : separateClient)(server.url),
           ...options,
         }),
+      async nodeWithoutNotifications(options) {
+        await server.call('ACL', 'SETUSER', 'app', 'on', '>word', '~*', 'resetchannels', '+@all')
+        return node(server.url.replace('//', '//app:word@'), options)
+      },
       kill: () => server.kill(),
       up: () => server.up(),
       backup: () => server.backup(),

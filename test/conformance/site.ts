@@ -5,6 +5,8 @@ import type { Node } from '../support/shared-bus.ts'
 export interface Site {
   /** A bus on the log with connections of its own, as if in another process. Closed after the test. */
   node(options?: LogBusOptions): Promise<Node>
+  /** Like `node`, in a setup that delivers no notifications. */
+  nodeWithoutNotifications(options?: LogBusOptions): Promise<Node>
   kill(): Promise<void>
   up(): Promise<void>
   /** Copies what is stored now. The returned function restores the copy, and is called between `kill` and `up`. */

@@ -200,7 +200,8 @@ describe('sync', () => {
     log.sync.mockRejectedValueOnce(failure('unknown'))
     follower.onChange()
     await settle()
-    expect(vi.getTimerCount()).toBe(1)
+    // The retry, and the timer of the outage.
+    expect(vi.getTimerCount()).toBe(2)
     await (event === 'the bus closes' ? bus.close() : bus.catchUp())
     expect(vi.getTimerCount()).toBe(0)
   })
@@ -210,7 +211,9 @@ describe('sync', () => {
     server.kill()
     follower.onChange()
     await settle()
-    expect([log.sync.mock.calls, vi.getTimerCount()]).toEqual([[], 0])
+    await vi.advanceTimersByTimeAsync(30_000)
+    // Only the timer of the outage.
+    expect([log.sync.mock.calls, vi.getTimerCount()]).toEqual([[], 1])
   })
 
   test('that is refused for good is reported, and not retried', async () => {

@@ -41,6 +41,14 @@ test('a bus is checked only while it has a subscriber or a projection', async ()
   expect(vi.getTimerCount()).toBe(0)
 })
 
+test('an idle bus is checked while its driver has stopped its hints', async () => {
+  const server = silentServer()
+  const { bus } = await openNode((all) => createLogBus({ ...server.log(), isPaused: true }, all))
+  await publishTogether((await open({}, server)).bus, 3)
+  await vi.advanceTimersByTimeAsync(1000)
+  expect(bus.lastEventId).toBe(3)
+})
+
 test('an ended bus is not checked', async () => {
   const opened = await open()
   createProjection(opened.bus, { initial: 0, reduce: (n) => n + 1 })
@@ -72,12 +80,12 @@ test.each<[string, SubscribeOptions, number]>([
   ['a cursor', { lastEventId: 2 }, 3],
   ['the earliest event', { from: 'earliest' }, 1],
   ['the last event that it knew', { from: { last: 1 } }, 3],
-])('an idle bus without hints replays from %s to the end of an ended log', async (_, options, firstId) => {
+])('a paused bus replays from %s to the end of an ended log', async (_, options, firstId) => {
   const server = silentServer()
   const { bus: writer } = await open({}, server)
   await publishTogether(writer, 3)
   const { watch, ...unwatched } = server.log()
-  const { bus } = await openNode((all) => createLogBus(unwatched, all))
+  const { bus } = await openNode((all) => createLogBus(unwatched, all), { checkIntervalMs: Infinity })
   await publishTogether(writer, 7)
   await writer.end()
   await vi.advanceTimersByTimeAsync(10_000)

@@ -111,6 +111,7 @@ describeWithDatabases('an idle process', (databases) => {
     const proxy = await chaosProxy(Number(new URL(url).port || 5432))
     const { key, bus, traffic, costOf } = await recorded(
       `${Object.assign(new URL(url), { host: `127.0.0.1:${proxy.port}` })}`,
+      { checkIntervalMs: Infinity },
     )
     const publishWhileSuspended = async () => {
       await costOf(0)

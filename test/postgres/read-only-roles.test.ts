@@ -40,6 +40,7 @@ const READS = [
   'is_trusted_sender',
   'list_states',
   'load_state',
+  'ms_until_due',
   'poll',
   'read',
 ]

@@ -25,9 +25,11 @@ import { untilAsync } from '../support/until.ts'
 /** `POSTGRES_SCHEMA_SQL` of commit e65251c. */
 const REVISION_1 = readFileSync(new URL('fixtures/revision-1.sql', import.meta.url), 'utf8')
 const REVISION_2 = readFileSync(new URL('fixtures/revision-2.sql', import.meta.url), 'utf8')
+const REVISION_3 = readFileSync(new URL('fixtures/revision-3.sql', import.meta.url), 'utf8')
 const REVISIONS = [
   [1, REVISION_1],
   [2, REVISION_2],
+  [3, REVISION_3],
 ] as const
 
 const FUNCTIONS = "from pg_proc where pronamespace = 'resumable_bus'::regnamespace"
@@ -145,7 +147,17 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
     ).toEqual([])
   })
 
-  it.each(REVISIONS)(
+  it('(3) keeps maxAgeMs, trim and readOnly for a role that cannot upgrade it', async () => {
+    const url = await installed(REVISION_3)
+    const app = await roleOn(url)
+    await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+    const { bus } = await node(app.url, { maxAgeMs: HOUR })
+    await Promise.all([bus.publish({ type: 'said' }), bus.publish({ type: 'said' })])
+    await bus.trim(1)
+    expect(await pagedIds((await node(app.url, { readOnly: true })).bus)).toEqual([2])
+  })
+
+  it.each(REVISIONS.slice(0, 2))(
     '(%s) refuses what it lacks without a retry or a new connection, until it is upgraded',
     async (_, text) => {
       const url = await installed(text)
