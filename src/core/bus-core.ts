@@ -110,7 +110,7 @@ export class BusCore implements BusHooks {
   hasSmallReplay(afterId: number, maxBytes: number): boolean {
     const ring = this.#ring
     ring.expire()
-    if (afterId + 1 < ring.earliestId || afterId > ring.lastId) return false
+    if (afterId + 1 < ring.firstIdInMemory || afterId > ring.lastId) return false
     let bytes = 0
     for (const event of ring.eventsAfter(afterId)) {
       const size = lossOf(event) ? 0 : sizeOf(event)

@@ -236,7 +236,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
       backendAvailable: true,
       lastEventId,
       earliestAvailableId,
-      ringEvents: this.#ring.size,
+      ringEvents: lastEventId + 1 - earliestAvailableId,
       ringBytes: this.#ring.bytes,
       subscribers: Array.from(this.#core.subscribers, (subscriber) => subscriber.stats),
     }

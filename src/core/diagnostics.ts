@@ -108,7 +108,7 @@ export interface BusStats {
   readonly earliestAvailableId: number
   /** Events retained for replay. */
   readonly ringEvents: number
-  /** Their size in UTF-8 bytes of JSON; 0 unless the bus or its registry has a byte limit. */
+  /** The size of those in memory, in UTF-8 bytes of JSON; 0 unless the bus or its registry has a byte limit. */
   readonly ringBytes: number
   /** One entry per open subscription. */
   readonly subscribers: readonly SubscriberStats[]

@@ -174,10 +174,16 @@ export abstract class Replay implements ReplayRun {
   }
 }
 
-/** A replay from memory. However slowly it is read, it loses only events that are trimmed or expire, since its view does not change. */
+/**
+ * A replay from a ring. However slowly it is read, it loses no event in memory unless that is trimmed or expires, since its view does
+ * not change. Archived events are read when they are needed, and may be gone by then.
+ */
 export class RingReplay extends Replay {
   readonly #ring: EventRing
   #view: RingView | undefined
+  readonly #firstIdInView: number
+  /** The archived events that were read last. */
+  #page: readonly BusEvent[] | undefined
   readonly #head: number
   readonly #epoch: string
 
@@ -192,6 +198,7 @@ export class RingReplay extends Replay {
     super(cursor, reader)
     this.#ring = ring
     this.#view = ring.view()
+    this.#firstIdInView = ring.firstIdInMemory
     this.#head = ring.lastId
     this.#epoch = epoch
     this.unreadResync = resync
@@ -202,12 +209,23 @@ export class RingReplay extends Replay {
   }
 
   next(): IteratorResult<Frame, undefined> {
-    const value = this.nextFrame(this.#head, this.#epoch)
-    return value ? { value, done: false } : { value, done: true }
+    for (;;) {
+      const value = this.nextFrame(this.#head, this.#epoch)
+      if (value) return { value, done: false }
+      if (this.done) return { value, done: true }
+      this.#readPage()
+    }
   }
 
-  protected takeEvent(id: number): BusEvent {
-    return (this.#view as RingView)(id)
+  #readPage(): void {
+    this.#page = this.#ring.archive?.read(this.position)
+    const nextId = Math.min(this.#page?.[0]?.id ?? Infinity, this.#firstIdInView)
+    if (nextId > this.position + 1) this.skipTo(nextId - 1, this.#epoch)
+  }
+
+  protected takeEvent(id: number): BusEvent | undefined {
+    if (id >= this.#firstIdInView) return (this.#view as RingView)(id)
+    return this.#page?.[id - (this.#page[0]?.id ?? 0)]
   }
 
   protected trimmedId(): number {
@@ -217,6 +235,6 @@ export class RingReplay extends Replay {
 
   protected finish(): void {
     this.done = true
-    this.#view = undefined
+    this.#view = this.#page = undefined
   }
 }

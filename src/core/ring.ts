@@ -7,6 +7,7 @@
  * would let it keep alive everything published since.)
  */
 
+import type { Archive } from './archive.ts'
 import { sizeOf } from './encoding-cache.ts'
 import type { BusEvent } from './event.ts'
 import { EventAges } from './event-ages.ts'
@@ -14,7 +15,7 @@ import { EventAges } from './event-ages.ts'
 /** Events in neighbouring slots. A slot whose event was evicted is undefined. */
 type Chunk = (BusEvent | undefined)[]
 
-/** Looks up an event that was retained when the view was taken, by its id. */
+/** Looks up an event that was in memory when the view was taken, by its id. */
 export type RingView = (id: number) => BusEvent
 
 export interface RingOptions {
@@ -27,12 +28,14 @@ export interface RingOptions {
 export class EventRing {
   /** The id of the last event, retained or not. */
   lastId: number
-  /** How many events are retained. */
+  /** How many events are in memory. */
   size = 0
   /** Their bytes; 0 where events are not measured. */
   bytes = 0
   /** Events up to this ID were trimmed or have expired. A view may still have them, but its reader must not serve them. */
   trimmedId = 0
+  /** Set if storage has the events too. Those that a budget drops from memory then stay retained. */
+  archive: Archive | undefined
   readonly #ages: EventAges | undefined
   readonly #ringSize: number
   readonly #maxBytes: number
@@ -62,6 +65,10 @@ export class EventRing {
 
   /** The oldest retained id, or the next id where nothing is retained. */
   get earliestId(): number {
+    return this.firstIdInMemory - (this.archive?.size ?? 0)
+  }
+
+  get firstIdInMemory(): number {
     return this.lastId + 1 - this.size
   }
 
@@ -103,15 +110,29 @@ export class EventRing {
     else if (this.bytes > 0) this.bytes -= sizeOf(this.#openChunk[at] as BusEvent)
     this.#openChunk[at] = event
     this.bytes += bytes
-    while (this.bytes > this.#maxBytes) this.dropOldest()
+    const { archive } = this
+    if (archive && this.size + archive.size > this.#ringSize) archive.dropOldest()
+    while (this.bytes + (archive?.bytes ?? 0) > this.#maxBytes) this.#deleteOldest()
     this.#ages?.note(storedAt)
     const { earliestId } = this
     watcher?.(bytes)
     return earliestId
   }
 
-  /** Removes the oldest event also from its slot, so that the bus does not keep it alive. The ring must not be empty. */
+  /** Drops the oldest event in memory, for a budget. There must be one. */
   dropOldest(): void {
+    const { bytes } = this
+    this.#freeOldest()
+    this.archive?.add(this.#maxBytes < Infinity ? bytes - this.bytes : undefined)
+  }
+
+  #deleteOldest(): void {
+    if (this.archive?.size) this.archive.dropOldest()
+    else this.#freeOldest()
+  }
+
+  /** Removes the oldest event in memory also from its slot, so that the bus does not keep it alive. */
+  #freeOldest(): void {
     let slot = this.#nextSlot - this.size--
     if (slot < 0) slot += this.#ringSize
     const chunk = this.#writableChunk(slot)
@@ -127,7 +148,7 @@ export class EventRing {
   trim(toId: number): void {
     this.trimmedId = Math.max(this.trimmedId, Math.min(toId, this.lastId))
     if (this.earliestId > this.trimmedId) return
-    while (this.earliestId <= this.trimmedId) this.dropOldest()
+    while (this.earliestId <= this.trimmedId) this.#deleteOldest()
     this.#watcher?.()
   }
 
@@ -140,19 +161,24 @@ export class EventRing {
     this.#ages?.stop()
     this.#chunks = this.#openChunk = []
     this.size = this.bytes = 0
+    this.archive = undefined
     this.#watcher?.()
   }
 
-  /** The retained events after an id, as they are at the first `next`. */
+  /** The events in memory after an id, as they are at the first `next`. */
   *eventsAfter(id: number): Generator<BusEvent, undefined> {
-    const { earliestId, lastId } = this
+    const { firstIdInMemory, lastId } = this
     const eventAt = this.view()
-    for (let next = Math.max(id + 1, earliestId); next <= lastId; next++) yield eventAt(next)
+    for (let next = Math.max(id + 1, firstIdInMemory); next <= lastId; next++) yield eventAt(next)
   }
 
   /** The retained events with `afterId < id <= toId`. */
   slice(afterId: number, toId: number): BusEvent[] {
-    const events: BusEvent[] = []
+    const archived = this.archive?.events(
+      Math.max(afterId, this.earliestId - 1),
+      Math.min(toId, this.firstIdInMemory - 1),
+    )
+    const events = [...(archived ?? [])]
     for (const event of this.eventsAfter(afterId)) {
       if (event.id > toId) break
       events.push(event)
@@ -160,7 +186,7 @@ export class EventRing {
     return events
   }
 
-  /** The events that are retained now, however far the ring moves on. */
+  /** The events that are in memory now, however far the ring moves on. */
   view(): RingView {
     this.#viewCount++
     // The next event goes into a copy of the open chunk.

@@ -42,7 +42,8 @@ export interface BusRegistryOptions<Made> {
    *
    * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes, an estimate of its object and one encoding. Beyond the
    * limit, the oldest events of all buses are dropped, and a subscriber that needs one gets `state_resync_required`. An event
-   * that exceeds the limit by itself is delivered live and clears only its own bus's history.
+   * that exceeds the limit by itself is delivered live and clears only its own bus's history. A persistent bus loses no events:
+   * it reads those that were dropped from its backend.
    *
    * With a limit, `publish` rejects data that is not JSON-serializable, and `create` must return a bus of this package, not a
    * wrapper.

@@ -3,6 +3,7 @@
  * event into the ring is longer: first into the file, and at the end of the turn, when it is stored, to everybody.
  */
 
+import { Archive } from '../core/archive.ts'
 import { EventBus } from '../core/bus.ts'
 import type { BusCore } from '../core/bus-core.ts'
 import { hooksOf } from '../core/bus-hooks.ts'
@@ -65,6 +66,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
     this.#hasMaxAge = maxAgeMs > 0
+    ring.archive = new Archive((afterId) => this.#readStored(afterId))
     for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
     this.#reader = {
       maxAgeMs,
@@ -215,6 +217,16 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       log.states.delete(state)
     }
     return { stored, store, forget }
+  }
+
+  /** The reader gets a gap for events that cannot be read, and the owner gets the cause. */
+  #readStored(afterId: number): BusEvent[] {
+    try {
+      return this.#file.readAfter?.(this.#log, afterId) ?? []
+    } catch (error) {
+      this.#core.report({ type: 'callback_error', error })
+      return []
+    }
   }
 
   /** Returns the bytes of the event, or 0 where this bus does not measure. */

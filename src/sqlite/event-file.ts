@@ -192,6 +192,16 @@ export class EventFile {
     trimLog({ tables: this.#tables, queue: this.queue, name: this.name }, log, toId, force)
   }
 
+  /** The stored events after an ID, up to the end of a row. Throws `SqliteBusError`. Missing if an older copy of the package opened the file. */
+  readAfter?(log: OpenLog, afterId: number): BusEvent[] {
+    try {
+      const row = this.#tables.rowAfter(log.number, afterId, log.lastId)
+      return row ? parseEvents([row], log.epoch).events.filter(({ id }) => id > afterId) : []
+    } catch (error) {
+      throw errorOf(error, this.name)
+    }
+  }
+
   /** Reads a state that was stored, and the events after it. From now on, `state` is stored in its place. */
   keepState(log: OpenLog, state: KeptState): StoredState | undefined {
     try {
