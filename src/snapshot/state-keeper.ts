@@ -7,12 +7,18 @@ export interface StateKeeper {
   inheritedFrom(epoch: string): number
   /**
    * Returns the state stored under this name, or undefined if events after it are gone. Until `forget` is called, the bus calls
-   * `read` whenever it must store the current one. `store` and `forget` store it immediately.
+   * `read` whenever it must store the current one. `store` and `forget` store it immediately. `reread` returns `stored` as it is now, and
+   * is missing on a bus of an earlier version.
    */
   keepState(
     name: string,
     read: () => StateText | undefined,
-  ): { readonly stored: StoredState | undefined; store(): void; forget(): void }
+  ): {
+    readonly stored: StoredState | undefined
+    store(): void
+    forget(): void
+    reread?: () => StoredState | undefined
+  }
 }
 
 /** A state as JSON, and the last event in it. */

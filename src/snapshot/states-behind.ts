@@ -9,13 +9,18 @@ export interface StatePosition {
   readonly lastEventId: number
 }
 
-/** The error for states that can continue from the events from `firstId` on, but not from those after `toId`. Undefined without any. */
+/** Whether a state can continue from the events from `firstId` on, but not from those after `toId`. */
+export function needsEvents({ lastEventId }: StatePosition, firstId: number, toId: number): boolean {
+  return lastEventId < toId && lastEventId + 1 >= firstId
+}
+
+/** The error for states that need some of these events. Undefined without any. */
 export function statesBehind(
   states: readonly StatePosition[],
   firstId: number,
   toId: number,
 ): Error | undefined {
-  const behind = states.filter(({ lastEventId }) => lastEventId < toId && lastEventId + 1 >= firstId)
+  const behind = states.filter((state) => needsEvents(state, firstId, toId))
   if (behind.length === 0) return undefined
   const names = behind.map(({ name }) => name)
   const message =

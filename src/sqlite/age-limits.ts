@@ -3,15 +3,29 @@
  *
  * Each row of such a log has a time, and those times never decrease. The log's `due_at` is no later than the expiry of its oldest row,
  * and is NULL only while it has no events. So a publish writes it only for the first event, or after the clock was set back.
+ *
+ * A process can stop between storing an event and storing the state that has it. So expired events that a stored state lacks are
+ * *held*: they stay in the file, marked, until that state is stored again. Only its projection reads them, and `due_at` ignores them.
  */
 
 import { Deadline } from '../util/deadline.ts'
-import { printUnhandled } from '../util/print-unhandled.ts'
-import { deleteEvents, dropFromMemory, lastIdOf } from './delete-events.ts'
+import { createError } from '../util/errors.ts'
+import { printUnhandled, quoted } from '../util/print-unhandled.ts'
+import { after } from '../util/timer.ts'
+import { deleteExpired, dropFromMemory, lastIdOf, statesNeeding } from './delete-events.ts'
 import { errorOf } from './errors.ts'
 import { idsOfRow } from './parse-events.ts'
 import type { DueLog, Tables } from './tables.ts'
 import type { OpenLog } from './write-queue.ts'
+
+/** How long an open log may hold expired events before its owner is told. The projection may be about to be created. */
+const HELD_WARNING_MS = 60_000
+
+interface Expiry {
+  readonly expiredId: number
+  readonly deletedId: number
+  readonly isEmpty: boolean
+}
 
 interface AgingFile {
   readonly name: string
@@ -52,7 +66,7 @@ export class AgeLimits {
     this.#setDeadline()
   }
 
-  /** Stores the states of a log within a second. If the process is killed, the events that they lack may expire before it is back. */
+  /** Stores the states of a log within a second, so that few events are held if the process is killed. */
   saveSoon(log: OpenLog): void {
     if (log.maxAgeMs === 0 || log.states.size === 0 || this.#unsaved.has(log)) return
     this.#unsaved.add(log)
@@ -65,6 +79,25 @@ export class AgeLimits {
     // The user may roll a transaction back.
     if (!this.#tables.connection.isBusy) this.#attempt(() => this.#expireDueLogs())
     this.#setDeadline()
+  }
+
+  /** Warns once if the log keeps holding events, as it does for a `storeAs` name that is no longer used. */
+  watchHeld(log: OpenLog): void {
+    if (log.firstId > log.expiredId) return
+    log.cancelWarning ??= after(HELD_WARNING_MS, () => this.#attempt(() => this.#warnOfHeld(log)))
+  }
+
+  #warnOfHeld(log: OpenLog): void {
+    const names = statesNeeding(this.#tables, log.number, log.expiredId, log.lastId).map(({ name }) => name)
+    if (names.length === 0) {
+      log.cancelWarning = undefined
+      return
+    }
+    const message =
+      `expired events stay in the file, because the stored state of ${names.slice(0, 10).map(quoted).join(', ')} lacks them. ` +
+      'Create that projection, or delete its state with bus.trim(bus.earliestAvailableId - 1, { force: true })'
+    const error = createError('projection_behind', message, { names })
+    for (const reader of [...log.readers]) reader.report({ type: 'callback_error', error })
   }
 
   stop(): void {
@@ -99,7 +132,7 @@ export class AgeLimits {
       const log = this.#file.logs.get(key)
       return !log || this.#attempt(() => this.#file.storeStates(log))
     })
-    const results: { key: string; toId: number; isEmpty: boolean }[] = []
+    const results: (Expiry & { key: string })[] = []
     if (due.length > 0) {
       this.#tables.connection.transaction(() => {
         for (const log of due) {
@@ -113,23 +146,26 @@ export class AgeLimits {
         }
       })
     }
-    for (const { key, toId, isEmpty } of results) {
+    for (const { key, expiredId, deletedId, isEmpty } of results) {
       const log = this.#file.logs.get(key)
       if (!log) continue
       if (isEmpty) log.newestTime = Infinity
-      dropFromMemory(log, toId)
+      log.expiredId = Math.max(log.expiredId, expiredId)
+      dropFromMemory(log, deletedId)
+      this.watchHeld(log)
     }
     this.#dueAt = this.#tables.nextDue ?? Infinity
   }
 
-  #expireLog({ log, max_age_ms }: DueLog, now: number): { toId: number; isEmpty: boolean } {
+  #expireLog({ log, max_age_ms }: DueLog, now: number): Expiry {
     const tables = this.#tables
     const lastId = lastIdOf(tables, log)
     const kept = tables.rowNewerThan(log, now - max_age_ms, lastId)
-    const toId = kept ? idsOfRow(kept.json).firstId - 1 : lastId
-    if (toId > 0) deleteEvents(tables, log, toId, lastId)
+    const expiredId = kept ? idsOfRow(kept.json).firstId - 1 : lastId
+    const deletedId = deleteExpired(tables, log, expiredId, lastId)
+    if (deletedId < expiredId) tables.markExpired(log, expiredId, lastId)
     tables.setDue(log, kept && (kept.time as number) + max_age_ms)
-    return { toId, isEmpty: !kept }
+    return { expiredId, deletedId, isEmpty: !kept }
   }
 
   #attempt(write: () => void): boolean {

@@ -67,11 +67,14 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#ttlMs = ttlMs
     this.#hasMaxAge = maxAgeMs > 0
     ring.archive = new Archive((afterId) => this.#readStored(afterId))
+    ring.trim(lastId - events.length)
     for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
     this.#reader = {
       maxAgeMs,
       get earliestId() {
-        return ring.earliestId
+        // What has only expired is left to `AgeLimits`, since a stored state may need it.
+        const hasEvicted = ring.earliestId > ring.trimmedId + 1
+        return hasEvicted ? ring.earliestId : ring.lastId + 1 - bus.ringSize
       },
       take: (event, time, isOwn) => {
         if (isOwn === false) this.#received++
@@ -216,7 +219,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       store()
       log.states.delete(state)
     }
-    return { stored, store, forget }
+    return { stored, store, forget, reread: () => this.#file.readState?.(log, name) }
   }
 
   /** The reader gets a gap for events that cannot be read, and the owner gets the cause. */

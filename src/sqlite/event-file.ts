@@ -15,7 +15,7 @@ import { errorOf, SqliteBusError, transactionError } from './errors.ts'
 import { LastEvent } from './last-event.ts'
 import { bootId, isSameBoot, uptimeMs } from './machine.ts'
 import { parseEvents } from './parse-events.ts'
-import { TABLES_VERSION, Tables } from './tables.ts'
+import { EXPIRED_TIME, TABLES_VERSION, Tables, UNSAVED_ID } from './tables.ts'
 import { type KeptState, type LogReader, type OpenLog, WriteQueue } from './write-queue.ts'
 
 const CLOSE_RETRY_MS = 1000
@@ -153,11 +153,16 @@ export class EventFile {
       const limit = lowestLimit(maxAgeMs, this.#logs.get(key)?.readers)
       if (limit !== max_age_ms) this.#setLimit(key, number, limit)
       const { events, times, lastId } = parseEvents(this.#tables.eventsOf(number), epoch)
+      const firstId = lastId + 1 - events.length
+      const heldCount = times.lastIndexOf(EXPIRED_TIME) + 1
+      events.splice(0, heldCount)
+      times.splice(0, heldCount)
       const log = this.#logs.get(key) ?? {
         key,
         number,
         epoch,
-        firstId: lastId + 1 - events.length,
+        firstId,
+        expiredId: heldCount > 0 ? firstId + heldCount - 1 : 0,
         lastId,
         maxAgeMs,
         lastMaxAgeMs: maxAgeMs,
@@ -169,6 +174,7 @@ export class EventFile {
       }
       log.lastMaxAgeMs = maxAgeMs
       this.#logs.set(key, log)
+      this.#ages.watchHeld(log)
       return { log, events, times }
     } catch (error) {
       this.#closeUnused()
@@ -206,19 +212,46 @@ export class EventFile {
   keepState(log: OpenLog, state: KeptState): StoredState | undefined {
     try {
       this.queue.storeAll()
-      const stored = this.#tables.readState(log.number, state.name)
-      const lastEventId = stored?.lastEventId ?? 0
-      const events = parseEvents(this.#tables.eventsOf(log.number), log.epoch).events.filter(
-        ({ id }) => id > lastEventId,
-      )
+      const stored = this.#readState(log, state.name)
+      if (stored?.data !== undefined) state.storedId = stored.lastEventId
+      else if (stored && log.maxAgeMs > 0) this.#markUnsaved(log, state.name)
       log.states.add(state)
       this.#ages.saveSoon(log)
-      // Events are missing where the log was written to without the projection.
-      if (lastEventId + events.length !== log.lastId) return undefined
-      state.storedId = stored?.lastEventId
-      return { data: stored && JSON.parse(stored.json), lastEventId, events }
+      return stored
     } catch (error) {
       throw errorOf(error, this.name)
+    }
+  }
+
+  /** Reads the result of `keepState` again. Missing if an older copy of the package opened the file. */
+  readState?(log: OpenLog, name: string): StoredState | undefined {
+    try {
+      this.queue.settle()
+      return this.#readState(log, name)
+    } catch (error) {
+      throw errorOf(error, this.name)
+    }
+  }
+
+  #readState(log: OpenLog, name: string): StoredState | undefined {
+    const row = this.#tables.readState(log.number, name)
+    // Expired events are held for other projections, not for a new one.
+    if (!row && log.expiredId > 0) return undefined
+    const saved = row?.lastEventId === UNSAVED_ID ? undefined : row
+    const lastEventId = saved?.lastEventId ?? 0
+    const stored = parseEvents(this.#tables.eventsOf(log.number), log.epoch)
+    const events = stored.events.filter(({ id }) => id > lastEventId)
+    // Events are missing where the log was written to without the projection.
+    if (lastEventId + events.length !== stored.lastId) return undefined
+    return { data: saved && JSON.parse(saved.json), lastEventId, events }
+  }
+
+  /** Makes the file hold events for a projection whose process stops before its first save. */
+  #markUnsaved(log: OpenLog, name: string): void {
+    try {
+      this.#tables.writeState(log.number, name, { json: 'null', lastEventId: UNSAVED_ID })
+    } catch {
+      // A full disk must not prevent reading. The first save is retried every second.
     }
   }
 
@@ -233,6 +266,7 @@ export class EventFile {
     }
     if (log.readers.size > 0) return
     this.#logs.delete(log.key)
+    log.cancelWarning?.()
     try {
       if (ttlMs > 0) {
         this.#tables.expireLog(log.number, this.#age + ttlMs)

@@ -81,8 +81,11 @@ const AGE_COLUMNS = `
   CREATE INDEX main.resumable_bus_due ON resumable_bus_logs (due_at) WHERE due_at IS NOT NULL;
 `
 
-/** Older than any limit, so a tombstone is never the event that expires next. */
-const TOMBSTONE_TIME = Number.MIN_SAFE_INTEGER
+/** The time of a tombstone, and of expired rows that a state still needs. Older than any limit, so they never expire next. */
+export const EXPIRED_TIME = Number.MIN_SAFE_INTEGER
+
+/** The `last_id` of a projection that has yet to store a state. No log continues it, so earlier releases ignore the row. */
+export const UNSAVED_ID = -1
 
 /**
  * A row has one number for its place, since SQLite appends to a table with such a key in two thirds of the time that it takes
@@ -374,7 +377,15 @@ export class Tables {
 
   writeTombstone(log: number, lastId: number, json: string): void {
     const sql = 'UPDATE main.resumable_bus_events SET json = ?, published_at = ? WHERE place = ?'
-    this.connection.run(sql, json, TOMBSTONE_TIME, placeOf(log, lastId))
+    this.connection.run(sql, json, EXPIRED_TIME, placeOf(log, lastId))
+  }
+
+  /** Marks the rows that end at or before `id` as expired, whatever limit the log has later. */
+  markExpired(log: number, id: number, lastId: number): void {
+    const sql =
+      'UPDATE main.resumable_bus_events SET published_at = ? WHERE place BETWEEN ? AND ? AND published_at IS NOT ?'
+    for (const span of spansOf(log, lowestId(lastId), id))
+      this.connection.run(sql, EXPIRED_TIME, ...span, EXPIRED_TIME)
   }
 
   /** The events of a log, as JSON arrays. Later ones may come first, where the log has gone round. */

@@ -10,10 +10,12 @@
  * stored with them is refused, and a log that was ended ends after them.
  */
 
-import type { BackendDiagnostic } from '../core/diagnostics.ts'
+import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import type { BusEvent, EphemeralEvent } from '../core/event.ts'
+import type { StateText } from '../snapshot/state-keeper.ts'
 import { after } from '../util/timer.ts'
 import type { AgeLimits } from './age-limits.ts'
+import { deleteExpired, dropFromMemory, lastIdOf } from './delete-events.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
 import { PublishClock } from './publish-clock.ts'
@@ -39,6 +41,10 @@ export interface OpenLog {
   lastId: number
   /** The oldest event in the file. */
   firstId: number
+  /** The events from `firstId` up to this ID have expired, and are held for a stored state. */
+  expiredId: number
+  /** Set once the warning about held events is scheduled. */
+  cancelWarning?: (() => void) | undefined
   /** The limit in the file, or 0: the lowest of its readers' and `lastMaxAgeMs`. */
   maxAgeMs: number
   /** The limit of the bus that opened it last, or 0. */
@@ -53,7 +59,7 @@ export interface OpenLog {
 
 /** A bus that has a log open. */
 export interface LogReader {
-  /** The oldest event that it retains. */
+  /** Older events exceed its `ringSize` or `maxRingBytes`. */
   readonly earliestId: number
   /** Its limit, or 0. Missing on a reader from an earlier copy of the package. */
   readonly maxAgeMs?: number
@@ -65,7 +71,7 @@ export interface LogReader {
   takeEphemeral?(event: EphemeralEvent): void
   /** The log has ended. */
   end(): void
-  report(diagnostic: BackendDiagnostic): void
+  report(diagnostic: Diagnostic | BackendDiagnostic): void
 }
 
 /** The state of a projection. It is stored before an event after the stored one is deleted. */
@@ -310,14 +316,26 @@ export class WriteQueue {
   }
 
   /** Stores the present state. Returns false where there is none. Throws where the file does not take it. */
-  storeState(state: KeptState, { number }: OpenLog): boolean {
+  storeState(state: KeptState, log: OpenLog): boolean {
     this.#checkTransaction()
     const present = state.read()
     if (present && present.lastEventId !== state.storedId) {
-      this.#tables.writeState(number, state.name, present)
+      this.#writeState(log, state.name, present)
       state.storedId = present.lastEventId
     }
     return present !== undefined
+  }
+
+  /** Also deletes the expired events that were held for the previous state. */
+  #writeState(log: OpenLog, name: string, state: StateText): void {
+    const tables = this.#tables
+    const { number, firstId, expiredId } = log
+    let deletedId = 0
+    tables.connection.transaction(() => {
+      tables.writeState(number, name, state)
+      if (firstId <= expiredId) deletedId = deleteExpired(tables, number, expiredId, lastIdOf(tables, number))
+    })
+    if (deletedId > 0) dropFromMemory(log, deletedId)
   }
 
   #fail(cause: unknown): void {

@@ -158,10 +158,13 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #restore({ data, lastEventId, events }: StoredState): void {
-    if (data !== undefined) this.#value = freezeState(data as State)
+    this.#value = data === undefined ? this.#options.initial : freezeState(data as State)
+    this.epoch = this.#bus.epoch
     this.#lastEventId = lastEventId
-    this.#follow()
+    this.#isFollowing = true
     for (const event of events) this.#onFrame(event)
+    // Unless the reducer has failed, which must reject `ready`.
+    if (this.#isFollowing) this.#follow()
   }
 
   /** Undefined while the state is outdated, and for `initial`, which the next version may have changed. */
@@ -194,6 +197,8 @@ class BusProjection<State> implements Projection<State> {
     this.#cancelLoad = whenSettled(
       new Promise<LoadedSnapshot<State>>((resolve) => resolve(load())),
       (loaded) => {
+        const stored = loaded ? undefined : this.#storage.fallback?.()
+        if (stored) return this.#restore(stored)
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
         this.#pause()
         const isOfLastProcess = !isDurable(this.#bus) && snapshot.epoch !== epoch

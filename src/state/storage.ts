@@ -25,6 +25,8 @@ export interface StateStorage<State> {
   readonly restored?: StoredState | undefined
   /** Provides the state if none was restored, and after a gap. */
   readonly load: Load<State>
+  /** What to start from if `load` has no state. Unlike a replay, it includes the expired events that were held for this projection. */
+  readonly fallback?: (() => StoredState | undefined) | undefined
   /** The projection has caught up with the bus. */
   onCaughtUp?(): void
   /** It has applied a live event. */
@@ -81,7 +83,7 @@ function inFile<State>(
   load: Load<State>,
   read: ReadState<State>,
 ): StateStorage<State> {
-  const { stored, store, forget } = bus.keepState(name, () => {
+  const { stored, store, forget, reread } = bus.keepState(name, () => {
     const snapshot = read()
     try {
       return snapshot && { json: toJson(snapshot.data, MAX_STATE_DEPTH), lastEventId: snapshot.lastEventId }
@@ -92,7 +94,13 @@ function inFile<State>(
   })
   if (!load) return { restored: stored, load, close: forget }
   // A loaded state may hold more than the events do, so it is preferred to `initial`, and stored at once.
-  return { restored: stored?.data === undefined ? undefined : stored, load, onCaughtUp: store, close: forget }
+  return {
+    restored: stored?.data === undefined ? undefined : stored,
+    load,
+    fallback: reread,
+    onCaughtUp: store,
+    close: forget,
+  }
 }
 
 function inSharedLog<State>(

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { readHistory } from '../../src/index.ts'
+import { BusRegistry, readHistory } from '../../src/index.ts'
 import { createProjection } from '../../src/state/index.ts'
 import { range } from '../support/frames.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
@@ -173,6 +173,97 @@ describe('a projection with storeAs', () => {
     await pass(60_000)
     expect(createProjection(killed.open({ maxAgeMs }), counting).value).toBe(3)
   })
+})
+
+describe('expired events that a stored state lacks', () => {
+  /** A file whose process was killed long ago, with three events of which each state has `saved`. */
+  async function killedWith(saved: number, ...projections: (typeof counting)[]): Promise<TestFile> {
+    const file = TestFile.forTest()
+    const bus = file.open({ maxAgeMs })
+    for (const options of projections) await createProjection(bus, options).ready
+    publishNotes(bus, 1, saved)
+    await pass(SWEEP_MS)
+    publishNotes(bus, saved + 1, 3)
+    await pass(0)
+    const killed = file.killed()
+    file.close()
+    await pass(60_000)
+    killed.open({}, 'unrelated')
+    expect(killed.notes()).toEqual(range(saved + 1, 3))
+    return killed
+  }
+
+  test.each([0, 2])(
+    'stay until every projection has them, however late it starts (%i saved)',
+    async (saved) => {
+      const projections = [counting, { ...counting, storeAs: 'loaded', load: () => null }]
+      const file = await killedWith(saved, ...projections)
+      const { bus, reports } = file.observed({ maxAgeMs })
+      publishNotes(bus, 4)
+      await pass(maxAgeMs + SWEEP_MS)
+      publishNotes(bus, 5)
+      for (const options of projections) {
+        const projection = createProjection(bus, options)
+        await projection.ready
+        expect(projection.value).toBe(5)
+        await pass(SWEEP_MS)
+      }
+      expect(file.notes()).toEqual([5])
+      await pass(600_000)
+      expect([file.notes(), reports]).toEqual([[], []])
+    },
+  )
+
+  test.each([maxAgeMs, 1e9, 0])(
+    'reach no subscriber, page or new projection (maxAgeMs %i)',
+    async (limit) => {
+      const { bus } = (await killedWith(0, counting)).observed({ maxAgeMs: limit })
+      expect(await readHistory(bus)).toMatchObject({ events: [], truncated: true, lastEventId: 3 })
+      expect(bus.subscribe({ from: 'earliest' }).tryNext()?.type).toBe('replay_complete')
+      const other = createProjection(bus, { ...counting, storeAs: 'new' })
+      await expect(other.ready).rejects.toMatchObject({ code: 'snapshot_too_old' })
+      expect(createProjection(bus, { ...counting, initial: 100 }).value).toBe(103)
+    },
+  )
+
+  test.each([0, 1])(
+    'are reported once if the projection stays away, and go with its state (%i saved)',
+    async (saved) => {
+      const file = await killedWith(saved, counting)
+      const { bus, reports } = file.observed({ maxAgeMs })
+      await pass(600_000)
+      publishNotes(bus, 4)
+      await pass(600_000)
+      expect(reports).toMatchObject([{ error: { code: 'projection_behind', names: ['count'] } }])
+      bus.trim(2, { force: true })
+      expect(file.notes()).toEqual([])
+    },
+  )
+
+  test('are bounded by ringSize', async () => {
+    const file = await killedWith(1, counting)
+    const bus = file.open({ maxAgeMs, ringSize: 4 })
+    for (const n of range(4, 7)) {
+      publishNotes(bus, n)
+      await pass(maxAgeMs + SWEEP_MS)
+    }
+    expect(file.notes()).toEqual([])
+  })
+})
+
+test('events that a memory limit has left only in the file expire on time', async () => {
+  const file = TestFile.forTest()
+  const bus = new BusRegistry({ maxTotalBytes: 1, idleMs: 0, create: () => file.open({ maxAgeMs }) }).get(
+    'room',
+  )
+  for (const n of range(1, 5)) {
+    publishNotes(bus, n)
+    await pass(100)
+  }
+  const replay = bus.subscribe({ from: 'earliest' })
+  await pass(maxAgeMs - 400)
+  expect(replay.tryNext()?.id).toBe(3)
+  expect((await readHistory(bus)).events.map(({ id }) => id)).toEqual([3, 4, 5])
 })
 
 describe('deletion is retried', () => {
