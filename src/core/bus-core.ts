@@ -31,6 +31,7 @@ export interface Subscriber {
 
 export interface CoreOptions {
   readonly maxSubscribers: number
+  readonly maxAgeMs: number
   readonly schemas: CheckedSchemas | undefined
   readonly onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined
 }
@@ -77,6 +78,10 @@ export class BusCore implements BusHooks {
     // A bus that has a backend says in its options that its owner hears of that, too.
     this.#handlers = options.onDiagnostic ? [options.onDiagnostic as DiagnosticHandler] : []
     this.#ring = ring
+  }
+
+  get maxAgeMs(): number {
+    return this.#options.maxAgeMs
   }
 
   /** The events in memory. A budget may drop the oldest at any time. */

@@ -36,6 +36,8 @@ export interface BusHooks {
     name: string,
     onDiagnostic: ((diagnostic: Diagnostic | BackendDiagnostic) => unknown) | undefined,
   ): void
+  /** The bus's option, or `Infinity`. Missing on a wrapper. */
+  readonly maxAgeMs?: number
   /** The events in memory. Missing on a wrapper. */
   readonly ring?: EventRing
   /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */

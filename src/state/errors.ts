@@ -19,6 +19,14 @@ export function notStored(): Error {
   return createError('state_not_stored', message)
 }
 
+/** For a stored state on a log that deletes expired events whether or not the state has them. */
+export function mayExpire(): Error {
+  const message =
+    'with maxAgeMs, this backend can delete events before the storeAs state has them, as after a crash and a long downtime. ' +
+    'The projection would then fail permanently with snapshot_too_old. Pass a load function that rebuilds the state'
+  return createError('state_may_expire', message)
+}
+
 export function eventSkipped(id: number): Error {
   const message = `the projection skipped event ${id}: it is nested too deeply, or was stored without a type`
   return createError('event_skipped', message)

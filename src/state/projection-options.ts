@@ -35,7 +35,8 @@ export interface ProjectionOptions<State, Event = BusEvent> {
   /**
    * Stores the state under this name in the bus's backend, so that it survives restarts. Requires a SQLite, PostgreSQL or Redis
    * bus, or a `SharedLog` that stores states. No other open projection of the bus may have the name; change it when the behavior of
-   * `reduce` changes. `load` is then called only if the stored state is missing or too old.
+   * `reduce` changes. `load` is then called only if the stored state is missing or too old. On a shared log with `maxAgeMs`,
+   * omitting `load` reports the warning `state_may_expire`.
    */
   storeAs?: string | undefined
 }

@@ -7,13 +7,14 @@
  */
 
 import type { EventBus } from '../core/bus.ts'
-import { reportOnce } from '../core/bus-hooks.ts'
+import { hooksOf, reportOnce } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper, StateKeeper, StoredState } from '../snapshot/state-keeper.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
 import { findJsonLoss } from '../util/json-loss.ts'
+import { mayExpire } from './errors.ts'
 import type { ProjectionOptions } from './projection-options.ts'
 import { StateSaver } from './state-saver.ts'
 
@@ -114,6 +115,7 @@ function inSharedLog<State>(
     return stored && (!load || hasEventsAfter(bus, stored)) ? stored : load?.()
   }
   if (bus.readOnly) return { load: loadStored }
+  if (!load && Number.isFinite(hooksOf(bus).maxAgeMs)) reportOnce(bus, mayExpire())
   const save = (snapshot: PlacedSnapshot<State>) => bus.saveState(name, snapshot)
   // It may overlap with a call of the saver. The log keeps the newer state.
   const saveNow = async () => {

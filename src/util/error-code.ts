@@ -50,6 +50,7 @@ export type ErrorCode =
   | 'snapshot_failed'
   | 'snapshot_too_old'
   | 'snapshot_timed_out'
+  | 'state_may_expire'
   | 'state_not_stored'
   | 'state_not_json'
   | 'event_skipped'

@@ -94,6 +94,20 @@ export function states(start: StartSite): void {
       expect(reports).toMatchObject([{ type: 'callback_error', error: { code: 'state_not_stored' } }])
     })
 
+    it.each([
+      [60_000, [{ type: 'callback_error', error: { code: 'state_may_expire' } }]],
+      [0, []],
+    ])(
+      'with `storeAs` alone is warned at once if events can expire (maxAgeMs %i)',
+      async (maxAgeMs, warnings) => {
+        const { bus, reports } = await (await start()).node({ maxAgeMs })
+        createProjection(bus, { ...ids, storeAs: 'loaded', load: () => ({ data: [], lastEventId: 0 }) })
+        expect(reports).toEqual([])
+        createProjection(bus, { ...ids, storeAs: 'ids' })
+        expect(reports).toMatchObject(warnings)
+      },
+    )
+
     it('goes on from its stored state after a failover that has lost events', async () => {
       const site = await start()
       const { bus } = await site.node({ ringSize: 5 })
