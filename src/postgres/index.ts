@@ -8,7 +8,7 @@ import type { AnyEvents, EventMap, PublishInput } from '../core/event.ts'
 import type { SchemaOptions } from '../core/schemas.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'
 import type { LogDiagnostic } from '../log/options.ts'
-import type { OrmTransaction, PostgresClient } from './clients.ts'
+import type { TransactionClient } from './clients.ts'
 import { checkPostgresOptions, type PostgresBusOptions } from './options.ts'
 import { PostgresLog } from './postgres-log.ts'
 import { publishIn } from './publish-in.ts'
@@ -63,7 +63,7 @@ export interface PostgresBus<
    * }
    * ```
    */
-  publishIn(client: PostgresClient | OrmTransaction, input: PublishInput<Inputs>): Promise<boolean>
+  publishIn(client: TransactionClient, input: PublishInput<Inputs>): Promise<boolean>
 }
 
 /**
@@ -105,7 +105,6 @@ export async function createPostgresBus<
   const bus = await createLogBus<Events, Inputs>(log, options)
   for (const warning of log.takeWarnings()) reportOnce(bus, warning)
   return Object.assign(bus, {
-    publishIn: (client: PostgresClient | OrmTransaction, input: PublishInput<Inputs>) =>
-      publishIn(client, input, checked),
+    publishIn: (client: TransactionClient, input: PublishInput<Inputs>) => publishIn(client, input, checked),
   })
 }

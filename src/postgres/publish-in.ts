@@ -2,13 +2,13 @@ import { draftOf, type Rejection } from '../core/draft.ts'
 import { storedJsonOf } from '../log/entries.ts'
 import { readOnlyError } from '../log/errors.ts'
 import { createError } from '../util/errors.ts'
-import { type OrmTransaction, type PostgresClient, senderOf } from './clients.ts'
+import { senderOf, type TransactionClient } from './clients.ts'
 import { explain } from './errors.ts'
 import type { CheckedPostgresOptions } from './options.ts'
 
 /** See `PostgresBus.publishIn`. An invalid event rejects, so that the caller does not commit without it. */
 export async function publishIn(
-  client: PostgresClient | OrmTransaction,
+  client: TransactionClient,
   input: unknown,
   { key, maxEventBytes, schemas, readOnly }: CheckedPostgresOptions,
 ): Promise<boolean> {
