@@ -63,8 +63,8 @@ export interface BlockReports {
   onUnreadable(error: Error, block: SseBlock): void
   /** Nothing more is read on this connection. The next one begins without a cursor. */
   startOver(): void
-  /** The server has shown that it is one of this package, which follows each snapshot with `replay_complete`. */
-  isOwnServer(): boolean
+  /** Whether `replay_complete` is sure to follow the snapshot that is being read. An application's own endpoint may never send it. */
+  announcesReplayEnd(): boolean
 }
 
 /** Turns the blocks of a stream into its values. */
@@ -85,7 +85,7 @@ export interface BlockReader {
   onResponse?(response: Omit<SseOpen, 'cursor'>): void
   /** The server has ended a response as planned, with no replay left. */
   onUpToDate?(): void
-  /** A replay has ended, and the server's `format` has left out `replay_complete`. */
+  /** A replay has ended, and the server has sent a comment instead of `replay_complete`. */
   onReplayEnd?(): void
   /** The connection is over, and another one will follow. */
   onCut?(): void
@@ -121,7 +121,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
         this.buffer.cursor = undefined
         this.abandonConnection()
       },
-      isOwnServer: () => this.isOwnServer(),
+      announcesReplayEnd: () => this.announcesReplayEnd(),
     })
   }
 
@@ -178,7 +178,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
   /** See `BlockReports`. */
   protected abstract onLastFrame(type: string, details: EndDetails): void
   /** See `BlockReports`. */
-  protected abstract isOwnServer(): boolean
+  protected abstract announcesReplayEnd(): boolean
   /** Nothing more is read on this connection. */
   protected abstract abandonConnection(): void
   /** The stream is over. Leaves no timer, listener or socket. May be called more than once. */

@@ -140,7 +140,7 @@ export class ChannelStream<T> extends BaseStream<T> {
     else void this.#retry(ending)
   }
 
-  protected isOwnServer(): boolean {
+  protected announcesReplayEnd(): boolean {
     return true
   }
 

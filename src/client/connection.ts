@@ -80,6 +80,8 @@ export class SseConnection {
   /** How long the server kept the poll open. */
   #pollOpenMs = 0
   #isYielded = false
+  #isNoStore = false
+  #isLastBlockNamed = false
   /** By the wall clock, since timers and other clocks may stand still while a machine sleeps. */
   #waitingSince = Date.now()
 
@@ -111,6 +113,14 @@ export class SseConnection {
   get hasStreamed(): boolean {
     if (this.#firstChunkSize > MAX_UNBUFFERED_BYTES) return false
     return this.#firstByteAt - this.#requestedAt < (this.isPoll ? this.#pollOpenMs : Infinity)
+  }
+
+  /**
+   * See `BlockReports`. Only this package's servers confirm polls and state their heartbeats. The exception among them is the
+   * `sseTransport` of earlier versions, which is recognized by its unnamed blocks in a response without `no-store`.
+   */
+  get announcesReplayEnd(): boolean {
+    return this.isPoll || (this.heartbeat.isStated && (this.#isLastBlockNamed || this.#isNoStore))
   }
 
   get hasTimedOut(): boolean {
@@ -177,6 +187,7 @@ export class SseConnection {
       this.retryAfterMs = refusal.retryAfterMs
       throw refusal.error
     }
+    this.#isNoStore = response.headers.get('cache-control')?.includes('no-store') === true
     exchange.stopTimer()
     exchange.readAhead()
     retries.onConnected()
@@ -208,6 +219,7 @@ export class SseConnection {
   }
 
   onBlock(id: string | undefined, event: string | undefined, data: string): void {
+    this.#isLastBlockNamed = event !== undefined
     if (id && (data || event !== 'cursor')) this.hasDelivered = true
     else if (event && !id) {
       this.hasCompletedReplay ||= event === 'replay_complete'

@@ -32,7 +32,11 @@ export class FrameReader implements BlockReader {
       // A route on `followBus` sends its control frames with the cursor after them, which may repeat or go back.
       if (isSnapshot || type === 'state_resync_required') this.#tracker.startAt(id)
       else if (type === 'replay_complete') this.#tracker.moveTo(id, false)
-      else if (!this.#tracker.moveTo(id, data !== '') || !data) return
+      else if (!this.#tracker.moveTo(id, data !== '') || !data) {
+        // A transport's snapshot has no event name, and repeats the cursor if nothing was published during a reconnect.
+        if (type !== 'snapshot') return
+        this.#tracker.startAt(id)
+      }
     }
     let frame: Frame
     try {

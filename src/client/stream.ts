@@ -108,8 +108,8 @@ export class ResumingStream<T> extends BaseStream<T> {
     this.#connection?.endWith(type, details)
   }
 
-  protected isOwnServer(): boolean {
-    return this.#connection?.isPoll === true || this.#connection?.heartbeat.isStated === true
+  protected announcesReplayEnd(): boolean {
+    return this.#connection?.announcesReplayEnd === true
   }
 
   protected abandonConnection(): void {

@@ -17,10 +17,12 @@ export class WatchReader implements BlockReader, FrameSink {
   lastReset = 0
   #isCurrent = false
   readonly #buffer: FrameBuffer<WatchStep>
+  readonly #reports: BlockReports
   readonly #frames: FrameReader
 
   constructor(buffer: FrameBuffer<WatchStep>, reports: BlockReports) {
     this.#buffer = buffer
+    this.#reports = reports
     this.awaitsPosition = buffer.cursor === undefined
     this.#frames = new FrameReader(this, {
       onLastFrame: reports.onLastFrame,
@@ -77,8 +79,10 @@ export class WatchReader implements BlockReader, FrameSink {
       if (this.awaitsPosition) this.#reset()
       this.#buffer.put(frame)
     } else if (frame.type === 'replay_complete') this.onReplayEnd()
-    else if (frame.type === 'snapshot') this.#reset()
-    else if (frame.type === 'state_resync_required') {
+    else if (frame.type === 'snapshot') {
+      this.#reset()
+      if (!this.#reports.announcesReplayEnd()) this.onReplayEnd()
+    } else if (frame.type === 'state_resync_required') {
       // A server may leave the data out.
       if (frame.data?.snapshot || frame.data?.reason === 'invalid_cursor') {
         this.awaitsPosition = true

@@ -103,8 +103,7 @@ export class StateReader implements BlockReader, FrameSink {
     } else if (frame.type === 'snapshot') {
       this.phase = 'applying'
       this.#handler.onSnapshot(frame.data)
-      // An endpoint that the application wrote itself may never send `replay_complete`.
-      if (!this.#reports.isOwnServer()) this.#handler.onCaughtUp()
+      if (!this.#reports.announcesReplayEnd()) this.#handler.onCaughtUp()
     } else if (frame.type === 'replay_complete') {
       this.onReplayEnd()
     } else if (frame.type === 'state_resync_required') {

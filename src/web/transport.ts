@@ -1,7 +1,7 @@
 /* One SSE stream as the transport of a session: messages in, each with the id that the session gives it. */
 
 import { cursorText } from '../protocol/cursor.ts'
-import { handoverEnd } from '../protocol/stream-params.ts'
+import { handoverEnd, REPLAY_END } from '../protocol/stream-params.ts'
 import { cursorBlock } from '../sse/block.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
@@ -85,7 +85,9 @@ export function openTransport(
     send(message, id) {
       return write(() => {
         const idLine = id === undefined || !cursor ? '' : `id: ${cursorText(checkId(id), epoch)}\n`
-        return `${idLine}data: ${JSON.stringify(message) ?? 'null'}\n\n`
+        // A store waits for the end of the replay after a snapshot, and the application may never send one.
+        const replayEnd = isSnapshot(message) ? commentBlock(REPLAY_END) : ''
+        return `${idLine}data: ${JSON.stringify(message) ?? 'null'}\n\n${replayEnd}`
       })
     },
     ...(cursor && cursorBlocks && { cursor: (id: number) => write(() => cursorBlock(checkId(id), epoch)) }),
@@ -176,6 +178,11 @@ class TextSource implements Source {
     for (const unsent of [this.#sending, ...this.queue.splice(0)]) unsent?.onRefused(transportClosedError())
     this.#onClosed()
   }
+}
+
+function isSnapshot(message: unknown): boolean {
+  const frame = message as { type?: unknown; id?: unknown } | null | undefined
+  return frame?.type === 'snapshot' && frame.id === undefined
 }
 
 function checkId(id: number): number {
