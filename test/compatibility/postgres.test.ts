@@ -28,8 +28,10 @@ describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
       return server.url
     }
 
-    async function load(): Promise<Open> {
-      const pool = poolOf(await restore())
+    async function load(backdateMs?: number): Promise<Open> {
+      const url = await restore()
+      if (backdateMs) await age(url, `${backdateMs / 1000} seconds`)
+      const pool = poolOf(url)
       return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
     }
 

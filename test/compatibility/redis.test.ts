@@ -10,11 +10,22 @@ import { until } from '../support/until.ts'
 import { testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, testBackend, VERSIONS } from './stored-data.ts'
 
+/** Moves the recorded times of a stream back. Only `XINFO` also reports those that are ahead of the clock. */
+async function moveTimes(server: RedisServer, key: string, ms: number): Promise<void> {
+  const { groups } = (await server.call('XINFO', 'STREAM', key, 'FULL')) as {
+    groups: { name: string; pending: unknown[][] }[]
+  }
+  for (const [id, , time] of groups.find(({ name }) => name === 'times')?.pending ?? []) {
+    await server.call('XCLAIM', key, 'times', 'bus', '0', `${id}`, 'TIME', `${Number(time) - ms}`, 'JUSTID')
+  }
+}
+
 describe.each(VERSIONS)('data of $version', ({ folder, stored }) => {
   describeOnRedis('in Redis', () => {
-    testBackend(stored, 'redis', async () => {
-      const { url } = await RedisServer.start('--dir', copyFixtures(folder))
-      const client = createClient({ url })
+    testBackend(stored, 'redis', async (backdateMs) => {
+      const server = await RedisServer.start('--dir', copyFixtures(folder))
+      if (backdateMs) await moveTimes(server, 'aged', backdateMs)
+      const client = createClient({ url: server.url })
       return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
     })
 

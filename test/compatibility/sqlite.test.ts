@@ -11,9 +11,10 @@ const maxAgeMs = 3_600_000
 const unsupported = expect.objectContaining({ code: 'backend_unsupported' })
 
 describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
-  testBackend(stored, 'sqlite', async () => {
+  testBackend(stored, 'sqlite', async (backdateMs) => {
     const database = new TestDatabase(join(copyFixtures(folder), 'bus.sqlite'))
     onTestFinished(() => database.close())
+    if (backdateMs) database.database.exec(backdating(backdateMs))
     return async (key, options) => closedAfterTest(createSqliteBus({ ...database.source, key, ...options }))
   })
 
@@ -48,9 +49,13 @@ describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
 
 /** Moves the times in a closed file back by the limit. */
 function age(file: TestFile): void {
-  file.change(`
-    UPDATE resumable_bus_events SET published_at = published_at - ${maxAgeMs} WHERE published_at > 0;
-    UPDATE resumable_bus_logs SET due_at = due_at - ${maxAgeMs}`)
+  file.change(backdating(maxAgeMs))
+}
+
+function backdating(ms: number): string {
+  return `
+    UPDATE resumable_bus_events SET published_at = published_at - ${ms} WHERE published_at > 0;
+    UPDATE resumable_bus_logs SET due_at = due_at - ${ms}`
 }
 
 describe('e65251c', () => {

@@ -5,13 +5,17 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { resumable } from '../../src/fetch/index.ts'
-import type { BusLike, Frame } from '../../src/index.ts'
+import { type BusLike, type Frame, readHistory } from '../../src/index.ts'
 import { createProjection } from '../../src/state/index.ts'
+import d4b5b25 from './fixtures/d4b5b25/written.json'
 import e65251c from './fixtures/e65251c/written.json'
 import writtenToPostgres from './fixtures/postgres-v1/written.json'
 import written from './fixtures/v1/written.json'
 
-export type Open = (key: string, options?: { ringSize: number }) => Promise<BusLike>
+export type Open = (key: string, options?: { ringSize?: number; maxAgeMs?: number }) => Promise<BusLike>
+
+/** Loads a copy of the data. The stored times of the log `aged` are first moved back by `backdateMs`, which may be negative. */
+type Load = (backdateMs?: number) => Promise<Open>
 
 const MARK = '98765432109876543210'
 
@@ -123,6 +127,40 @@ function testRepeatedRequests(
   })
 }
 
+function testHistory(stored: typeof d4b5b25.sqlite.history, load: Load): void {
+  const { maxAgeMs, writtenAt } = stored
+
+  async function expectLog(bus: BusLike, epoch: string, ids: readonly number[]): Promise<void> {
+    const events = ids.map((id) => ({ id, data: id }))
+    expect(await readHistory(bus)).toMatchObject({ epoch, events, truncated: true, lastEventId: 4 })
+    expect(await replayOf(bus, epoch)).toMatchObject([{ type: 'state_resync_required' }, ...events])
+    const sum = createProjection(bus, {
+      initial: 0,
+      reduce: (sum, { data }) => sum + Number(data),
+      storeAs: 'sum',
+    })
+    await sum.ready
+    expect(sum.value).toBe(10)
+    expect(await bus.publish({ type: 'add', data: 5 })).toMatchObject({ id: 5 })
+  }
+
+  test.each([
+    { key: 'trimmed', ids: [3, 4] },
+    { key: 'emptied', ids: [] },
+  ] as const)('a log that was $key keeps its bounds, epoch and state', async ({ key, ids }) => {
+    await expectLog(await (await load())(key), stored[key], ids)
+  })
+
+  test.each([
+    { result: 'are kept until', remainingMs: 600_000, ids: [3, 4] },
+    { result: 'expire after', remainingMs: -600_000, ids: [] },
+  ])('events $result their stored time plus maxAgeMs', async ({ remainingMs, ids }) => {
+    // Cancels out the real age of the data, so that the date does not matter.
+    const open = await load(writtenAt + maxAgeMs - Date.now() - remainingMs)
+    await expectLog(await open('aged', { maxAgeMs }), stored.aged, ids)
+  })
+}
+
 /** `folder` and `dump` are below `fixtures`. */
 export const VERSIONS = [
   {
@@ -132,13 +170,15 @@ export const VERSIONS = [
     stored: { ...written, ...writtenToPostgres },
   },
   { version: 'e65251c', folder: 'e65251c', dump: 'e65251c', stored: e65251c },
+  { version: 'd4b5b25', folder: 'd4b5b25', dump: 'd4b5b25', stored: d4b5b25 },
 ]
 
 export function testBackend(
   stored: (typeof VERSIONS)[number]['stored'],
   backend: 'sqlite' | 'redis' | 'postgres',
-  load: () => Promise<Open>,
+  load: Load,
 ): void {
   testStoredData(stored[backend], load)
-  if (stored === e65251c) testRepeatedRequests(stored[backend], load)
+  if (stored === e65251c || stored === d4b5b25) testRepeatedRequests(stored[backend], load)
+  if (stored === d4b5b25) testHistory(d4b5b25[backend].history, load)
 }

@@ -4,7 +4,7 @@ import { cp, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { link, type Project, ROOT } from './project.ts'
 
-const FOLDERS = { '5110485': 'consumer', e65251c: 'consumer-e65251c' }
+const FOLDERS = { '5110485': 'consumer', e65251c: 'consumer-e65251c', d4b5b25: 'consumer-d4b5b25' }
 
 export const FORMATS = [
   { format: 'esm', type: 'module', resolution: 'node16' },
