@@ -39,7 +39,7 @@ interface OfStream {
  *   opened it.
  * - `invalid_last_event_id`: a client sent an invalid cursor. `value` is truncated and has no control characters.
  * - `permission_timeout`: no client responded within `permissionTimeoutMs`.
- * - `open_timeout`: an agent did not open a session within `openTimeoutMs`.
+ * - `open_timeout`: an agent did not open or close a session within `openTimeoutMs`.
  * - `message_dropped`: a message was invalid, was nested too deeply, responded to no request, or exceeded `maxSessions`.
  * - `callback_error`: `authorize` or `connectAgent` threw `error`, or `connectAgent` returned no usable streams.
  */

@@ -1,4 +1,4 @@
-/* The requests that an agent has not responded to: their IDs, and the deadline of those that open a session. */
+/* The requests that an agent has not responded to: their IDs, and the deadline of those that open or end a session. */
 
 import { evictOldest } from '../../util/evict-oldest.ts'
 import { Watchdog } from '../../util/watchdog.ts'
@@ -18,11 +18,13 @@ export interface ForwardedRequestsHost {
   /** The agent may be waiting for a client, so its silence about the session proves nothing. */
   isBlocked(sessionId: string | undefined): boolean
   /** The request has failed with `open_timeout`, but the agent is still working on it. */
-  onTimeout(agentId: unknown, sessionId: string | undefined): void
+  onTimeout(agentId: unknown, request: Message): void
   /** Takes a request to load or resume a session. */
   requestsHistory(request: Message): boolean
   /** The agent has responded to a request for the session's history after its timeout. */
   onLateReplayEnd(sessionId: string): void
+  /** The agent has closed, archived or deleted the session after that request's timeout. */
+  onLateClose(sessionId: string): void
 }
 
 export type ResponseHandler = (response: Message) => void
@@ -34,13 +36,19 @@ interface Forwarded {
   readonly onResponse: ResponseHandler
 }
 
+interface TimedOut {
+  /** The session whose history the request asked for. */
+  readonly replays: string | undefined
+  /** The session that the request ends. */
+  readonly ends: string | undefined
+}
+
 /** Two clients may use the same IDs, so the agent gets new ones. Only the first client keeps its own. */
 export class ForwardedRequests {
   readonly #host: ForwardedRequestsHost
   readonly #pending = new Map<string, Forwarded>()
   readonly #deadlines = new Map<Forwarded, Watchdog>()
-  /** The session whose history each timed-out request asked for, if any. */
-  readonly #timedOut = new Map<string, string | undefined>()
+  readonly #timedOut = new Map<string, TimedOut>()
   #firstClient: ClientConnection | undefined
   #nextId = FIRST_ASSIGNED_ID
 
@@ -54,7 +62,9 @@ export class ForwardedRequests {
   }
 
   mayReplayLate(sessionId: string): boolean {
-    return this.#timedOut.size > 0 && [...this.#timedOut.values()].includes(sessionId)
+    return (
+      this.#timedOut.size > 0 && [...this.#timedOut.values()].some(({ replays }) => replays === sessionId)
+    )
   }
 
   /** Returns the message for the agent. */
@@ -66,7 +76,7 @@ export class ForwardedRequests {
     const forwarded = { request, agentId, onResponse }
     this.#pending.set(keyOf(agentId), forwarded)
     const { effect } = ruleOf(message)
-    if (effect === 'create' || effect === 'open') this.#startDeadline(forwarded)
+    if (effect === 'create' || effect === 'open' || effect === 'end') this.#startDeadline(forwarded)
     return { ...message, id: agentId }
   }
 
@@ -91,8 +101,9 @@ export class ForwardedRequests {
       forwarded.onResponse(response)
       return true
     }
-    const sessionId = this.#timedOut.get(key)
-    if (sessionId !== undefined) this.#host.onLateReplayEnd(sessionId)
+    const { replays, ends } = this.#timedOut.get(key) ?? {}
+    if (replays !== undefined) this.#host.onLateReplayEnd(replays)
+    if (ends !== undefined && 'result' in response) this.#host.onLateClose(ends)
     return this.#timedOut.delete(key)
   }
 
@@ -132,10 +143,14 @@ export class ForwardedRequests {
   #timeOut({ request: { message }, agentId, onResponse }: Forwarded): void {
     const sessionId = sessionOf(message)
     this.remove(agentId)
-    const mayReplay = ruleOf(message).effect === 'open' && this.#host.requestsHistory(message)
-    this.#timedOut.set(keyOf(agentId), mayReplay ? sessionId : undefined)
+    const { effect } = ruleOf(message)
+    this.#timedOut.set(keyOf(agentId), {
+      replays: effect === 'open' && this.#host.requestsHistory(message) ? sessionId : undefined,
+      ends: effect === 'end' ? sessionId : undefined,
+    })
     evictOldest(this.#timedOut, MAX_TIMED_OUT)
-    this.#host.onTimeout(agentId, sessionId)
-    onResponse(errorResponse(agentId, 'the agent did not open the session in time', { code: 'open_timeout' }))
+    this.#host.onTimeout(agentId, message)
+    const reason = `the agent did not ${effect === 'end' ? 'close' : 'open'} the session in time`
+    onResponse(errorResponse(agentId, reason, { code: 'open_timeout' }))
   }
 }

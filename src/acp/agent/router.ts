@@ -93,14 +93,16 @@ export class Router {
     this.#forwarded = new ForwardedRequests({
       openTimeoutMs: settings.openTimeoutMs,
       isBlocked: (sessionId) => peer.isPaused || this.#waitsForClient(sessionId),
-      onTimeout: (requestId, sessionId) => {
-        host.report('open_timeout', sessionId)
-        peer.send(notification('$/cancel_request', { requestId }))
+      onTimeout: (requestId, request) => {
+        host.report('open_timeout', sessionOf(request))
+        // A late close still does what the client wanted.
+        if (ruleOf(request).effect !== 'end') peer.send(notification('$/cancel_request', { requestId }))
         this.#freezeWatch.probe()
       },
       requestsHistory: (request) =>
         negotiatedVersion(host.initializeResult()).historyRequestedBy(request) !== 'none',
       onLateReplayEnd: (sessionId) => this.sessions.get(sessionId)?.lateReplayEnded(),
+      onLateClose: (sessionId) => this.sessions.closedLate(sessionId),
     })
     this.sessions = new Sessions({
       get initializeResult() {

@@ -70,6 +70,14 @@ export class Sessions {
     request.succeed({})
   }
 
+  /** The agent has ended the session after that request had timed out, so its clients still consider it open. */
+  closedLate(sessionId: string): void {
+    const session = this.#sessions.get(sessionId)
+    if (!session) return
+    for (const client of session.participants.all) session.history.requireResync(client, 'session_closed')
+    this.end(session)
+  }
+
   /** The client can no longer be reached about the session. */
   leave(client: ClientConnection, sessionId: string): void {
     const session = this.#sessions.get(sessionId)

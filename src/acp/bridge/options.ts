@@ -127,9 +127,10 @@ export interface AcpBridgeOptions {
    */
   maxUnattendedMs?: number | undefined
   /**
-   * How many milliseconds an agent may stay silent about a session that it was asked to create, fork, load or resume; 0
-   * or `Infinity` disables the timeout. The request is then canceled, and fails with `data.code` set to `open_timeout`.
-   * Time spent waiting for a client does not count, except for an extension request. Default: 60,000.
+   * How many milliseconds an agent may stay silent about a session that it was asked to create, fork, load, resume,
+   * close, archive or delete; 0 or `Infinity` disables the timeout. The request then fails with `data.code` set to
+   * `open_timeout`, and is canceled unless it ends the session. Time spent waiting for a client does not count, except
+   * for an extension request. Default: 600,000 (10 minutes).
    */
   openTimeoutMs?: number | undefined
   /**
@@ -174,7 +175,7 @@ const BRIDGE_RULES = {
   connectionGraceMs: { type: 'number', min: 0, default: 60_000 },
   agentGraceMs: { type: 'number', min: 0, default: 600_000 },
   maxUnattendedMs: { type: 'number', min: 0 },
-  openTimeoutMs: { type: 'number', min: 0, default: 60_000 },
+  openTimeoutMs: { type: 'number', min: 0, default: 600_000 },
   cancelTimeoutMs: { type: 'number', min: 0, default: 10_000 },
   ringSize: { type: 'number', min: 0, default: 8000 },
   limits: { type: 'object' },

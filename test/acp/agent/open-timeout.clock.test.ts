@@ -37,6 +37,18 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     expect([agent.calls('$/cancel_request').length, agent.isRunning]).toEqual([2, true])
   })
 
+  test.each([
+    [59, { result: {} }],
+    [61, { error: { data: { code: 'open_timeout' } } }],
+  ])('defaults to ten minutes: an agent that takes %i0 s', async (steps, expected) => {
+    const { site, agent } = deploy(setup)
+    agent.intercept = ({ method }) => method === 'session/new'
+    const response = (await site.connect()).create()
+    for (let step = 0; step < steps; step++) await pass(10_000)
+    agent.handle(agent.calls('session/new')[0])
+    expect(await response).toMatchObject(expected)
+  })
+
   test('an agent that is silent after openTimeoutMs is replaced', async () => {
     const { site, agent } = deploy(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 500 })
     const page = await site.connect()

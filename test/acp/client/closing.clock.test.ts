@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { fakeClock } from '../../support/http-surfaces.ts'
 import { flush, pass, SETUPS } from '../support/deployment.ts'
 import { SESSION } from '../support/model-agent.ts'
-import { afterTurn, delayOpening, openWith, passSeconds } from '../support/scenes.ts'
+import { afterTurn, delayOpening, isOpen, openWith, passSeconds } from '../support/scenes.ts'
 
 beforeEach(() => void fakeClock())
 
@@ -25,6 +25,38 @@ describe.each(SETUPS)('closing a session in version $version over $transport', (
     expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
     expect(page.stream.sessions).toEqual([SESSION])
   })
+
+  describe.each(['session/close', 'session/archive', 'session/delete'])(
+    'without a response to %s',
+    (method) => {
+      async function timedOut() {
+        const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
+        agent.intercept = (message) => message.method === method
+        const responses = Promise.all([page.request(method, about), page.open()])
+        await passSeconds(2)
+        return { agent, page, responses: await responses, id: agent.calls(method)[0].id }
+      }
+
+      test('the session can be opened after openTimeoutMs', async () => {
+        const { agent, page, responses } = await timedOut()
+        expect(responses).toMatchObject([{ error: { data: { code: 'open_timeout' } } }, { result: {} }])
+        agent.say(' more')
+        await flush()
+        expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
+      })
+
+      test.each([
+        ['success makes the page open the session in the agent', { result: {} }, ['session_closed']],
+        ['error changes nothing', { error: { code: -32603 } }, []],
+      ])('a late %s', async (_, outcome, resyncReasons) => {
+        const { agent, page, id } = await timedOut()
+        agent.send({ id, ...outcome })
+        await pass(1000)
+        expect(page.status).toMatchObject({ text: '[go]reply', errors: [], resyncReasons })
+        expect(agent.received.filter(isOpen)).toHaveLength(resyncReasons.length)
+      })
+    },
+  )
 
   test('load, close, load shows the history once', async () => {
     const { site, agent, page } = await afterTurn(setup)
