@@ -32,6 +32,7 @@ const CANCELLED_PERMISSION = { outcome: { outcome: 'cancelled' } }
 const RPC_REQUEST_CANCELLED = -32_800
 const RPC_INTERNAL_ERROR = -32_603
 export const RPC_INVALID_REQUEST = -32_600
+export const RPC_METHOD_NOT_FOUND = -32_601
 export const RPC_INVALID_PARAMS = -32_602
 
 export function isMessage(value: unknown): value is Message {

@@ -10,10 +10,10 @@
  */
 
 import type { AcpDiagnostic } from '../diagnostics.ts'
-import { termsIn, withTerms } from '../initialize-terms.ts'
 import { type Fields, fieldsOf, type Message, sessionOf } from '../messages.ts'
 import { updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
+import { termsIn, withTerms } from '../terms.ts'
 import { retentionOf } from '../updates.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { ClientConnection } from './client-connection.ts'

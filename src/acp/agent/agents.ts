@@ -9,9 +9,9 @@
  *   chooses the version of a running one, it is closed and the connection joins the running one.
  */
 
-import { termsIn } from '../initialize-terms.ts'
 import { fieldsOf, type Message } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
+import { termsIn } from '../terms.ts'
 import { negotiatedVersion, versionNumberIn } from '../versions.ts'
 import { Agent, type AgentHost } from './agent.ts'
 import type { AgentContext } from './settings.ts'

@@ -101,6 +101,11 @@ export class SessionHistory {
     this.#transcript = new Transcript(this.#version, this.#budget)
   }
 
+  /** The transcript was not empty when the agent's replay began. */
+  get hadContent(): boolean {
+    return (this.#previous?.bytes ?? 0) > 0
+  }
+
   /** Keeps the new transcript if the agent has replayed the whole history, and otherwise the old one. */
   endAgentReplay(isWhole: boolean): void {
     const previous = this.#previous
@@ -140,7 +145,13 @@ export class SessionHistory {
 
   /** Ends a replay. Replayed subagents are historical in version 2, so their current fields follow. */
   sendReplayEnd(client: ClientConnection): void {
-    if (!this.#version.delimitsReplay) return
+    if (!this.#version.delimitsReplay) {
+      // The agent's replay may have omitted subagents. A truncated transcript has already announced them all.
+      for (const subagent of this.isComplete ? this.#current.subagents() : []) {
+        if (!this.#transcript.find(subagent)) this.#send(client, subagent)
+      }
+      return
+    }
     for (const childId of [...this.#subagentIds, undefined]) {
       this.#send(client, { update: { sessionUpdate: 'replay_complete' }, childId })
     }

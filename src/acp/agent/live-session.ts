@@ -10,6 +10,7 @@
 
 import { cancelledResponse, type Fields, fieldsOf, type Message } from '../messages.ts'
 import { ruleOf, updateIn, updateNotification } from '../protocol.ts'
+import type { Terms } from '../terms.ts'
 import { updateRuleOf } from '../updates.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest, SESSION_CLOSED } from './client-request.ts'
@@ -35,6 +36,8 @@ export class LiveSession implements OpenedSession {
   readonly #sawTimeout = new WeakSet<ClientRequest>()
   readonly #lateReplay = new LateReplay()
   #wasBusy = false
+  /** The last prompt that the agent was sent. */
+  #lastPrompt: { readonly clientName: unknown; readonly id: unknown; readonly sentAt: number } | undefined
 
   constructor(id: string, host: SessionHost) {
     this.id = id
@@ -134,7 +137,19 @@ export class LiveSession implements OpenedSession {
     return true
   }
 
+  /** Whether a `session/cancel` that an outage has delayed would stop a prompt that its user did not know of. */
+  hasNewerWork(client: ClientConnection, { viewAgeMs, laterPrompts }: Terms): boolean {
+    const isLater = (id: unknown) => Array.isArray(laterPrompts) && laterPrompts.includes(id)
+    const queued = this.#queue.filter((request) => request.isPrompt && request.client === client)
+    if (queued.length > 0) return queued.some(({ message }) => isLater(message.id))
+    const last = this.#lastPrompt
+    if (!last) return false
+    if (last.clientName === client.clientName) return isLater(last.id)
+    return typeof viewAgeMs === 'number' && Date.now() - last.sentAt < viewAgeMs
+  }
+
   #startTurn(request: ClientRequest): Promise<boolean> {
+    this.#lastPrompt = { clientName: request.client.clientName, id: request.message.id, sentAt: Date.now() }
     this.turns.start(request)
     this.#wasBusy = true
     return this.#host.forward(request, (response) => {

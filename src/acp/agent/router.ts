@@ -27,6 +27,7 @@ import {
 } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
 import { Subagents } from '../subagents.ts'
+import { termsIn, withTerms } from '../terms.ts'
 import { negotiatedVersion } from '../versions.ts'
 import { LOGGED_OUT } from '../wire.ts'
 import { AgentRequests } from './agent-requests.ts'
@@ -153,6 +154,18 @@ export class Router {
     this.#mcpHosts.observe(client, message)
     const sessionId = sessionOf(message)
     const session = this.sessions.get(sessionId)
+    const terms = message.method === 'session/cancel' && termsIn(message.params)
+    if (terms) {
+      if (!session?.hasNewerWork(client, terms)) {
+        return this.receiveFromClient(
+          client,
+          { ...message, params: withTerms(message.params, undefined) },
+          streamId,
+        )
+      }
+      client.send(ownNotification('cancel_dropped', { sessionId }), sessionId)
+      return true
+    }
     if (message.method === 'session/cancel') session?.cancelQueued(({ isPrompt }) => isPrompt)
     if (!isRequest(message)) {
       if (message.method === '$/cancel_request') return this.#cancelRequest(client, message)

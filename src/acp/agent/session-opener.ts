@@ -9,7 +9,8 @@
  * values; the state of the turn; the agent's pending requests; and the response.
  */
 
-import { type Fields, fieldsOf, type Message, RPC_INVALID_PARAMS } from '../messages.ts'
+import { type Fields, fieldsOf, type Message, RPC_INVALID_PARAMS, RPC_METHOD_NOT_FOUND } from '../messages.ts'
+import { termsIn } from '../terms.ts'
 import { SUBAGENT } from '../updates.ts'
 import type { RequestedHistory } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
@@ -103,7 +104,10 @@ export class SessionOpener {
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
   async open(request: ClientRequest): Promise<boolean> {
     const history = this.#host.version.historyRequestedBy(request.message)
-    if (!this.isLive && !this.#host.claim(this.#session.id)) request.fail('session_in_use', SESSION_IN_USE)
+    if (!this.isLive && termsIn(request.message.params)?.liveOnly) {
+      request.fail('session_expired', 'the agent cannot open a stored session', RPC_METHOD_NOT_FOUND)
+    } else if (!this.isLive && !this.#host.claim(this.#session.id))
+      request.fail('session_in_use', SESSION_IN_USE)
     else if (!this.isLive || this.#needsAgent(request, history)) return this.#openInAgent(request, history)
     else if (history !== 'custom') this.#openFromTranscript(request, history)
     else request.fail('invalid_argument', 'unsupported replayFrom', RPC_INVALID_PARAMS)
@@ -223,11 +227,14 @@ export class SessionOpener {
   #agentResponded(opening: Opening, response: Message): void {
     const { request, history } = opening
     const session = this.#session
+    // An agent that replays nothing must not erase what the bridge has.
+    const keepsTranscript = history === 'all' && !opening.isAnnounced && session.history.hadContent
     if ('result' in response) this.#announceReplay()
     this.#opening = undefined
-    session.history.endAgentReplay('result' in response && history === 'all')
+    session.history.endAgentReplay('result' in response && history === 'all' && !keepsTranscript)
     if ('result' in response) {
       this.becomeLive(request.message, response.result)
+      if (keepsTranscript && session.participants.has(request.client)) this.#join(request.client, history)
       this.#finish(request, history, response)
     } else this.#agentFailed(opening, response)
     this.#replayEnded()

@@ -11,6 +11,7 @@ type Call = readonly [method: string, params: Fields]
 export class AgentSetup {
   readonly #send: SendRequest
   #login: Call | undefined
+  #hasLoggedOut = false
   /** Settles when the agent of this connection has responded to the repeated login. */
   #loggingIn: Promise<Message | undefined> | undefined
   /** The last request about each provider. */
@@ -27,6 +28,11 @@ export class AgentSetup {
     return this.#restoring
   }
 
+  /** This client or another has logged out, and this one has not logged in since. */
+  get isLoggedOut(): boolean {
+    return this.#hasLoggedOut && !this.#login
+  }
+
   /** To be called with each successful request of the user. */
   succeeded(request: Message): void {
     const { effect } = ruleOf(request)
@@ -39,6 +45,7 @@ export class AgentSetup {
 
   loggedOut(): void {
     this.#login = undefined
+    this.#hasLoggedOut = true
   }
 
   /** `onRejected` must end the client: its prompts would go to a provider that the user did not choose. */

@@ -26,10 +26,10 @@ const HTTP_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
  * - If the server has lost the connection or a session, the client reopens it and emits
  *   `_resumable_bus/state_resync_required`: load the session again. The reason is `session_reopened`, or `reopen_failed`
  *   if the session is unavailable for now. `_resumable_bus/session_expired` reports a session that the agent no longer
- *   has. Requests whose response was lost fail with `data.code` set to `connection_lost` or `session_expired`, and are
- *   never sent again.
- * - A `session/cancel` that could stop newer work after such a loss is not sent. `_resumable_bus/cancel_dropped`
- *   reports it.
+ *   has, or refuses after a logout. Requests whose response was lost fail with `data.code` set to `connection_lost` or
+ *   `session_expired`, and are never sent again.
+ * - A `session/cancel` is sent again after such a loss. If it would stop a newer prompt, the bridge drops it and sends
+ *   `_resumable_bus/cancel_dropped`.
  * - A request that the server rejects fails with `data: { status, body }`. A 401 or 403 fails both sides of the stream
  *   with an `AcpClientError`, as does any rejection of a message that expects no response.
  * - `readable` applies no backpressure to the server. Unread messages are buffered in memory.

@@ -109,6 +109,7 @@ export class Inbox {
       if (reopener.whenReopened(session) && isPartOfReplay(message)) return
       if (method === `${OWN_METHODS}state_resync_required` && this.#isRepeatedGap(session, params)) return
       if (method === `${OWN_METHODS}turn`) requests.reattach(fieldsOf(params).prompts)
+      if (!reopener.whenReopened(session)) sessions.updated(session)
       const update = updateIn(message)
       if (update) sessions.configured(sessionOf(message), update)
     }

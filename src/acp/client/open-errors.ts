@@ -1,11 +1,9 @@
 /* What the JSON-RPC error of a `session/load` or `session/resume` request says about the session. */
 
-import { fieldsOf } from '../messages.ts'
+import { fieldsOf, RPC_INVALID_PARAMS, RPC_METHOD_NOT_FOUND } from '../messages.ts'
 
 const AUTHENTICATION_REQUIRED = -32_000
 const RESOURCE_NOT_FOUND = -32_002
-const METHOD_NOT_FOUND = -32_601
-const INVALID_PARAMS = -32_602
 
 /** Gemini CLI reports an unknown session as an internal error, with one of these texts in `data.details`. */
 const GEMINI_UNKNOWN_SESSION = /^(Invalid session identifier|No previous sessions found)/
@@ -17,9 +15,9 @@ const GEMINI_UNKNOWN_SESSION = /^(Invalid session identifier|No previous session
 export function isSessionGone(error: unknown, method: unknown, agentStoresSessions: boolean): boolean {
   const { code, data } = fieldsOf(error)
   if (code === RESOURCE_NOT_FOUND) return true
-  if (code === METHOD_NOT_FOUND) return !agentStoresSessions
+  if (code === RPC_METHOD_NOT_FOUND) return !agentStoresSessions
   // Older agents use it for an unknown ID. For `session/resume`, it means a wrong `cwd` or cursor.
-  if (code === INVALID_PARAMS) return method === 'session/load'
+  if (code === RPC_INVALID_PARAMS) return method === 'session/load'
   const { details } = fieldsOf(data)
   return typeof details === 'string' && GEMINI_UNKNOWN_SESSION.test(details)
 }
@@ -27,14 +25,15 @@ export function isSessionGone(error: unknown, method: unknown, agentStoresSessio
 /** Whether the same request may succeed a little later, without the user's help. */
 export function isRetryable(error: unknown): boolean {
   const { code, data } = fieldsOf(error)
-  if (code === AUTHENTICATION_REQUIRED || code === METHOD_NOT_FOUND || code === INVALID_PARAMS) return false
+  if (code === AUTHENTICATION_REQUIRED || code === RPC_METHOD_NOT_FOUND || code === RPC_INVALID_PARAMS)
+    return false
   // The transport has already retried the other HTTP statuses that are temporary.
   const { status = 409 } = fieldsOf(data)
   return status === 409
 }
 
 export function hasInvalidParams(error: unknown): boolean {
-  return fieldsOf(error).code === INVALID_PARAMS
+  return fieldsOf(error).code === RPC_INVALID_PARAMS
 }
 
 export function requiresAuthentication(error: unknown): boolean {

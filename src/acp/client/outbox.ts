@@ -6,17 +6,11 @@
  *
  * - A request is not sent again, since it must not run twice. See pending-requests.ts.
  * - A response is sent again if the agent's request arrives again. See agent-requests.ts.
- * - A notification is sent again, but `session/cancel` only if it cannot cancel newer work.
+ * - A notification is sent again. The bridge drops a `session/cancel` that would cancel newer work.
  */
 
-import {
-  errorResponse,
-  isRequest,
-  isResponse,
-  type Message,
-  ownNotification,
-  sessionOf,
-} from '../messages.ts'
+import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
+import { withTerms } from '../terms.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
@@ -41,13 +35,16 @@ interface OutboxParts {
  */
 type Attempt = (isLate: boolean) => Promise<boolean>
 
+/** Prepares another attempt to send a notification. `followers` were sent after it on the lost connection. */
+type Resend = (followers: readonly Message[]) => Attempt
+
 export class Outbox {
   readonly #context: ClientContext
   readonly #parts: OutboxParts
   /** The end of each session's queue. A cancellation must not overtake its prompt. */
   readonly #queues = new Map<string | undefined, Promise<void>>()
   /** How to resend each notification, for as long as a connection retains it. */
-  readonly #attempts = new WeakMap<Message, Attempt>()
+  readonly #resends = new WeakMap<Message, Resend>()
   #ownRequestCount = 0
 
   constructor(context: ClientContext, parts: OutboxParts) {
@@ -102,8 +99,8 @@ export class Outbox {
   }
 
   resendNotifications(unacknowledged: readonly Message[]): void {
-    for (const message of unacknowledged) {
-      const attempt = this.#attempts.get(message)
+    for (const [index, message] of unacknowledged.entries()) {
+      const attempt = this.#resends.get(message)?.(unacknowledged.slice(index + 1))
       if (attempt) this.#enqueue(this.#queueOf(message), attempt)
     }
   }
@@ -123,34 +120,24 @@ export class Outbox {
 
   #prepareNotification(message: Message): Attempt {
     const session = sessionOf(message)
-    const attempt =
-      message.method === 'session/cancel' && session !== undefined
-        ? this.#prepareCancel(message, session)
-        : () => this.#sendOneWay(message, session)
-    this.#attempts.set(message, attempt)
+    if (message.method === 'session/cancel' && session !== undefined) {
+      return this.#prepareCancel(message, this.#parts.sessions.updatedAt(session) ?? Date.now(), [])
+    }
+    const attempt = () => this.#sendOneWay(message, session)
+    this.#resends.set(message, () => attempt)
     return attempt
   }
 
-  /**
-   * `session/cancel` stops whatever is running when it arrives. So a late one is sent only if that is still the work that the user
-   * meant: a prompt that was queued with it, or a turn of this client that the bridge reports as still running.
-   */
-  #prepareCancel(message: Message, sessionId: string): Attempt {
-    const { connector, requests } = this.#parts
-    const earlierPrompts = requests.promptsOf(sessionId)
-    let queuedPrompts = earlierPrompts.filter(({ state }) => state === 'sending')
-    const isSameTurn = () => {
-      // If the agent manages turns, a pending prompt has not started, and says nothing about the work that has.
-      if (connector.version.agentManagesTurns) return false
-      const running = requests.promptsOf(sessionId).filter(isAccepted)
-      return running.length > 0 && running.every((prompt) => earlierPrompts.includes(prompt))
-    }
-    return async (isLate) => {
-      const isSafe = !isLate || queuedPrompts.some(isAccepted) || isSameTurn()
-      queuedPrompts = []
-      if (isSafe) return this.#sendOneWay(message, sessionId)
-      this.#context.deliver(ownNotification('cancel_dropped', { sessionId }))
-      return true
+  /** `session/cancel` stops whatever is running when it arrives. So a late one tells the bridge which work the user cannot have meant. */
+  #prepareCancel(cancel: Message, viewUpdatedAt: number, laterPrompts: readonly unknown[]): Attempt {
+    return (isLate) => {
+      const terms = { viewAgeMs: Date.now() - viewUpdatedAt, laterPrompts }
+      const message = isLate ? { ...cancel, params: withTerms(cancel.params, terms) } : cancel
+      this.#resends.set(message, (followers) => {
+        const ids = followers.filter(({ method }) => method === 'session/prompt').map(({ id }) => id)
+        return this.#prepareCancel(cancel, viewUpdatedAt, [...laterPrompts, ...ids])
+      })
+      return this.#sendOneWay(message, sessionOf(cancel))
     }
   }
 

@@ -1,23 +1,25 @@
 /*
  * Asks the agent to open a session again after the bridge has forgotten it. Meanwhile, messages about the session wait, and its
- * history is not delivered. Then the user gets one notification:
+ * history is not delivered. Then the user is notified:
  *
  * | Outcome | Notification | `stream.sessions` |
  * |---|---|---|
  * | The session is open | `state_resync_required`, reason `session_reopened` | keeps it |
  * | It may be possible later | `state_resync_required`, reason `reopen_failed` | keeps it |
+ * | It needs a login after a logout | the same, and then `session_expired` | keeps it |
  * | The agent no longer has it | `session_expired` | drops it |
  */
 
 import { RetryPolicy } from '../../client/internal.ts'
 import { createError } from '../../util/errors.ts'
 import { type Message, ownNotification } from '../messages.ts'
+import { withTerms } from '../terms.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
-import { isRetryable, isSessionGone } from './open-errors.ts'
+import { isRetryable, isSessionGone, requiresAuthentication } from './open-errors.ts'
 import type { PendingRequests } from './pending-requests.ts'
 import type { OpenSessions } from './sessions.ts'
 import { closeStreamIfUnused } from './unused-stream.ts'
@@ -88,8 +90,9 @@ export class Reopener {
     if (!method) return { reason: SESSION_EXPIRED }
     // Only the user can load a session of the previous page, since its parameters are not saved.
     if (!params) return { reason: sessions.isListed(session) ? 'reopen_failed' : SESSION_EXPIRED }
+    const request = { ...(reopenMethod ? params : withTerms(params, { liveOnly: true })), sessionId: session }
     for (;;) {
-      const response = await this.#request(method, { ...params, sessionId: session })
+      const response = await this.#request(method, request)
       if (!response) return undefined
       if ('result' in response) {
         if (method === 'session/resume') await this.#replayBeforePrompt(session, params)
@@ -127,7 +130,7 @@ export class Reopener {
   }
 
   #report(sessionId: string, outcome: Outcome): void {
-    const { requests, agentRequests, sessions } = this.#parts
+    const { requests, agentRequests, sessions, setup } = this.#parts
     const { deliver } = this.#context
     agentRequests.cancelUnconfirmed(sessionId)
     if (outcome.reason === SESSION_EXPIRED) {
@@ -137,6 +140,10 @@ export class Reopener {
     } else {
       sessions.setInUse(sessionId, outcome.reason === 'session_reopened')
       deliver(ownNotification('state_resync_required', { sessionId, ...outcome }))
+      // A logout ends the conversation on this page. The session stays listed, since the agent may open it after a login.
+      if (setup.isLoggedOut && 'error' in outcome && requiresAuthentication(outcome.error)) {
+        deliver(ownNotification(SESSION_EXPIRED, { sessionId }))
+      }
       // By now the bridge has listed the prompts that it still has.
       requests.failDetached((session) => session === sessionId)
     }

@@ -7,6 +7,7 @@ export class OpenSessions {
   readonly #saved: SavedState
   readonly #params = new Map<string, Fields>()
   readonly #inUse = new Set<string>()
+  readonly #updatedAt = new Map<string, number>()
 
   constructor(saved: SavedState) {
     this.#saved = saved
@@ -49,6 +50,16 @@ export class OpenSessions {
     this.#params.set(session, Object.fromEntries([...sticky, ...given]))
     this.#inUse.add(session)
     this.used(session)
+    this.updated(session)
+  }
+
+  /** The user has received a message about the session. Uses the wall clock, which continues while a device sleeps. */
+  updated(session: string): void {
+    if (this.has(session)) this.#updatedAt.set(session, Date.now())
+  }
+
+  updatedAt(session: string): number | undefined {
+    return this.#updatedAt.get(session)
   }
 
   used(session: string): void {
@@ -73,6 +84,7 @@ export class OpenSessions {
   forget(session: string): void {
     this.#params.delete(session)
     this.#inUse.delete(session)
+    this.#updatedAt.delete(session)
     this.#saved.forget(session)
   }
 }

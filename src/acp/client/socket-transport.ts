@@ -20,9 +20,9 @@ import {
   type WakeReason,
 } from '../../client/internal.ts'
 import { createError } from '../../util/errors.ts'
-import { termsIn, withTerms } from '../initialize-terms.ts'
 import { fieldsOf, type Message, sessionOf } from '../messages.ts'
 import { type BridgeFrame, HEARTBEAT_METHOD, LAST_METHOD, RESUME_METHOD } from '../socket-wire.ts'
+import { termsIn, withTerms } from '../terms.ts'
 import { NOT_INITIALIZED } from '../wire.ts'
 import { waitToRetry } from './http-request.ts'
 import type { ClientSettings } from './options.ts'

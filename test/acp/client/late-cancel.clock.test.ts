@@ -26,13 +26,67 @@ describe.each(TRANSPORTS_AND_VERSIONS)('over $transport in version $version', ({
     return { ...deployment, clock, user, agent, pending, flush }
   }
 
-  it(`a lost cancel is ${version === 1 ? 'resent' : 'dropped'} while its prompt is pending`, async () => {
+  it('a lost cancel is resent while its prompt is pending', async () => {
     const { clock, user, agent, flush } = await losingMessages()
     void user.send(CANCEL)
     await user.outage(clock)
     await flush()
-    expect(agent.of('session/cancel')).toHaveLength(version === 1 ? 1 : 0)
-    expect(user.received.filter(isDropped)).toHaveLength(version === 1 ? 0 : 1)
+    expect(agent.of('session/cancel')).toEqual([{ jsonrpc: '2.0', ...CANCEL }])
+    expect(user.received.filter(isDropped)).toEqual([])
+  })
+
+  it.each(['before', 'after'])(
+    "a lost cancel stops another page's turn that began %s this page joined",
+    async (when) => {
+      const clock = fakeClock()
+      const { page, agent, update } = deployVersion(connect, version)
+      const [other, user] = [await page(), await page()]
+      await other.create()
+      if (when === 'after') await user.load()
+      await settle()
+      await clock.pass(10)
+      await other.send(prompt('s'))
+      const pending = await agent().receives('session/prompt')
+      if (version === 2) {
+        agent().respond(pending)
+        update({ sessionUpdate: 'state_update', state: 'running' })
+      }
+      if (when === 'before') await user.load()
+      await user.receives(({ params }) => (params?.update ?? params)?.state === 'running')
+      user.loseMessages()
+      void user.send(CANCEL)
+      await user.outage(clock)
+      expect((await agent().receives('session/cancel')).params).toEqual(CANCEL.params)
+    },
+  )
+
+  it('a lost cancel reaches a subagent', async () => {
+    const { clock, user, agent, update } = await losingMessages()
+    update({ sessionUpdate: 'subagent_update', sessionId: 'child' })
+    void user.send({ ...CANCEL, params: { sessionId: 'child' } })
+    await user.outage(clock)
+    expect((await agent.receives('session/cancel')).params).toEqual({ sessionId: 'child' })
+  })
+
+  it('a lost cancel is resent although a prompt followed it', async () => {
+    const { clock, user, agent, flush } = await losingMessages()
+    for (const message of [CANCEL, prompt('s', 'next')]) void user.send(message)
+    await user.outage(clock)
+    await flush()
+    expect(agent.of('session/cancel')).toHaveLength(1)
+  })
+
+  it("a cancel that has arrived does not also stop the page's next prompt", async () => {
+    const clock = fakeClock()
+    const { page, agent } = deployVersion(connect, version)
+    const user = await page()
+    await user.create()
+    for (const message of [prompt('s'), CANCEL, prompt('s', 'next')]) await user.send(message)
+    await agent().receives('session/prompt', 2)
+    await user.outage(clock)
+    await user.send({ method: '_marker', params: { sessionId: 's' } })
+    await agent().receives('_marker')
+    expect(agent().of('session/cancel')).toHaveLength(1)
   })
 
   it("cancels from an outage never stop another page's newer turn, and the user is told", async () => {

@@ -147,6 +147,27 @@ describe.each(TRANSPORTS_AND_VERSIONS)('over $transport in version $version', ({
       expect(user.stream.sessions).toEqual(['s'])
     })
 
+    it.each([true, false])(
+      'reports a session that needs a login as expired only after a logout (%s)',
+      async (logsOut) => {
+        const { page, agent, failOpening, restart } = deployVersion(connect, version)
+        const user = await page()
+        await user.create()
+        if (logsOut) {
+          const method = version === 1 ? 'logout' : 'auth/logout'
+          const response = user.request(method, {})
+          agent().respond(await agent().receives(method))
+          await response
+        }
+        failOpening({ code: -32000 }, 1)
+        await restart()
+        expect((await user.receives(isResync)).params.reason).toBe('reopen_failed')
+        expect(user.stream.sessions).toEqual(['s'])
+        expect(await user.load()).toHaveProperty('result')
+        expect(user.received.filter(isOwn('session_expired'))).toHaveLength(logsOut ? 1 : 0)
+      },
+    )
+
     it.each(UNKNOWN_SESSION_ERRORS)('reports the session as expired after %s', async (_, error) => {
       const { user, openRequests } = await restartedWith(error)
       await user.receives(isOwn('session_expired'))

@@ -369,7 +369,6 @@ describe('the client stream', () => {
     await clock.pass(1100)
     network.down = () => false
     await clock.pass(100)
-    agent?.send({ id: (await agent.receives('session/load')).id, error: { code: -32601 } })
     const notified = await client.receives(({ method }) => method === '_resumable_bus/session_expired')
     expect(notified.params).toEqual({ sessionId: session })
     const failed = await client.receives(isResponseTo(1))
@@ -379,6 +378,7 @@ describe('the client stream', () => {
     agent?.respond({ id: 2 }, {})
     await client.receives(isResponseTo(2))
     expect(agent?.of('session/cancel')).toHaveLength(1)
+    expect(agent?.of('session/load')).toEqual([])
     // The next request starts a new stream.
     await client.send({ id: 3, method: 'session/load', params: { sessionId: session } })
     agent?.chunk(session, 'loaded')

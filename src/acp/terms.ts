@@ -1,4 +1,4 @@
-/* What this package's client and bridge negotiate in `initialize`, under one key in the `_meta` of its params and its result. */
+/* What this package's client and bridge tell each other, under one key in the `_meta` of params or a result. */
 
 import { fieldsOf, isMessage } from './messages.ts'
 
@@ -22,15 +22,27 @@ export interface InitializeTerms {
   readonly maxBodyBytes?: unknown
 }
 
-/** The terms in the `params` of `initialize`, or in its result. */
-export function termsIn(value: unknown): InitializeTerms | undefined {
+/** From a client that recovers from an outage. */
+interface RecoveryTerms {
+  /** In a request to reopen a session: the agent supports no such method, so only the bridge may respond. */
+  readonly liveOnly?: unknown
+  /** In a late `session/cancel`: how many milliseconds old the view is that the user acted on. */
+  readonly viewAgeMs?: unknown
+  /** In a late `session/cancel`: the IDs of the client's prompts that followed it, and may have arrived. */
+  readonly laterPrompts?: unknown
+}
+
+export type Terms = InitializeTerms & RecoveryTerms
+
+/** The terms in `params` or a result. */
+export function termsIn(value: unknown): Terms | undefined {
   const { _meta: meta } = (value ?? {}) as { _meta?: Record<string, unknown> | null }
   const terms = meta?.[META_KEY]
-  return isMessage(terms) ? (terms as InitializeTerms) : undefined
+  return isMessage(terms) ? (terms as Terms) : undefined
 }
 
 /** Copies `params` or a result and replaces its terms. `undefined` removes them. */
-export function withTerms(value: unknown, terms: InitializeTerms | undefined): Record<string, unknown> {
+export function withTerms(value: unknown, terms: Terms | undefined): Record<string, unknown> {
   const { _meta: meta, ...rest } = fieldsOf(value)
   const { [META_KEY]: _, ...others } = fieldsOf(meta)
   const merged = { ...others, ...(terms && { [META_KEY]: terms }) }
