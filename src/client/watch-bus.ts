@@ -151,7 +151,8 @@ class Watcher {
       } else {
         if (typeof step === 'string') this.#isCurrent = step === 'current'
         else if (step > this.#coveredReset) await this.#load()
-        if (this.#isCurrent && this.#failedLoads === 0) this.#setStatus('live')
+        if (this.#isCurrent && this.#failedLoads === 0 && !this.#reader.isServerBehind)
+          this.#setStatus('live')
         else if (this.#status === 'live') this.#setStatus('reconnecting')
       }
     }

@@ -15,6 +15,8 @@ export class WatchReader implements BlockReader, FrameSink {
   /** The server has yet to say where the stream starts. Data that is loaded before that could miss a change. */
   awaitsPosition: boolean
   lastReset = 0
+  /** The last response ended because the server has no backend. A position that it gave does not make the page live. */
+  isServerBehind = false
   #isCurrent = false
   readonly #buffer: FrameBuffer<WatchStep>
   readonly #reports: BlockReports
@@ -25,7 +27,10 @@ export class WatchReader implements BlockReader, FrameSink {
     this.#reports = reports
     this.awaitsPosition = buffer.cursor === undefined
     this.#frames = new FrameReader(this, {
-      onLastFrame: reports.onLastFrame,
+      onLastFrame: (type, details) => {
+        this.isServerBehind = details.code === 'backend_unavailable'
+        reports.onLastFrame(type, details)
+      },
       onUnreadable: (error, block) => {
         reports.onUnreadable(error, block)
         if (block.id !== undefined) this.#reset()
@@ -103,6 +108,7 @@ export class WatchReader implements BlockReader, FrameSink {
   #setCurrent(isCurrent: boolean): void {
     if (isCurrent === this.#isCurrent) return
     this.#isCurrent = isCurrent
+    if (isCurrent) this.isServerBehind = false
     this.#buffer.put(isCurrent ? 'current' : 'stale')
   }
 }

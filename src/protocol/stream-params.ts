@@ -40,7 +40,7 @@ export function handoverEnd(result: PollResult): string {
 /** Matches `handoverEnd`. The group is its argument. */
 export const HANDOVER_END = /^handover (done|more)$/
 
-/** The comment that takes the place of a `replay_complete` that a `format` leaves out, on a stream with snapshots. */
+/** Takes the place of `replay_complete` after a snapshot, where a `format` leaves that out or a transport has none. */
 export const REPLAY_END = 'replay_complete'
 
 /** How long a channel that is loading may delay a poll in which other channels have events, unless its client asks for more. */
