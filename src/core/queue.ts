@@ -6,6 +6,7 @@
 import { check, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { runSoon } from '../util/run-soon.ts'
 import type { CloseOptions } from './bus-like.ts'
 import { checkCloseOptions } from './options.ts'
 
@@ -388,7 +389,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
       this.#isPulling = pulled === WAITING
       if (isOver && this.#slots.length > 0) this.#dropHead(0, 1)
       // `bind`, since a closure here would cost each call its context: 3 ns of the 60 that a replayed event takes.
-      if (this.#firstRead) queueMicrotask(this.#serveReads.bind(this))
+      if (this.#firstRead) runSoon(this.#serveReads.bind(this))
     }
     return this.#isPulling || this.#slots.length === 0 ? NOTHING : pulled
   }

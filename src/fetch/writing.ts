@@ -64,7 +64,8 @@ let line: (() => void)[] = []
  */
 function nextShare(): Promise<void> {
   return new Promise((resolve) => {
-    if (line.push(resolve) === 1) afterTurn(giveShares)
+    line.push(resolve)
+    afterTurn(giveShares)
   })
 }
 

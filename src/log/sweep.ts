@@ -4,7 +4,8 @@
  * delay grows with their number.
  */
 
-import { after } from '../util/timer.ts'
+import { SharedTimer } from '../util/shared-timer.ts'
+import { now } from '../util/timer.ts'
 
 const LONGEST_TICK_MS = 1000
 const CHECKS_PER_TICK = 100
@@ -19,29 +20,29 @@ class Sweep {
   readonly #ticksPerPeriod: number
   readonly #tickMs: number
   #tick = 0
-  #cancelTick: () => void
+  readonly #timer = new SharedTimer(now, () => this.#run())
 
   constructor(periodMs: number) {
     this.#ticksPerPeriod = Math.ceil(periodMs / LONGEST_TICK_MS)
     this.#tickMs = Math.ceil(periodMs / this.#ticksPerPeriod)
-    this.#cancelTick = after(this.#tickMs, () => this.#run())
   }
 
   add(member: Swept): void {
     this.#due.set(member, this.#tick + this.#ticksPerPeriod)
+    this.#timer.fireWithin(this.#tickMs)
   }
 
   /** Returns whether that was the last member, which stops the sweep. */
   delete(member: Swept): boolean {
     this.#due.delete(member)
     if (this.#due.size > 0) return false
-    this.#cancelTick()
+    this.#timer.stop()
     return true
   }
 
   #run(): void {
     this.#tick++
-    this.#cancelTick = after(this.#tickMs, () => this.#run())
+    this.#timer.fireWithin(this.#tickMs)
     let left = Math.ceil((CHECKS_PER_TICK * this.#tickMs) / LONGEST_TICK_MS)
     for (const [member, dueTick] of this.#due) {
       if (dueTick > this.#tick || left-- === 0) break

@@ -166,9 +166,7 @@ export class LogTail implements LogFollower {
 
   /** Resolves after the sockets have been polled, which may bring more hints. */
   nextTurn(): Promise<void> {
-    // Where a runtime has it, it is much cheaper than a message channel.
-    const schedule = (globalThis as Record<string, unknown>).setImmediate as typeof afterTurn | undefined
-    return new Promise((resolve) => (schedule ?? afterTurn)(resolve))
+    return new Promise(afterTurn)
   }
 
   /** A bus is idle while nobody reads it. */

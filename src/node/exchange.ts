@@ -3,7 +3,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import type { Socket } from 'node:net'
-import { LoopShare } from '../stream/loop-share.ts'
+import { afterTurn } from '../util/after-turn.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
 const HTTP2_INTERNAL_ERROR = 2
@@ -15,8 +15,6 @@ export const CLOSE_TIMEOUT_MS = 500
 export type NodeRequest = IncomingMessage | Http2ServerRequest
 /** A response of `node:http` or `node:http2`: `res` in Express, `ctx.res` in Koa, `reply.raw` in Fastify. */
 export type NodeResponse = ServerResponse | Http2ServerResponse
-
-export const nodeLoop: LoopShare = /* @__PURE__ */ new LoopShare((callback) => setImmediate(callback))
 
 /** The response is over, or its client has gone. No event will say so again. */
 export function isGone(req: NodeRequest, res: NodeResponse): boolean {
@@ -104,7 +102,7 @@ const discarded = /* @__PURE__ */ new WeakSet<NodeRequest>()
 export function discardUnreadBody(req: NodeRequest): void {
   const hasBody = 'content-length' in req.headers || 'transfer-encoding' in req.headers
   if (!hasBody || req.httpVersionMajor > 1) return
-  setImmediate(() => {
+  afterTurn(() => {
     if (req.readableFlowing !== null) return
     discarded.add(req)
     req.resume()

@@ -39,7 +39,6 @@ import {
 } from './exchange.ts'
 import { requestOf } from './request.ts'
 import { NodeSink } from './sink.ts'
-import { type UncorkSoon, uncorkInOwnTick, uncorkInSharedTick } from './socket-write.ts'
 
 export type {
   ChannelResolver,
@@ -227,7 +226,7 @@ export function sseTransport(
   else {
     const answer = answerTransport(req, open)
     if (answer.stream && req.socket) transportSockets.add(req.socket)
-    begin(req, res, answer, () => {}, uncorkInOwnTick)
+    begin(req, res, answer, () => {})
   }
   return open.transport
 }
@@ -238,13 +237,7 @@ function checkPair(req: NodeRequest, res: NodeResponse): void {
 }
 
 /** Sends the head, and starts the stream if there is one. `onEnded` is called when the response needs no more care. */
-function begin(
-  req: NodeRequest,
-  res: NodeResponse,
-  answer: SseAnswer,
-  onEnded: () => void,
-  uncorkSoon: UncorkSoon = uncorkInSharedTick,
-): void {
+function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded: () => void): void {
   const { status, headers, stream, body } = answer
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
@@ -258,7 +251,7 @@ function begin(
     return
   }
   discardUnreadBody(req)
-  stream.start(new NodeSink(req, res, stream, onEnded, uncorkSoon))
+  stream.start(new NodeSink(req, res, stream, onEnded))
   // The head leaves with the opening. Where that is empty, the head has to leave alone.
   if (stream.bytes > 0) return
   ;(res as ServerResponse).flushHeaders()

@@ -2,8 +2,8 @@ import { Buffer } from 'node:buffer'
 import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
 import type { Chunk } from '../stream/chunk.ts'
-import { addedFlush, type NodeResponse, nodeLoop } from './exchange.ts'
-import { bytesForSocket, tryWriteToSocket, type UncorkSoon, uncorkInOwnTick } from './socket-write.ts'
+import { eventLoop } from '../stream/loop-share.ts'
+import { addedFlush, type NodeResponse } from './exchange.ts'
 
 /** Writes the body of a response with backpressure. A client that has gone calls nothing back: see `onDisconnect`. */
 export class ResponseWriter {
@@ -13,14 +13,10 @@ export class ResponseWriter {
   /** The session of HTTP/2. Read at the start, since a stream that has ended does not know it any more. */
   readonly session: Http2Session | undefined
   readonly #flush: (() => void) | undefined
-  readonly #uncorkSoon: UncorkSoon
-  readonly #onDrain = () => nodeLoop.enter(() => this.onReady?.())
+  readonly #onDrain = () => eventLoop.enter(() => this.onReady?.())
   #onFinish: (() => void) | undefined
-  /** The last `res.write` reached the socket. So the head has left, and the response may have a body. */
-  #isDirect = false
 
-  constructor(res: NodeResponse, uncorkSoon: UncorkSoon = uncorkInOwnTick) {
-    this.#uncorkSoon = uncorkSoon
+  constructor(res: NodeResponse) {
     this.res = res as ServerResponse
     this.session = (res as Http2ServerResponse).stream?.session
     this.#flush = addedFlush(res)
@@ -29,11 +25,7 @@ export class ResponseWriter {
   }
 
   write(chunk: Chunk): 'ready' | 'blocked' {
-    const { res } = this
-    if (this.#isDirect && tryWriteToSocket(res, chunk, this.#uncorkSoon)) return 'ready'
-    const before = bytesForSocket(res)
-    const isReady = res.write('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
-    this.#isDirect = !this.#flush && bytesForSocket(res) > before
+    const isReady = this.res.write('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
     this.#flush?.()
     return isReady ? 'ready' : 'blocked'
   }

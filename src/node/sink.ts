@@ -1,7 +1,6 @@
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { type NodeRequest, type NodeResponse, onDisconnect, tear } from './exchange.ts'
 import { ResponseWriter } from './response-writer.ts'
-import type { UncorkSoon } from './socket-write.ts'
 
 /**
  * A response as the sink of a stream. The first event that says that the client has gone counts, and every listener goes with
@@ -13,14 +12,8 @@ export class NodeSink extends ResponseWriter implements Sink {
   readonly #onClosed: () => void
 
   /** `onClosed` is called last, when nothing listens to the response any more. */
-  constructor(
-    req: NodeRequest,
-    res: NodeResponse,
-    pump: BytePump,
-    onClosed: () => void,
-    uncorkSoon: UncorkSoon,
-  ) {
-    super(res, uncorkSoon)
+  constructor(req: NodeRequest, res: NodeResponse, pump: BytePump, onClosed: () => void) {
+    super(res)
     this.onReady = pump.onReady.bind(pump)
     this.#pump = pump
     this.#forgetClient = onDisconnect(req, res, pump.onClosed.bind(pump, 'disconnected'))

@@ -3,17 +3,17 @@
 import { Buffer } from 'node:buffer'
 import type { Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import process from 'node:process'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { hasEndedByShutdown } from '../stream/shutdown.ts'
 import { bindContext } from '../util/async-context.ts'
-import { batched } from '../util/batched.ts'
 import { check } from '../util/check.ts'
 import { hasCode, invalidArgument } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
+import { atEndOfTick } from './end-of-tick.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,
@@ -180,7 +180,7 @@ async function sendBody(
     const reading = reader.read()
     let hasWaited = false
     // Two microtasks are too late to be seen after the `await` if the chunk was ready, and in time if it was not.
-    if (isStream) queueMicrotask(() => queueMicrotask(() => (hasWaited = true)))
+    if (isStream) runSoon(() => runSoon(() => (hasWaited = true)))
     const { done, value } = await reading
     if (gone.aborted || done) return
     // A socket may hold a chunk beyond the next read, for which the source may reuse its buffer.
@@ -188,15 +188,9 @@ async function sendBody(
     if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
     // The socket is written to with the next tick. Until then, the body gathers what comes, and it leaves as one chunk.
     // Chunks that were ready leave together anyway.
-    else if (hasWaited) await nextTick()
+    else if (hasWaited) await new Promise<void>(atEndOfTick)
   }
 }
-
-/** Like `process.nextTick`, but all responses share one tick. */
-const atEndOfTick = /* @__PURE__ */ batched<() => void>(
-  (callback) => process.nextTick(callback),
-  (task) => task(),
-)
 
 /** Sends a body without a promise for each chunk. */
 function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSignal): Promise<void> {
@@ -284,8 +278,4 @@ function tearVisibly(res: ServerResponse): void {
   const endsWithConnection = req.httpVersionMajor < 2 && !chunkedEncoding && !res.hasHeader('content-length')
   if (endsWithConnection && socket) Object.assign(socket, { resetAndClosing: true })
   tear(res)
-}
-
-function nextTick(): Promise<void> {
-  return new Promise((resolve) => process.nextTick(resolve))
 }

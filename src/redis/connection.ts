@@ -1,6 +1,7 @@
 /* One connection to Redis that notices silence. Every request settles, and a lost connection does not come back. */
 
 import { createError } from '../util/errors.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { after, now } from '../util/timer.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
@@ -127,7 +128,7 @@ export class Connection {
 
   #lose(error: unknown, wasInUse: boolean = this.#inFlight.size > 0 || this.#hasSubscribed): void {
     // A library may report the loss before it hands over the error reply that preceded it.
-    queueMicrotask(() => {
+    runSoon(() => {
       if (this.#closedBy) return
       this.close(error)
       this.#events.onLost?.(error, wasInUse)

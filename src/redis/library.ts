@@ -4,6 +4,7 @@
  */
 
 import { createError } from '../util/errors.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { type IoRedisClient, kindOf, type NodeRedisClient, optionsOf, PLAIN_REPLIES } from './client.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
@@ -164,7 +165,7 @@ function nodeRedisSocket({ model, address, database }: Target, events: LibraryEv
   let isClosed = false
   client.on('connect', () => {
     hasSocket = true
-    if (isClosed) queueMicrotask(destroy)
+    if (isClosed) runSoon(destroy)
   })
   const listener = (message: string, channel: string) => events.onMessage(channel, message)
   // The client sends nothing for a channel that it believes subscribed, even while it is unsubscribing from it.

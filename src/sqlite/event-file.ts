@@ -6,6 +6,7 @@
 import type { BusEvent } from '../core/event.ts'
 import type { StoredState } from '../snapshot/state-keeper.ts'
 import { createError } from '../util/errors.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { AgeLimits } from './age-limits.ts'
 import { Connection } from './connection.ts'
@@ -389,7 +390,7 @@ export class EventFile {
       this.retryClose = () => this.#closeUnused()
       this.#cancelCloseRetry = after(CLOSE_RETRY_MS, this.retryClose)
       // Most transactions and loops are over by the end of the turn.
-      if (!isRetry) queueMicrotask(() => this.retryClose?.())
+      if (!isRetry) runSoon(() => this.retryClose?.())
       return
     }
     this.queue.close()

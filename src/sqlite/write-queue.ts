@@ -13,6 +13,7 @@
 import type { BackendDiagnostic, Diagnostic } from '../core/diagnostics.ts'
 import type { BusEvent, EphemeralEvent } from '../core/event.ts'
 import type { StateText } from '../snapshot/state-keeper.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import type { AgeLimits } from './age-limits.ts'
 import { deleteExpired, dropFromMemory, lastIdOf } from './delete-events.ts'
@@ -164,7 +165,7 @@ export class WriteQueue {
   #flushAfterTurn(): void {
     if (this.#isTurnOpen) return
     this.#isTurnOpen = true
-    queueMicrotask(() => {
+    runSoon(() => {
       this.#isTurnOpen = false
       this.#clock.endTurn()
       this.#flush()

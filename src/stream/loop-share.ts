@@ -1,3 +1,4 @@
+import { afterTurn } from '../util/after-turn.ts'
 import { now } from '../util/timer.ts'
 
 /** How long the streams may write, all together, in one turn of the event loop. */
@@ -38,3 +39,5 @@ export class LoopShare {
     for (const callback of line) this.enter(callback)
   }
 }
+
+export const eventLoop: LoopShare = /* @__PURE__ */ new LoopShare(afterTurn)

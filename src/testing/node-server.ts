@@ -1,6 +1,7 @@
 /* Serves a Node handler with the real `node:http`, over streams in memory instead of sockets. */
 
 import { onAbort } from '../util/on-abort.ts'
+import { runSoon } from '../util/run-soon.ts'
 import type { ModuleWith, NodeHandler, NodeRequest, NodeResponse } from './handlers.ts'
 import { nextTurn, waitAtMost } from './property.ts'
 
@@ -98,11 +99,6 @@ export async function sendToNode(
   }
 }
 
-/** Not `queueMicrotask`, which Jest's fake timers replace. */
-function soon(task: () => void): void {
-  void Promise.resolve().then(task)
-}
-
 /** Two connected streams with backpressure, and the members of a socket that SSE routes commonly use. */
 function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
   const blockedWrites: ((() => void) | undefined)[] = []
@@ -115,7 +111,7 @@ function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
       },
       write(chunk, _encoding, done) {
         // Not synchronously: a socket never calls its reader from within a write.
-        soon(() => {
+        runSoon(() => {
           // A copy, since the writer may reuse its buffer.
           if (chunk.length === 0 || sockets[peer].push(new Uint8Array(chunk))) done()
           else blockedWrites[own] = done
@@ -127,7 +123,7 @@ function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
       },
       destroy(error, done) {
         // The client may still read what was sent before.
-        soon(() => (own === 0 ? sockets[peer].destroy() : sockets[peer].push(null)))
+        runSoon(() => (own === 0 ? sockets[peer].destroy() : sockets[peer].push(null)))
         done(error)
       },
     })

@@ -1,6 +1,6 @@
 /* Deadlines for thousands of objects, on one timer. It keeps neither the process nor those objects alive. */
 
-import { after } from './timer.ts'
+import { SharedTimer } from './shared-timer.ts'
 
 /** Each run visits every deadline, so runs are at least this far apart. */
 const MIN_PAUSE_MS = 1000
@@ -10,7 +10,7 @@ const MAX_PAUSE_MS = 60_000
 type Reference = Pick<WeakRef<Deadline>, 'deref'>
 
 const dueAt = /* @__PURE__ */ new Map<Reference, number>()
-let timer: { readonly at: number; readonly startedBy: unknown; cancel(): void } | undefined
+const timer = /* @__PURE__ */ new SharedTimer(() => Date.now(), runDue)
 
 /** Runs a task up to a second after a time of the wall clock, unless its owner was garbage collected. The task must not throw. */
 export class Deadline {
@@ -26,27 +26,15 @@ export class Deadline {
     if (at < Infinity) {
       dueAt.set(this.#reference, at)
       runAt(at)
-    } else if (dueAt.delete(this.#reference) && dueAt.size === 0) stopTimer()
+    } else if (dueAt.delete(this.#reference) && dueAt.size === 0) timer.stop()
   }
 }
 
 function runAt(time: number): void {
-  const now = Date.now()
-  const at = Math.min(Math.max(time, now + MIN_PAUSE_MS), now + MAX_PAUSE_MS)
-  // A timer is lost with the request that started it on Cloudflare Workers, and with the fake clock of a test.
-  const isLost = timer?.startedBy !== setTimeout || timer.at < now - MAX_PAUSE_MS
-  if (timer && !isLost && timer.at <= at) return
-  stopTimer()
-  timer = { at, startedBy: setTimeout, cancel: after(at - now, runDue) }
-}
-
-function stopTimer(): void {
-  timer?.cancel()
-  timer = undefined
+  timer.fireWithin(Math.min(Math.max(time - Date.now(), MIN_PAUSE_MS), MAX_PAUSE_MS))
 }
 
 function runDue(): void {
-  timer = undefined
   const now = Date.now()
   const due: Deadline[] = []
   let next = Infinity

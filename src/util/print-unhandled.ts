@@ -31,11 +31,12 @@ export function printUnhandled(what: string, error?: unknown, detail?: string): 
     const time = now()
     const kind = `${what} ${originOf(error)}`
     const last = kinds.get(kind)
-    if (last && time - last.printedAt < PERIOD_MS) {
+    // The clock jumps back when a test switches between real and fake timers.
+    if (last && Math.abs(time - last.printedAt) < PERIOD_MS) {
       last.repeats++
       return
     }
-    if (time - period.startedAt >= PERIOD_MS) period = { startedAt: time, prints: 0 }
+    if (Math.abs(time - period.startedAt) >= PERIOD_MS) period = { startedAt: time, prints: 0 }
     if (period.prints++ >= MAX_PRINTS_PER_PERIOD) return
     kinds.set(kind, { printedAt: time, repeats: 0 })
     evictOldest(kinds, MAX_KINDS)

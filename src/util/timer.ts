@@ -1,8 +1,8 @@
 /** The longest delay of `setTimeout`. A longer one fires after a millisecond. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** Milliseconds on a clock that never runs backwards. */
-export const now = () => performance.now()
+/** Milliseconds on a monotonic clock. The fake timers of `node:test` advance their own `Date`, but not `performance`. */
+export const now = (): number => ((Date as { isMock?: boolean }).isMock ? Date.now() : performance.now())
 
 /**
  * Calls back after any number of milliseconds; `Infinity` is never. The returned function cancels it.
@@ -18,7 +18,9 @@ export function after(ms: number, callback: () => void, awaited?: 'awaited'): ()
   }
   const timer = setTimeout(callback, ms) as ReturnType<typeof setTimeout> & { unref?: () => void }
   if (!awaited) timer.unref?.()
-  return () => clearTimeout(timer)
+  // A test may have switched between real and fake timers by then.
+  const clear = clearTimeout
+  return () => clear(timer)
 }
 
 /** Resolves after `ms` milliseconds. The process does not end before. */

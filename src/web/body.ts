@@ -7,16 +7,13 @@ import { utf8 } from '../core/encoding-cache.ts'
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
-import { LoopShare } from '../stream/loop-share.ts'
+import { eventLoop } from '../stream/loop-share.ts'
 import { markEndedByShutdown } from '../stream/shutdown.ts'
 import { createError } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
-import { after } from '../util/timer.ts'
 import type { Bytes } from './encoder.ts'
 
 export const webBytes: Bytes = { encode: utf8, encodeUnpooled: utf8, join: joinBytes }
-
-const webLoop = /* @__PURE__ */ new LoopShare((callback) => after(0, callback, 'awaited'))
 
 /** How many bytes are read before the stream asks for more of the event loop's time. */
 const BYTES_PER_TURN = 65_536
@@ -84,7 +81,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     else if (this.#bytesInTurn < BYTES_PER_TURN) this.#pump.onReady()
     else {
       this.#bytesInTurn = 0
-      return new Promise<void>((resolve) => webLoop.enter(resolve)).then(() => this.#pump.onReady())
+      return new Promise<void>((resolve) => eventLoop.enter(resolve)).then(() => this.#pump.onReady())
     }
     return undefined
   }

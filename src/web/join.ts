@@ -1,3 +1,4 @@
+import { runSoon } from '../util/run-soon.ts'
 import type { Bytes } from './encoder.ts'
 
 /**
@@ -14,7 +15,7 @@ export function createJoiner(): (bytes: Bytes, chunks: readonly Uint8Array[], si
       return last.joined
     }
     if (!last) {
-      queueMicrotask(() => {
+      runSoon(() => {
         last = undefined
       })
     }

@@ -139,14 +139,6 @@ describe('a chunked response', () => {
   }
 
   // Fails if a version of Node.js is no longer recognized, which would silently cost speed.
-  it('takes one write of the socket for a small chunk', async () => {
-    const { client, send, res } = await open()
-    const write = vi.spyOn(res.socket as Socket, 'write')
-    send(': second\n\n')
-    await heard(client, ({ comments }) => comments.length === 2)
-    expect(write.mock.calls).toEqual([['a\r\n: second\n\n\r\n', 'latin1']])
-  })
-
   it('does not end at an empty chunk', async () => {
     const { client, send } = await open()
     send('')

@@ -11,6 +11,7 @@ import { type Stats, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import process from 'node:process'
 import type { Readable, Writable } from 'node:stream'
+import { afterTurn } from '../../util/after-turn.ts'
 import { createError } from '../../util/errors.ts'
 import { settlesWithin } from '../../util/timer.ts'
 import { ProcessGroup } from './group.ts'
@@ -135,7 +136,7 @@ class RunningProcess implements AgentProcess {
 
   /** The `WritableStream` starts the write of its next message within a turn of the event loop. */
   #endStdinAfterWrites(): void {
-    setImmediate(() => {
+    afterTurn(() => {
       if (this.#pendingWrite) void this.#pendingWrite.then(() => this.#endStdinAfterWrites())
       else this.#stdin.end()
     })
