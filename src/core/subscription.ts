@@ -233,6 +233,12 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     )
   }
 
+  /** Whether it is live, and would queue this much more without a warning. */
+  hasRoomFor(events: number, bytes: number): boolean {
+    const level = Math.max((this.size + events) / this.maxSize, (this.bytes + bytes) / this.maxBytes)
+    return level < WARNING_LEVEL && !this.isReplaying && !this.closed
+  }
+
   evict(): void {
     this.#evict(this.position, this.#overflow ?? { reason: 'queue_overflow', ...this.#figures })
   }

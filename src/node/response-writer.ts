@@ -3,7 +3,12 @@ import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
 import type { Chunk } from '../stream/chunk.ts'
 import { eventLoop } from '../stream/loop-share.ts'
+import { createJoiner } from '../web/join.ts'
 import { addedFlush, type NodeResponse } from './exchange.ts'
+
+const buffers = { join: (parts: readonly Uint8Array[], size: number) => Buffer.concat(parts, size) }
+/** Separate from the joiner of the streams: each response would displace the burst that the next one's stream asks for. */
+const joined = /* @__PURE__ */ createJoiner()
 
 /** Writes the body of a response with backpressure. A client that has gone calls nothing back: see `onDisconnect`. */
 export class ResponseWriter {
@@ -25,7 +30,7 @@ export class ResponseWriter {
   }
 
   write(chunk: Chunk): 'ready' | 'blocked' {
-    const isReady = this.res.write('parts' in chunk ? Buffer.concat(chunk.parts, chunk.length) : chunk)
+    const isReady = this.res.write('parts' in chunk ? joined(buffers, chunk.parts, chunk.length) : chunk)
     this.#flush?.()
     return isReady ? 'ready' : 'blocked'
   }

@@ -8,12 +8,17 @@
  * In each state, a stream whose client takes nothing for `stallTimeoutMs` is cut off. That is judged by what the sink still
  * holds: a small heartbeat to a dead peer is always written without an error.
  *
+ * Under load, a write waits for its turn: see `LoopShare`. The source is still read whenever it asks, and its chunks are held
+ * here, so the wait overflows no subscriber's queue.
+ *
  * A stream with a duration limit finishes with a handover shortly before it, and is cut off when it is reached.
  */
 
 import { printUnhandled } from '../util/print-unhandled.ts'
+import { runSoon } from '../util/run-soon.ts'
 import { after, now } from '../util/timer.ts'
-import type { Chunk } from './chunk.ts'
+import { CHUNK_BYTES, type Chunk } from './chunk.ts'
+import { eventLoop, type Writer } from './loop-share.ts'
 import { limitDuration } from './max-duration.ts'
 
 /**
@@ -89,9 +94,31 @@ export interface DurationLimits {
 /** How many times within `stallTimeoutMs` a pump looks whether its client is stuck. */
 const LOOKS_PER_STALL = 4
 
-export class BytePump {
-  /** Bytes given to the sink. */
+/** One event may wake thousands of pumps, so they share a microtask. */
+let woken: BytePump[] = []
+
+function wakeAll(): void {
+  const pumps = woken
+  woken = []
+  for (const pump of pumps) pump.wake()
+  eventLoop.requestTurn()
+}
+
+export class BytePump implements Writer {
+  /** Bytes given to the sink, or held for it. */
   bytes = 0
+  lastTurn = -1
+  /** It waits for its turn to write. */
+  isInLine = false
+  /** Whose line it waits in. Without one, as before the first live event, it never waits. */
+  #room: object | undefined
+  /** What the next write takes, up to `CHUNK_BYTES`. */
+  #held: Uint8Array[] | undefined
+  #heldBytes = 0
+  #isWoken = false
+  #isRunning = false
+  /** The sink is busy with chunks that were held. That is not its client's fault, so the source is read meanwhile. */
+  #isReadingAhead = false
   readonly #source: Source
   readonly #heartbeatMs: number
   #stallTimeoutMs: number
@@ -141,7 +168,7 @@ export class BytePump {
     }
     this.#limitDuration(this.#limits?.maxDurationMs)
     const opening = this.#source.opening()
-    if (opening.length > 0) this.#write(opening)
+    if (opening.length > 0) this.#send(opening)
     // Nothing was written, but a sink that never asks for the first chunk is stuck all the same.
     else this.#expectProgress()
     // Writing may have found that the client has gone.
@@ -152,7 +179,29 @@ export class BytePump {
 
   /** The source has something, or its end. */
   wake(): void {
+    this.#isWaiting = this.#isWoken = false
+    this.#run()
+  }
+
+  /** Like `wake`, in a microtask, since a `publish` must not wait for formats and sockets. `room` stands for the bus of the event. */
+  wakeSoon(room?: object): void {
+    this.#room = room ?? this.#room
+    if (this.#isWoken) return
+    this.#isWoken = true
+    if (woken.push(this) === 1) runSoon(wakeAll)
+  }
+
+  /** Like `wake`, just before the next write. Only while it is in line. */
+  wakeAtTurn(): void {
     this.#isWaiting = false
+  }
+
+  onTurn(): void {
+    this.#isWaiting = false
+    this.#run()
+    this.isInLine = false
+    if (!this.#isReady) return
+    this.#flush()
     this.#run()
   }
 
@@ -160,6 +209,7 @@ export class BytePump {
   onReady(): void {
     this.#isReady = true
     this.#source.onAccepted?.()
+    if (this.#held && this.#mayWrite()) this.#flush()
     this.#run()
   }
 
@@ -173,6 +223,7 @@ export class BytePump {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#endReason ??= reason
+    this.#held = undefined
     this.#cancelTimer?.()
     this.#cancelDuration?.()
     this.#sink?.onClosed(this.#endReason)
@@ -181,8 +232,10 @@ export class BytePump {
 
   /** Ends the stream after what was written, and after `last`. */
   finish(reason: EndReason, last?: Uint8Array): void {
+    if (this.isInLine) this.#run()
     if (this.#endReason) return
-    if (last?.length) this.#write(last)
+    if (last?.length) this.#send(last)
+    this.#flush()
     this.#endReason ??= reason
     if (!this.#isClosed) this.#source.onFinishing()
     // Writing, or the source, may have cut it off.
@@ -202,13 +255,14 @@ export class BytePump {
   /** From now on, a client that takes nothing for `stallTimeoutMs` is cut off. */
   limitStall(stallTimeoutMs: number): void {
     this.#stallTimeoutMs = stallTimeoutMs
-    this.#takenBytes = this.bytes - (this.#sink?.unsentBytes() ?? 0)
+    this.#takenBytes = this.bytes - this.#heldBytes - (this.#sink?.unsentBytes() ?? 0)
     this.#expectProgress()
   }
 
   #limitDuration(ms = Infinity): void {
     if (ms === Infinity || this.#isClosed) return
     const onHandover = () => {
+      if (this.isInLine) this.#run()
       this.#isHandoverDue = true
       this.wake()
     }
@@ -216,14 +270,18 @@ export class BytePump {
   }
 
   #run(): void {
-    while (this.#isReady && !this.#isWaiting && !this.#endReason) {
+    // A filter or format may publish, and so lead here again.
+    if (this.#isRunning) return
+    this.#isRunning = true
+    while ((this.#isReady || this.#isReadingAhead) && !this.#isWaiting && !this.#endReason) {
       const chunk = this.#next()
       // Filters and formats are user code, and may have ended the stream.
-      if (this.#endReason) return
+      if (this.#endReason) break
       if (chunk === undefined) this.#isWaiting = true
       else if (typeof chunk === 'string') this.finish(chunk)
-      else this.#write(chunk)
+      else this.#send(chunk)
     }
+    this.#isRunning = false
   }
 
   #next(): ReturnType<Source['next']> {
@@ -238,12 +296,47 @@ export class BytePump {
     }
   }
 
-  #write(chunk: Chunk): void {
+  /** Writes a chunk, or holds it. Holding more than `CHUNK_BYTES` would cost memory and save few system calls. */
+  #send(chunk: Chunk): void {
     this.bytes += chunk.length
+    if (this.#heldBytes + chunk.length > CHUNK_BYTES) {
+      const wasPostponed = this.#isReady && this.#held !== undefined
+      this.#flush()
+      this.#write(chunk)
+      this.#isReadingAhead = wasPostponed
+    } else if (this.#held || (this.#isReady ? !this.#mayWrite() : this.#isReadingAhead)) this.#hold(chunk)
+    else this.#write(chunk)
+  }
+
+  /** If not, `onTurn` follows. */
+  #mayWrite(): boolean {
+    this.isInLine ||= this.#room !== undefined && !eventLoop.mayWrite(this, this.#room)
+    return !this.isInLine
+  }
+
+  #hold(chunk: Chunk): void {
+    this.#held ??= []
+    this.#heldBytes += chunk.length
+    if ('parts' in chunk) this.#held.push(...chunk.parts)
+    else this.#held.push(chunk)
+  }
+
+  #flush(): void {
+    const parts = this.#held
+    const length = this.#heldBytes
+    if (!parts) return
+    this.#held = undefined
+    this.#heldBytes = 0
+    this.#write(parts.length === 1 ? (parts[0] as Uint8Array) : { parts, length })
+    this.#isReadingAhead = true
+  }
+
+  #write(chunk: Chunk): void {
+    if (this.#isClosed) return
     this.#lastWriteAt = now()
     if (this.#isIdle) this.#expectProgress()
     // Writing may run code that wakes this. The next chunk must come after this one.
-    this.#isReady = false
+    this.#isReady = this.#isReadingAhead = false
     try {
       const result = (this.#sink as Sink).write(chunk)
       if (result === 'ready') this.#isReady = true
@@ -279,7 +372,7 @@ export class BytePump {
       this.#lastWriteAt = time
       const heartbeat = this.#isReady && this.#isWaiting ? this.#source.heartbeat() : undefined
       if (heartbeat?.length) {
-        this.#write(heartbeat)
+        this.#send(heartbeat)
         this.#run()
       }
     }
@@ -288,7 +381,7 @@ export class BytePump {
 
   #isStuck(time: number): boolean {
     const unsentBytes = (this.#sink as Sink).unsentBytes()
-    const takenBytes = this.bytes - unsentBytes
+    const takenBytes = this.bytes - this.#heldBytes - unsentBytes
     this.#isIdle = unsentBytes === 0 && this.#isReady && !this.#endReason
     if (this.#isIdle || takenBytes > this.#takenBytes) this.#lastTakenAt = time
     this.#takenBytes = takenBytes

@@ -1,11 +1,12 @@
 /** What a source gives its sink. */
 export type Chunk = Uint8Array | ChunkParts
 
-/** A small chunk that is for one client only. Its sink joins the parts, since it may be able to do that without a new buffer. */
+/** A chunk that its sink joins, since only the sink knows whether it needs a copy of its own. */
 export interface ChunkParts {
   readonly parts: readonly Uint8Array[]
-  /** The bytes of all parts, at most `MAX_PARTS_BYTES`. */
+  /** The bytes of all parts. */
   readonly length: number
 }
 
-export const MAX_PARTS_BYTES = 16_384
+/** Frames are joined into chunks of up to this size. */
+export const CHUNK_BYTES = 65_536

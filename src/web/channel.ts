@@ -6,7 +6,7 @@
 import type { BusLike } from '../index.ts'
 import { type ChannelEntry, type ChannelMarker, markerBlock } from '../protocol/channels.ts'
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../protocol/stream-params.ts'
-import type { EndReason } from '../stream/byte-pump.ts'
+import type { BytePump, EndReason } from '../stream/byte-pump.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { hasCode } from '../util/errors.ts'
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
@@ -21,6 +21,7 @@ import { Resolution, type ResolutionHandler } from './resolution.ts'
 
 /** The multiplexer, as its channels see it. */
 export interface ChannelHost {
+  readonly pump: BytePump
   readonly endpoint: ChannelEndpoint
   readonly bytes: Bytes
   readonly isPoll: boolean
@@ -98,11 +99,26 @@ export class Channel implements Outlet, ResolutionHandler {
   refreshCursor(): void {
     if (!this.#isFiltered) return
     this.#isCursorDue = true
-    this.wake()
+    this.wakeSoon()
+  }
+
+  get isInLine(): boolean {
+    return this.#host.pump.isInLine
   }
 
   wake(): void {
     this.#host.schedule(this)
+    this.#host.pump.wake()
+  }
+
+  wakeSoon(room?: object): void {
+    this.#host.schedule(this)
+    this.#host.pump.wakeSoon(room)
+  }
+
+  wakeAtTurn(): void {
+    this.#host.schedule(this)
+    this.#host.pump.wakeAtTurn()
   }
 
   finish(reason: EndReason, last?: Uint8Array): void {
@@ -153,10 +169,9 @@ export class Channel implements Outlet, ResolutionHandler {
       else {
         const options = subscribeOptionsOf(client, source)
         // Bound, since a closure would keep this scope alive as long as the channel.
-        const wake = this.wake.bind(this)
-        const load = new Load(budget, wake)
+        const load = new Load(budget, this.wakeSoon.bind(this, undefined))
         this.#load = load
-        const shared = { wake, load, onError: endpoint.onError && this.#report.bind(this) }
+        const shared = { load, onError: endpoint.onError && this.#report.bind(this) }
         this.#start(new EventStream(bus, options, client, settings, bytes, () => this, shared))
       }
     } catch (error) {
@@ -209,7 +224,7 @@ export class Channel implements Outlet, ResolutionHandler {
   #write(chunk: Uint8Array): void {
     this.#prelude ??= []
     this.#prelude.push(chunk)
-    this.wake()
+    this.wakeSoon()
   }
 
   #end(reason: EndReason, marker: ChannelMarker, isOverdue = false): void {

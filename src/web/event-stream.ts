@@ -19,9 +19,9 @@ import type { BusLike, SubscribeOptions, Subscription } from '../index.ts'
 import type { Cursor } from '../last-event-id/index.ts'
 import { handoverEnd, type PollResult, REPLAY_END } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
+import { CHUNK_BYTES } from '../stream/chunk.ts'
 import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
-import { runSoon } from '../util/run-soon.ts'
 import { after } from '../util/timer.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, type EncodedFrame, errorFrame, FrameEncoder } from './encoder.ts'
@@ -40,8 +40,6 @@ import type { PollProgress } from './poll.ts'
 import type { StreamClient } from './request.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
 
-export const CHUNK_BYTES = 65_536
-
 /** A larger frame is a chunk of its own. Copying the frames of a large replay would make V8 collect the whole heap every 64 MB. */
 const MAX_JOINED_BYTES = 8192
 
@@ -51,12 +49,13 @@ const MAX_POLL_BYTES = 2 ** 20
 const OUTAGE = { code: 'backend_unavailable', error: 'the server cannot reach its backend' } as const
 
 /** What takes the chunks of a stream: the pump of its response, or one channel of a response. */
-export type Outlet = Pick<BytePump, 'bytes' | 'isFinishing' | 'wake' | 'finish' | 'abort'>
+export type Outlet = Pick<
+  BytePump,
+  'bytes' | 'isFinishing' | 'isInLine' | 'wake' | 'wakeSoon' | 'wakeAtTurn' | 'finish' | 'abort'
+>
 
 /** What a stream gets that shares its response with others. */
 export interface SharedResponse {
-  /** Replaces the deferred `pump.wake`, so it may be called within a publish or within `next`. */
-  readonly wake: () => void
   readonly load: Load
   /** Replaces the option `onError`. */
   readonly onError: ((error: unknown) => void) | undefined
@@ -86,6 +85,8 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   /** The last id that was written. */
   #lastId: number | undefined
   #frameCount = 0
+  /** It has left events unread until its turn to write. */
+  #hasDeferred = false
   #hasSaidEnded = false
   #hasReportedFailure = false
   /** Set when the bus closes: it had ended before, so the client still has to hear of the end. */
@@ -113,13 +114,13 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   ) {
     OpenStreams.checkLimit(bus)
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
-    const onReady = shared?.wake ?? this.#wakeSoon.bind(this)
+    const onReady = this.#onReady.bind(this)
     // A format may redact events, and knows nothing of these.
     if (client.wantsEphemeral && !settings.format && settings.data === 'envelope') {
       this.#ephemeral = new EphemeralBuffer()
       options.onEphemeral = (event) => {
         this.#ephemeral?.add(this.#encoder.ephemeral(event))
-        onReady()
+        this.pump.wakeSoon(this.#streams)
       }
     }
     if (settings.snapshot) {
@@ -202,6 +203,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   }
 
   next(): Uint8Array | EndReason | undefined {
+    this.#hasDeferred = false
     if (this.isFull) return undefined
     if (this.#reader.subscription.isBehind) this.#streams.makeRoomFor(this)
     const first = this.#peek()
@@ -269,6 +271,11 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     context(callUser<StreamClosed>, this.#bus, onClose, closed)
   }
 
+  /** See `DeferredReads`. */
+  readDeferred(): void {
+    if (this.#hasDeferred) this.pump.wake()
+  }
+
   /** See `OpenStreams`. */
   evict(): void {
     // A stream that is finishing holds nothing of the ring.
@@ -281,6 +288,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   onBusClose(hadEnded: boolean): void {
     const { closeTimeoutMs } = this.#settings
     this.#endedBeforeClose = hadEnded
+    if (this.#hasDeferred) this.pump.wakeSoon()
     const cutOff = () => this.pump.abort('closed')
     if (closeTimeoutMs === 0) cutOff()
     else this.#cancelDeadline ??= after(closeTimeoutMs, cutOff)
@@ -305,9 +313,14 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
     return hooksOf(this.#bus, this.#reader.subscription).outage?.isProlonged === true
   }
 
-  /** An event calls back within its `publish`, which is not to wait for formats and sockets. */
-  #wakeSoon(): void {
-    runSoon(() => this.pump.wake())
+  /** A format is user code that reads the event's data, so it runs as promptly under load as otherwise. */
+  #onReady(): void {
+    this.#hasDeferred =
+      this.pump.isInLine &&
+      !this.#settings.format &&
+      this.#streams.deferredReads.allows(this.#reader.subscription)
+    if (this.#hasDeferred) this.pump.wakeAtTurn()
+    else this.pump.wakeSoon(this.#streams)
   }
 
   #reportFailure(error: unknown): void {
@@ -319,6 +332,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress {
   }
 
   #onAbort(): void {
+    this.readDeferred()
     const frame = errorFrame(this.#settings.signal?.reason)
     this.pump.finish('aborted', frame && this.#bytes.encode(this.#countedText(frame)))
   }

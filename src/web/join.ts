@@ -6,7 +6,11 @@ import type { Bytes } from './encoder.ts'
  * reaches a hundred streams is the same list of encoded events for each of them. Comparing two lists takes a tenth of the time
  * that copying them does.
  */
-export function createJoiner(): (bytes: Bytes, chunks: readonly Uint8Array[], size: number) => Uint8Array {
+export function createJoiner(): (
+  bytes: Pick<Bytes, 'join'>,
+  chunks: readonly Uint8Array[],
+  size: number,
+) => Uint8Array {
   /** The last chunks and their joined bytes. They are dropped in the next microtask, so that no payload is kept. */
   let last: { readonly chunks: readonly Uint8Array[]; readonly joined: Uint8Array } | undefined
 

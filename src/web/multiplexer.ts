@@ -3,16 +3,13 @@
 import { type ChannelEntry, markerBlock } from '../protocol/channels.ts'
 import { handoverEnd, type PollResult } from '../protocol/stream-params.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
-import { type Chunk, MAX_PARTS_BYTES } from '../stream/chunk.ts'
+import { CHUNK_BYTES, type Chunk } from '../stream/chunk.ts'
 import { createError } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
-import { runSoon } from '../util/run-soon.ts'
 import { now } from '../util/timer.ts'
 import { Channel, type ChannelHost } from './channel.ts'
 import type { ChannelEndpoint } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
-import { CHUNK_BYTES } from './event-stream.ts'
-import { createJoiner } from './join.ts'
 import { LOAD_BUDGET_BYTES, LoadBudget } from './load-budget.ts'
 import { commentBlock, HEARTBEAT } from './options.ts'
 import { CURSOR_MS, createPump, type PollProgress } from './poll.ts'
@@ -22,9 +19,6 @@ const POLL_LOADING_MS = 2000
 
 /** The block that selects each position. Shared, so that clients with the same channels also share joined chunks. */
 const selectors: Uint8Array[] = []
-
-/** Separate from the joiner of the streams: each response would displace the burst that the next one's stream asks for. */
-const joined = /* @__PURE__ */ createJoiner()
 
 export class Multiplexer implements Source, PollProgress, ChannelHost {
   readonly pump: BytePump
@@ -37,7 +31,6 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   /** The channels that may have something to write, linked in the order of their turns. */
   #first: Channel | undefined
   #last: Channel | undefined
-  readonly #wake = () => this.pump.wake()
   #selected: Channel | undefined
   #openCount: number
   #lastEndReason: EndReason = 'ended'
@@ -112,7 +105,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
       channel.isScheduled = false
       const chunk = channel.next()
       if (!chunk) continue
-      if (!channel.isScheduled) this.#enqueue(channel)
+      this.schedule(channel)
       if (channel !== this.#selected) {
         this.#selected = channel
         const selector = this.#selectorOf(channel)
@@ -124,7 +117,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     }
     if (chunks.length === 0) return this.#openCount === 0 ? this.#lastEndReason : undefined
     if (chunks.length === 1) return chunks[0]
-    return size <= MAX_PARTS_BYTES ? { parts: chunks, length: size } : joined(this.bytes, chunks, size)
+    return { parts: chunks, length: size }
   }
 
   heartbeat(): Uint8Array {
@@ -153,9 +146,11 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
 
   schedule(channel: Channel): void {
     if (channel.isScheduled) return
-    // A moment later, so that channels that wake together share a write.
-    if (!this.#first) runSoon(this.#wake)
-    this.#enqueue(channel)
+    channel.isScheduled = true
+    channel.nextInTurn = undefined
+    if (this.#first) (this.#last as Channel).nextInTurn = channel
+    else this.#first = channel
+    this.#last = channel
   }
 
   onChannelEnded(reason: EndReason, isOverdue: boolean): void {
@@ -170,14 +165,6 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   get #hasLoadedEnough(): boolean {
     if (this.pump.bytes >= LOAD_BUDGET_BYTES) return true
     return this.budget.hasQueue && now() - this.startedAt >= POLL_LOADING_MS && this.budget.hasDelivered
-  }
-
-  #enqueue(channel: Channel): void {
-    channel.isScheduled = true
-    channel.nextInTurn = undefined
-    if (this.#first) (this.#last as Channel).nextInTurn = channel
-    else this.#first = channel
-    this.#last = channel
   }
 
   #refreshCursors(): void {

@@ -1,5 +1,6 @@
 import { type BusHooks, hooksOf } from '../core/bus-hooks.ts'
 import type { BusLike } from '../index.ts'
+import { DeferredReads } from './deferred-reads.ts'
 
 /** A stream, as far as it concerns the others of its bus. */
 interface OpenStream {
@@ -11,6 +12,7 @@ interface OpenStream {
   onBusClose(hadEnded: boolean): void
   /** The bus has long been without its backend. */
   onOutage(): void
+  readDeferred(): void
   evict(): void
 }
 
@@ -24,6 +26,7 @@ const streamsByBus = /* @__PURE__ */ new WeakMap<BusLike, OpenStreams>()
  * two rings behind is evicted when another one begins to hold the ring.
  */
 export class OpenStreams {
+  readonly deferredReads: DeferredReads
   readonly #bus: BusLike
   readonly #forgetBus: () => void
   readonly #forgetOutages: (() => void) | undefined
@@ -50,6 +53,9 @@ export class OpenStreams {
 
   private constructor(bus: BusLike, hooks: BusHooks) {
     this.#bus = bus
+    this.deferredReads = new DeferredReads(hooks, () => {
+      for (const stream of this.#streams) stream.readDeferred()
+    })
     this.#forgetBus = hooks.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)
     })
@@ -65,6 +71,7 @@ export class OpenStreams {
   delete(stream: OpenStream): void {
     this.#streams.delete(stream)
     if (this.#streams.size > 0) return
+    this.deferredReads.stop()
     this.#forgetBus()
     this.#forgetOutages?.()
     streamsByBus.delete(this.#bus)
