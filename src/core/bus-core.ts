@@ -251,9 +251,14 @@ export class BusCore implements BusHooks {
   }
 
   /** Counts and reports a control frame that a subscriber was given. */
-  announce(count: keyof BusCore['counts'], { type, data }: ControlFrame, label: string | undefined): void {
+  announce(
+    count: keyof BusCore['counts'],
+    { type, data }: ControlFrame,
+    label: string | undefined,
+    isHandled = false,
+  ): void {
     this.counts[count]++
-    this.report({ type, data, ...(label !== undefined && { label }) } as Diagnostic)
+    this.report({ type, data, ...(label !== undefined && { label }) } as Diagnostic, isHandled)
   }
 
   /** Runs a task now, or after the fan-out under way. */

@@ -17,6 +17,8 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   /**
    * Replays the events after this ID, then `replay_complete`. Default: live events only. If some are no longer
    * retained, `state_resync_required` comes first. 0 asks for every event from the first.
+   *
+   * In place of this option and `from`, you can pass or spread the result of `parseCursor`.
    */
   lastEventId?: number | undefined
   /**
@@ -41,7 +43,7 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   maxQueuedBytes?: number | undefined
   /**
    * What happens when the queue overflows: a policy, not a callback. Default: `'end'`, whereas the HTTP client defaults
-   * to `'resume'`.
+   * to `'resume'`. Without this option or an `onDiagnostic`, an eviction is printed with `console.error`.
    *
    * - `'end'`: the subscription ends with `client_evicted`, after the queued frames.
    * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events

@@ -6,6 +6,7 @@ import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
+import { cursorIdIn } from './cursor-option.ts'
 import type { Diagnostic } from './diagnostics.ts'
 import type { Filter } from './filter-index.ts'
 import { checkSchemas, type SchemaOptions } from './schemas.ts'
@@ -49,7 +50,7 @@ export interface EventBusOptions {
   /**
    * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused
    * it. Without a handler here or on its registry, errors and rejected events are printed with `console.error`, once per kind and
-   * minute. So are the handler's own exceptions.
+   * minute. So are evictions of subscribers without `onEvicted`, and the handler's own exceptions.
    */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }
@@ -130,7 +131,9 @@ export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSubscribeOptions(options: SubscribeOptions, bus: SubscriberDefaults) {
   warnOfMisspelledOptions(options, SUBSCRIBE_OPTIONS)
-  const lastEventId = option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER)
+  const lastEventId =
+    option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER) ??
+    (options.from === undefined ? cursorIdIn(options, SUBSCRIBE_OPTIONS) : undefined)
   const { from, signal } = options
   checkSignal(signal)
   const maxBytes = option(options, 'maxQueuedBytes', 'number', bus.maxQueuedBytes)
@@ -154,6 +157,8 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     filterContext: filter && captureContext(),
     warnings: option(options, 'warnings', 'boolean', true),
     onEvicted,
+    /** A subscriber that chose a policy expects its outcome, so its eviction is not printed. */
+    handlesEviction: options.onEvicted !== undefined,
     onEphemeral: bindContext(option(options, 'onEphemeral', 'function')),
     label: option(options, 'label', 'string'),
   }

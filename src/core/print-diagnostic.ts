@@ -23,6 +23,12 @@ export function printDiagnostic(
       print(`an event was rejected as ${reason}`, error, type, path)
       break
     }
+    case 'client_evicted': {
+      const label = diagnostic.label && `subscriber ${quoted(diagnostic.label)}`
+      const remedy = "subscribe with onEvicted: 'resume' to catch up, or 'end' if you handle client_evicted"
+      print('a subscriber was evicted because its queue overflowed', undefined, label, remedy)
+      break
+    }
     case 'event_not_serialisable':
       print('an event cannot be sent as JSON', undefined, `type ${quoted(diagnostic.eventType)}`)
       break

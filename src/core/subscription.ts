@@ -341,7 +341,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     this.evicted = true
     this.forcePush(eviction)
     this.close({})
-    this.#core.announce('evicted', eviction, this.#options.label)
+    this.#core.announce('evicted', eviction, this.#options.label, this.#options.handlesEviction)
   }
 
   protected override handedOut(frame: Frame): void {

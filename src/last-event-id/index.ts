@@ -53,7 +53,7 @@ export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): n
  *   const cursor = parseCursor(header)
  *   // Without a cursor, the client would get only live events, and not learn what it missed.
  *   if (header && !cursor) return new Response('invalid Last-Event-ID', { status: 400 })
- *   return bus.subscribe({ lastEventId: cursor?.id, epoch: cursor?.epoch, onEvicted: 'resume' })
+ *   return bus.subscribe({ ...cursor, onEvicted: 'resume' })
  * }
  * ```
  */

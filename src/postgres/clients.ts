@@ -10,7 +10,7 @@ export interface PostgresClient {
 }
 
 /**
- * The `tx` that Drizzle, Kysely or Prisma passes to the callback of a transaction. The database object itself is not one, since its
+ * The `tx` that Drizzle, Kysely or Prisma up to 7 passes to the callback of a transaction. The database object itself is not one, since its
  * statements run outside the transaction.
  */
 export type OrmTransaction = DrizzleTransaction | KyselyTransaction | PrismaTransaction
@@ -48,8 +48,7 @@ type Send = (sql: string, params: string[]) => PromiseLike<unknown>
 /** @throws TypeError with the code `invalid_client` if the client is not supported. */
 export function senderOf(given: unknown): Send {
   const client = Object(given) as AnyClient
-  // The `query` of Sequelize takes options instead of values. The statement would fail, and abort the transaction.
-  if (typeof client.query === 'function' && !('getQueryInterface' in client)) {
+  if (typeof client.query === 'function' && !hasIncompatibleQuery(client)) {
     return (sql, params) => client.query(sql, params)
   }
   if (typeof client.$queryRawUnsafe === 'function' && !client.$connect) {
@@ -74,9 +73,14 @@ export function senderOf(given: unknown): Send {
   throw invalidClient(given)
 }
 
+/** The `query` of Sequelize takes options instead of values, and that of Prisma 8 takes a query plan instead of text. */
+function hasIncompatibleQuery(client: object): boolean {
+  return 'getQueryInterface' in client || ('orm' in client && 'execute' in client)
+}
+
 function invalidClient(client: unknown): Error {
   const expected =
-    'a client of pg, TypeORM or pg-promise, or the transaction (tx, not db) of Drizzle, Kysely or Prisma ' +
-    '(with other libraries, select resumable_bus.publish instead)'
+    'a client of pg, TypeORM or pg-promise, or the transaction (tx, not db) of Drizzle, Kysely or Prisma up to 7 ' +
+    '(with Prisma 8 and other libraries, run `select resumable_bus.publish(key, type, data)` in the transaction)'
   return createError('invalid_client', wrongType('client', expected, client).message, { type: TypeError })
 }

@@ -31,7 +31,7 @@ export interface PostgresBus<
    * Adds an event to the transaction that is open on `client`. Subscribers in every process receive it if and only if that
    * transaction commits. It gets its ID at the commit, and works even if this bus is closed or disconnected.
    *
-   * `client` is the `tx` of Drizzle, Kysely or Prisma, or a client of `pg`, TypeORM or pg-promise. If such a client has no open
+   * `client` is the `tx` of Drizzle, Kysely or Prisma up to 7, or a client of `pg`, TypeORM or pg-promise. If such a client has no open
    * transaction, the event commits immediately.
    *
    * Await it inside the transaction. Clients of `pg` and Drizzle stay usable after a rollback, so a late call would commit by itself.

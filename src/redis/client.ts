@@ -90,10 +90,38 @@ export function checkClient(client: RedisClient): void {
   if (kind === 'redis sentinel' && !hasMethod(client, 'duplicate')) {
     throw invalidArgument('client from createSentinel requires redis 6 or later')
   }
+  if (kind === 'redis sentinel') checkSentinelInternals(client)
   // `redis` 4 has no `destroy`.
   if (kind && hasMethod(client, 'duplicate') && (kind.startsWith('ioredis') || hasMethod(client, 'destroy')))
     return
   throw wrongType('client', 'a client from redis 5 or later or from ioredis 5 or later', client)
+}
+
+/** A sentinel client of `redis` has no public way to reach its primary or read its prefix. */
+function checkSentinelInternals(client: RedisClient): void {
+  if (hasMethod(client, '_execute') && ('_keyPrefix' in client || leavesKeysUnchanged(client))) return
+  throw invalidArgument(
+    'client from createSentinel is not supported in this version of redis: use redis 6.3 or ioredis',
+  )
+}
+
+/**
+ * Distinguishes `redis` 6.0, which has no prefixes, from a version that stores its prefix elsewhere. Intercepts a command on an
+ * unconnected copy, so nothing is sent.
+ */
+function leavesKeysUnchanged(sentinel: RedisClient): boolean {
+  const copy = sentinel.duplicate() as unknown as { _self?: object; get(key: string): Promise<unknown> }
+  let sentKey: unknown
+  const primary = {
+    _executeCommand(_command: unknown, parser: { redisArgs: unknown[] }) {
+      sentKey = parser.redisArgs[1]
+    },
+  }
+  const _execute = (_isReadonly: boolean, use: (primary: object) => unknown) => use(primary)
+  Object.assign(copy._self ?? copy, { _execute })
+  // A failure leaves `sentKey` unset, which refuses the client.
+  copy.get('key').catch(() => {})
+  return sentKey === 'key'
 }
 
 /** The options that the client was created with. A sentinel client of `redis` does not show them. */

@@ -7,6 +7,7 @@
  */
 
 import { hooksOf } from '../core/bus-hooks.ts'
+import { cursorIdIn } from '../core/cursor-option.ts'
 import { SubscriptionReader } from '../core/subscription-reader.ts'
 import type { BusEvent, BusLike, StateResyncRequired } from '../index.ts'
 import { captureContext } from '../util/async-context.ts'
@@ -215,10 +216,15 @@ export class Subscriber implements GroupMember {
     handler: Handler<never>,
     group: HandlerGroup,
   ) {
-    const { lastEventId, epoch, label, signal, concurrency, onError, onGap } = readOptions(
-      options,
-      HANDLE_RULES,
-    )
+    const {
+      lastEventId = cursorIdIn(options, HANDLE_RULES),
+      epoch,
+      label,
+      signal,
+      concurrency,
+      onError,
+      onGap,
+    } = readOptions(options, HANDLE_RULES)
     this.#bus = bus
     this.#pattern = pattern
     this.#handler = check('handler', handler, 'function')

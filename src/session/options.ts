@@ -1,6 +1,7 @@
 /* The options of a session and of `attach`, checked, with every default filled in. */
 
 import type { EventIn } from '../core/bus-like.ts'
+import { cursorIdIn } from '../core/cursor-option.ts'
 import type { BusLike, ControlFrame, Frame } from '../index.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { check, checkBus, wrongType } from '../util/check.ts'
@@ -72,7 +73,7 @@ export interface SessionLimits {
   maxReplyBytes?: number | undefined
 }
 
-/** The client's cursor for `session.attach`. `parseCursor` reads both parts from a `Last-Event-ID` header. */
+/** The client's cursor for `session.attach`. You can also pass the result of `parseCursor`. */
 export interface AttachOptions {
   /**
    * Replays the events after this ID, and acknowledges the replies before it. Pass 0 to replay all retained events, for
@@ -132,5 +133,6 @@ export function checkTransport(transport: TransportStream): void {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkAttachOptions(options: AttachOptions): AttachOptions {
-  return readOptions(options, ATTACH_RULES)
+  const { lastEventId = cursorIdIn(options, ATTACH_RULES), epoch } = readOptions(options, ATTACH_RULES)
+  return { lastEventId, epoch }
 }

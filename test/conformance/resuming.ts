@@ -1,4 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { parseCursor } from '../../src/last-event-id/index.ts'
+import { handleEvents } from '../../src/router/index.ts'
 import { complete, DONE, EPOCH, range, resync } from '../support/frames.ts'
 import { mismatch, type Row, resumeTable } from '../support/resume-table.ts'
 import { beforeNext, nextFrame, ofBus, publish, Reports, read, rest, unbatched, type World } from './world.ts'
@@ -14,6 +16,43 @@ export function resuming({ open, busWith, has }: World): void {
     const cursor = epoch === EPOCH ? { ...row.cursor, epoch: bus.epoch } : row.cursor
     return { bus, frames: ofBus(bus, row.frames), subscription: bus.subscribe(cursor) }
   }
+
+  describe('a parsed cursor as options', () => {
+    it('resumes like lastEventId and epoch, passed or spread', async () => {
+      const bus = await busWith(3)
+      await bus.end()
+      expect(await read(bus.subscribe(parseCursor('1')), 3)).toEqual([2, 3, complete(2, 3)])
+      for (const header of ['0', '1', '9', `${bus.epoch}:0`, `${bus.epoch}:3`, 'other:1', '', 'invalid']) {
+        const cursor = parseCursor(header)
+        const expected = await rest(bus.subscribe({ lastEventId: cursor?.id, epoch: cursor?.epoch }))
+        expect(await rest(bus.subscribe(cursor))).toEqual(expected)
+        expect(await rest(bus.subscribe({ ...cursor, onEvicted: 'resume' }))).toEqual(expected)
+      }
+    })
+
+    it('resumes a handler', async () => {
+      const bus = await busWith(3)
+      const first = new Promise((resolve) =>
+        handleEvents(bus, { ...parseCursor('1'), type: 'tick' }, resolve),
+      )
+      await publish(bus, 1)
+      expect(await first).toMatchObject({ id: 2 })
+    })
+
+    it('yields to lastEventId and from', async () => {
+      const bus = await busWith(3)
+      for (const start of [{ lastEventId: 2 }, { from: { last: 1 } }]) {
+        expect(await read(bus.subscribe({ ...parseCursor('0'), ...start }), 1)).toEqual([3])
+      }
+    })
+
+    it('is not confused with an unrelated id', async () => {
+      const bus = await busWith(3)
+      for (const record of [{ id: '1' }, { id: null }, { id: -1 }, { id: 0.5 }, { id: 1, name: 'worker' }]) {
+        expect(await beforeNext(bus, bus.subscribe({ ...record, label: 'reader' }))).toEqual([])
+      }
+    })
+  })
 
   describe('a resumed stream', () => {
     it.each(table)('$title', async (row) => {

@@ -350,6 +350,7 @@ describeWithDatabases('an event in a transaction', (databases) => {
       ['Drizzle with Effect', { query: {}, execute: () => ({ pipe: send }), setTransaction: send }],
       ['Knex', Object.assign(() => send(), { raw: send })],
       ['postgres.js', Object.assign(() => send(), { unsafe: send })],
+      ['Prisma 8', { query: send, execute: send, orm: {} }],
       ['Sequelize', { query: send, getQueryInterface: send }],
     ])('rejects %s as a client before it sends anything', async (_, client) => {
       const { bus } = await room()

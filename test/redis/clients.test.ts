@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { Redis } from 'ioredis'
-import { createClient } from 'redis'
+import { createClient, createSentinel } from 'redis'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import type { RedisClient } from '../../src/redis/index.ts'
+import { createRedisBus, type RedisClient } from '../../src/redis/index.ts'
 import { KEY, node } from '../support/redis-bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { Follower, last, type Node, publish } from '../support/shared-bus.ts'
@@ -170,3 +170,18 @@ describeOnRedis('the diagnostics of buses that share connections', () => {
     expect(seen.sort()).toEqual(['ann as ann', 'ann as ann', 'bob as bob', 'bob as bob'])
   })
 })
+
+it.each(['_execute', '_keyPrefix'])(
+  'refuses a sentinel client with a prefix that lacks %s',
+  async (member) => {
+    const sentinel = createSentinel({ name: 'primary', sentinelRootNodes: [], keyPrefix: 'app:' })
+    const client = new Proxy(sentinel, {
+      has: (target, name) => name !== member && name in target,
+      get: (target, name) => (name === member ? undefined : Reflect.get(target, name)),
+    })
+    await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
+      code: 'invalid_argument',
+      message: expect.stringContaining('this version of redis'),
+    })
+  },
+)

@@ -106,7 +106,7 @@ describe('a bus without onDiagnostic', () => {
 
   test('prints nothing for slow, refused and resyncing subscribers', () => {
     const bus = new EventBus({ ringSize: 1, maxQueued: 16, maxSubscribers: 1 })
-    const slow = bus.subscribe()
+    const slow = bus.subscribe({ onEvicted: 'end' })
     expect(() => bus.subscribe()).toThrow()
     for (let n = 0; n < 100; n++) bus.publish({ type: 'tick' })
     void slow.return()

@@ -1,0 +1,18 @@
+/** The endpoint of docs/sse.md, as printed. */
+
+import type { RequestListener } from 'node:http'
+import { expect, test } from 'vitest'
+import type { EventBus } from '../../src/index.ts'
+import * as lastEventId from '../../src/last-event-id/index.ts'
+import * as sse from '../../src/sse/index.ts'
+import { checkEndpoint } from '../../src/testing/index.ts'
+import { evaluate, printedWith } from '../support/printed.ts'
+
+const { createHandler } = evaluate<{ createHandler(bus: EventBus): RequestListener }>(
+  printedWith('sse.md', 'createHandler'),
+  { 'resumable-bus/last-event-id': lastEventId, 'resumable-bus/sse': sse },
+)
+
+test('the endpoint from the core passes the strict checks', async () => {
+  await expect(checkEndpoint(createHandler, { strict: true })).resolves.toBeUndefined()
+})
