@@ -302,7 +302,8 @@ class BusRun {
   }
 
   #subscribe(options: SubscribeOptions): FrameIterator {
-    const frames = this.#bus.subscribe(options)[Symbol.asyncIterator]()
+    // The check causes evictions on purpose, so the bus must not print them.
+    const frames = this.#bus.subscribe({ ...options, onEvicted: 'end' })[Symbol.asyncIterator]()
     return {
       next: () => {
         this.#trial.noteProgress()
