@@ -17,7 +17,13 @@ export default {
   execArgv: ['--expose-gc'],
   prepare,
   rows: [
-    { title: '1,000 idle SSE clients, heap each', unit: 'B', subject: bus, baselines: [bare] },
+    {
+      title: '1,000 idle SSE clients, heap each',
+      unit: 'B',
+      subject: bus,
+      baselines: [bare],
+      isHeadline: true,
+    },
     {
       title: '… 10,000 clients',
       unit: 'B',

@@ -5,7 +5,7 @@
  * @property {string} section Heading in the report.
  * @property {Sampling} sampling
  * @property {(contender: Contender) => Promise<{ sample(): Promise<unknown> }>} prepare Runs in the contender's process and
- *   receives its fields on top of `options`. `sample` measures once, and throws if a delivery is wrong.
+ *   receives its fields on top of `options`, and `isQuick` in a smoke test. `sample` measures once, and throws if a delivery is wrong.
  * @property {Row[]} rows
  * @property {object} [options] Defaults for all contenders.
  * @property {string[]} [execArgv] Node.js flags for the contenders.
@@ -22,6 +22,9 @@
  * @property {Contender} subject
  * @property {Contender[]} [baselines]
  * @property {(sample: any) => number} [pick] Selects the value if a sample holds several.
+ * @property {boolean} [higherIsBetter]
+ * @property {boolean} [isHeadline] Repeats the row at the top of the page, so its title must stand alone.
+ * @property {number} [offered] Plots the row in the latency chart, at this many events per second.
  *
  * @typedef {{ name: string } & Record<string, unknown>} Contender Rows that share a contender object share its samples.
  */

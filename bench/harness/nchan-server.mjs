@@ -8,8 +8,8 @@ import { fail, freePort } from './tools.mjs'
 const { NGINX = '/usr/sbin/nginx', NCHAN_MODULE = '/usr/lib/nginx/modules/ngx_nchan_module.so' } = process.env
 
 /**
- * Serves one channel, which retains as many events as the default ring: `GET /` subscribes, and `POST /` publishes. It ends with
- * this process.
+ * Serves one channel, which retains as many events as the default ring: `GET /` subscribes, and `POST /` publishes. `/unrelated`
+ * responds with 204. It ends with this process.
  * @returns {Promise<{ port: number, cpuUs(): number }>}
  */
 export async function startNchan({ clients }) {
@@ -52,9 +52,11 @@ function configuration(port, clients) {
     http {
       access_log off;
       keepalive_requests 1000000;
+      keepalive_timeout 1h;
       ${temporaryPaths.map((name) => `${name}_temp_path ${name};`).join(' ')}
       server {
         listen 127.0.0.1:${port};
+        location = /unrelated { return 204; }
         location = / {
           nchan_pubsub http eventsource;
           nchan_channel_id all;

@@ -1,30 +1,34 @@
 /** `npm run bench`. CONTRIBUTING.md lists the flags. */
-import { writeFileSync } from 'node:fs'
 import { availableParallelism, loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
 import { benchmarkFiles, loadVariants } from './benchmark.mjs'
 import { startRedis } from './redis-server.mjs'
 import { describeMachine, toMarkdown } from './report.mjs'
+import { writeResults } from './results.mjs'
 import { collectSamples } from './sampling.mjs'
 import { setUp } from './setup.mjs'
 import { summarize } from './statistics.mjs'
 import { fail } from './tools.mjs'
 
-const QUICK_SAMPLING = { rounds: 1, warmups: 0, samples: 1 }
+const QUICK_SAMPLING = { rounds: 1, warmups: 0, samples: 1, isQuick: true }
 
 const { values: flags } = parseArgs({
   options: {
-    only: { type: 'string', default: '' },
+    only: { type: 'string', multiple: true, default: [''] },
     quick: { type: 'boolean', default: false },
     write: { type: 'boolean' },
     json: { type: 'boolean' },
     'cpu-prof': { type: 'string' },
   },
 })
-if (flags.write && flags.only) fail('--write cannot be combined with --only')
-const files = benchmarkFiles().filter((file) => file.includes(flags.only))
-if (files.length === 0)
-  fail(`No benchmark matches "${flags.only}". Available: ${benchmarkFiles().join(', ')}`)
+if (flags.write && flags.quick) fail('--write cannot be combined with --quick')
+const available = benchmarkFiles()
+for (const text of flags.only) {
+  if (!available.some((file) => file.includes(text))) {
+    fail(`No benchmark matches "${text}". Available: ${available.join(', ')}`)
+  }
+}
+const files = available.filter((file) => flags.only.some((text) => file.includes(text)))
 
 const [load] = loadavg()
 if (load > availableParallelism() / 4)
@@ -51,7 +55,7 @@ const args = process.argv.slice(2)
 const command = args.length > 0 ? `npm run bench -- ${args.join(' ')}` : 'npm run bench'
 const run = { command, machine: describeMachine(), quick: flags.quick, rows, failed: [...failed] }
 console.log(flags.json ? JSON.stringify(run, null, 2) : toMarkdown(run))
-if (flags.write) writeFileSync(new URL('../../docs/benchmarks.md', import.meta.url), toMarkdown(run))
+if (flags.write) writeResults(run)
 if (failed.size > 0) process.exitCode = 1
 
 async function measure({ file, variant, benchmark }) {

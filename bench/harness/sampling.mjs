@@ -14,7 +14,7 @@ const TIMEOUT_MS = 120_000
 
 /** @returns {Promise<Map<import('./benchmark.mjs').Contender, unknown[]>>} */
 export async function collectSamples({ file, variant, benchmark, sampling, profileDir, env }) {
-  const { rounds, warmups, samples } = sampling
+  const { rounds, warmups, samples, isQuick } = sampling
   const contenders = contendersOf(benchmark)
   const results = new Map(contenders.map((contender) => [contender, []]))
   const execArgv = [...(benchmark.execArgv ?? [])]
@@ -24,7 +24,7 @@ export async function collectSamples({ file, variant, benchmark, sampling, profi
     const running = new Map()
     try {
       for (const [index, contender] of contenders.entries()) {
-        const task = { file, variant, index, warmups }
+        const task = { file, variant, index, warmups, isQuick }
         const child = startContender({ name: contender.name, task, execArgv, env })
         running.set(contender, child)
         // One at a time, so that warm-ups do not compete for the CPU.

@@ -4,7 +4,10 @@
  * @param {import('./benchmark.mjs').Row} row
  * @param {Map<import('./benchmark.mjs').Contender, unknown[]>} samples
  */
-export function summarize({ title, unit, subject, baselines = [], pick = (sample) => sample }, samples) {
+export function summarize(
+  { title, subject, baselines = [], pick = (sample) => sample, ...presentation },
+  samples,
+) {
   function valuesOf(contender) {
     const values = samples.get(contender).map(pick)
     if (!values.every(Number.isFinite)) throw new Error(`${title}: ${contender.name} did not return a number`)
@@ -14,7 +17,7 @@ export function summarize({ title, unit, subject, baselines = [], pick = (sample
   const own = valuesOf(subject)
   return {
     title,
-    unit,
+    ...presentation,
     ...distribution(own),
     baselines: baselines.map((baseline) => {
       const values = valuesOf(baseline)
@@ -25,10 +28,13 @@ export function summarize({ title, unit, subject, baselines = [], pick = (sample
 }
 
 function distribution(values) {
-  const sorted = values.toSorted((a, b) => a - b)
-  const quantile = (fraction) => {
-    const at = fraction * (sorted.length - 1)
-    return (sorted[Math.floor(at)] + sorted[Math.ceil(at)]) / 2
-  }
-  return { median: quantile(0.5), quartiles: [quantile(0.25), quantile(0.75)], samples: sorted.length }
+  const quantile = (fraction) => quantileOf(values, fraction)
+  return { median: quantile(0.5), quartiles: [quantile(0.25), quantile(0.75)], samples: values.length }
+}
+
+/** @type {(values: number[], fraction: number) => number} */
+export function quantileOf(values, fraction) {
+  const sorted = Float64Array.from(values).sort()
+  const at = fraction * (sorted.length - 1)
+  return (sorted[Math.floor(at)] + sorted[Math.ceil(at)]) / 2
 }

@@ -1,0 +1,218 @@
+/**
+ * One room under load that does not wait for deliveries: what a server sustains, how late events arrive, and how long an unrelated
+ * request takes meanwhile. `harness/room-load.mjs` generates the load.
+ */
+
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { EventBus } from '../dist/index.js'
+import { serveChannels, serveSse } from '../dist/node.js'
+import { createPostgresBus } from '../dist/postgres.js'
+import { createRedisBus } from '../dist/redis.js'
+import { sseResponse } from '../dist/web.js'
+import { startNchan } from './harness/nchan-server.mjs'
+import { startPrivatePostgres } from './harness/postgres-server.mjs'
+import { STEP_SECONDS, startLoad, UNPACED } from './harness/room-load.mjs'
+import { retainedMemory } from './harness/tools.mjs'
+
+/** Offered events per second. */
+const QUIET = 20
+const BUSY = 500
+const RATES = [QUIET, 100, BUSY, 2000]
+const OVERLOAD_SECONDS = 60
+const RING_SIZE = 8000
+
+const bus = { name: '`serveSse`', start: nodeServer(inMemory) }
+const nchan = { name: 'nchan', start: startNchan }
+const peers = [
+  nchan,
+  { name: '`ws` (cannot replay)', start: nodeServer(withWs), protocol: 'ws' },
+  { name: 'Socket.IO', start: nodeServer(withSocketIo), protocol: 'socket.io' },
+]
+const siblings = [
+  { name: '`serveChannels`', start: nodeServer(overChannels), protocol: 'channels' },
+  { name: '`sseResponse` in Hono', start: nodeServer(inHono) },
+  { name: '`serveSse` through Redis', start: nodeServer(throughRedis) },
+  { name: '`serveSse` through PostgreSQL', start: nodeServer(throughPostgres) },
+].map((contender) => ({ ...contender, rates: [BUSY] }))
+
+const throughput = { unit: 'events/s', higherIsBetter: true, pick: (steps) => steps[UNPACED].perSecond }
+const bystander = { unit: 'ms', pick: (steps) => steps[BUSY].unrelatedMs }
+const latencyAt = (rate) => ({ unit: 'ms', pick: (steps) => steps[rate].p99Ms })
+
+// `prepare` warms up under load, which takes less time than a discarded sample.
+export default [
+  {
+    section: 'Busy room',
+    sampling: { rounds: 1, warmups: 0, samples: 3 },
+    options: { clients: 1000, rates: RATES },
+    needsRedis: true,
+    prepare,
+    rows: [
+      ...[
+        { title: 'Throughput of a room with 1,000 clients', ...throughput, isHeadline: true },
+        ...RATES.map((rate) => ({
+          title: `p99 latency, 1,000 clients, ${rate.toLocaleString('en')} events/s offered`,
+          ...latencyAt(rate),
+          offered: rate,
+          isHeadline: rate === BUSY,
+        })),
+        { title: `An unrelated request at ${BUSY} events/s`, ...bystander, isHeadline: true },
+      ].map((row) => ({ ...row, subject: bus, baselines: peers })),
+      {
+        title: `p99 latency at ${BUSY} events/s, against that at ${QUIET}`,
+        unit: '×',
+        subject: bus,
+        pick: (steps) => steps[BUSY].p99Ms / steps[QUIET].p99Ms,
+      },
+      ...siblings.flatMap((subject) =>
+        [
+          { title: `${subject.name}, 1,000 clients, throughput`, ...throughput },
+          { title: `… p99 latency at ${BUSY} events/s`, ...latencyAt(BUSY) },
+          { title: '… an unrelated request meanwhile', ...bystander },
+        ].map((row) => ({ ...row, subject, baselines: [bus] })),
+      ),
+    ],
+  },
+  {
+    section: 'Busy room',
+    sampling: { rounds: 1, warmups: 0, samples: 2 },
+    options: { clients: 10_000, rates: [] },
+    prepare,
+    rows: [
+      {
+        title: 'Throughput of a room with 10,000 clients',
+        ...throughput,
+        subject: bus,
+        baselines: [nchan],
+        isHeadline: true,
+      },
+    ],
+  },
+  {
+    section: 'Busy room',
+    sampling: { rounds: 1, warmups: 0, samples: 1 },
+    options: { clients: 1000 },
+    execArgv: ['--expose-gc'],
+    prepare: prepareOverload,
+    rows: [
+      {
+        title: 'A minute of overload, 1,000 clients: heap and buffers after 10 s',
+        pick: ({ used }) => used[0],
+      },
+      { title: '… after 30 s', pick: ({ used }) => used[2] },
+      { title: '… after 60 s', pick: ({ used }) => used[5] },
+      { title: '… peak resident memory', pick: ({ peak }) => peak },
+    ].map((row) => ({ ...row, unit: 'MB', subject: bus })),
+  },
+]
+
+async function prepare({ start, clients, protocol, rates, isQuick }) {
+  const { port } = await start({ clients })
+  const offer = await startLoad({ port, clients, protocol })
+  const seconds = isQuick ? 0.2 : STEP_SECONDS
+  if (!isQuick) await offer({ rate: UNPACED, seconds })
+  return {
+    async sample() {
+      const steps = {}
+      for (const rate of [...rates, UNPACED]) steps[rate] = await offer({ rate, seconds })
+      return steps
+    },
+  }
+}
+
+async function prepareOverload({ start, clients, isQuick }) {
+  const { port } = await start({ clients })
+  const offer = await startLoad({ port, clients })
+  const seconds = isQuick ? 1 : OVERLOAD_SECONDS
+  // A ring that is still filling would look like a leak.
+  let published = 0
+  while (!isQuick && published < RING_SIZE) published += (await offer({ rate: UNPACED, seconds: 1 })).events
+
+  return {
+    async sample() {
+      // The extra second keeps the last reading under load.
+      const finished = offer({ rate: UNPACED, seconds: seconds + 1 })
+      const readings = [1, 2, 3, 4, 5, 6].map(async (sixths) => {
+        await sleep((seconds * 1000 * sixths) / 6)
+        const { heapUsed, external } = retainedMemory()
+        return (heapUsed + external) / 1e6
+      })
+      await finished
+      return { used: await Promise.all(readings), peak: (process.resourceUsage().maxRSS * 1024) / 1e6 }
+    },
+  }
+}
+
+/** Has the routes of `startNchan`. `create` returns a function that publishes, and one that takes a subscriber's request. */
+function nodeServer(create) {
+  return async ({ clients }) => {
+    const server = createServer({ keepAliveTimeout: 0 }, (req, res) => {
+      if (req.url === '/unrelated') return res.writeHead(204).end()
+      if (req.method === 'GET') return room.subscribe(req, res)
+      const chunks = []
+      req.on('data', (chunk) => chunks.push(chunk))
+      req.on('end', async () => {
+        await room.publish(JSON.parse(Buffer.concat(chunks)))
+        res.end()
+      })
+    })
+    const room = await create({ server, clients })
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    return server.address()
+  }
+}
+
+function roomOf(bus, subscribe = (req, res) => serveSse(bus, req, res)) {
+  return { subscribe, publish: (event) => bus.publish(event) }
+}
+
+function inMemory({ clients }) {
+  return roomOf(new EventBus({ maxSubscribers: clients }))
+}
+
+function overChannels() {
+  const bus = new EventBus()
+  return roomOf(bus, (req, res) => serveChannels(() => ({ bus }), req, res))
+}
+
+async function inHono() {
+  const { Hono } = await import('hono')
+  const { getRequestListener } = await import('@hono/node-server')
+  const bus = new EventBus()
+  const app = new Hono().get('/', (context) => sseResponse(bus, context.req.raw))
+  return roomOf(bus, getRequestListener(app.fetch))
+}
+
+async function throughRedis() {
+  const { createClient } = await import('redis')
+  const client = createClient({ url: process.env.REDIS_URL })
+  return roomOf(await createRedisBus({ client, key: 'bench:busy-room' }))
+}
+
+async function throughPostgres() {
+  const { Pool } = await import('pg')
+  const { url } = await startPrivatePostgres()
+  // The connections stay warm while the other contenders are sampled.
+  const pool = new Pool({ connectionString: url, idleTimeoutMillis: 0 })
+  return roomOf(await createPostgresBus({ pool, key: 'room' }))
+}
+
+async function withWs({ server }) {
+  const { WebSocketServer } = await import('ws')
+  const { clients } = new WebSocketServer({ server })
+  return {
+    publish(event) {
+      const message = Buffer.from(JSON.stringify(event))
+      for (const client of clients) client.send(message, { binary: false })
+    },
+  }
+}
+
+async function withSocketIo({ server }) {
+  const { Server } = await import('socket.io')
+  // Recovery is its equivalent of replay. The raw clients do not respond to pings.
+  const io = new Server(server, { serveClient: false, connectionStateRecovery: {}, pingInterval: 3_600_000 })
+  return { publish: ({ type, data }) => io.emit(type, data) }
+}

@@ -1,0 +1,32 @@
+/** Keeps the latest results of each benchmark file, so that the page can be regenerated after a partial run. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { benchmarkFiles } from './benchmark.mjs'
+import { chartedRows, toChart } from './chart.mjs'
+import { toPage } from './report.mjs'
+
+const PAGE = new URL('../../docs/benchmarks.md', import.meta.url)
+/** Relative to the page. */
+const CHART = 'busy-room.svg'
+/** One row per line, so that a diff shows which were measured again. */
+const STORE = new URL('../results.jsonl', import.meta.url)
+
+/**
+ * Replaces the rows of the files that ran without a failure, and regenerates the page and its chart.
+ * @param {{ machine: string, rows: object[], failed: string[] }} run
+ */
+export function writeResults({ machine, rows: measured, failed }) {
+  const stored = readFileSync(STORE, 'utf8')
+    .split('\n')
+    .filter(Boolean)
+    .map((line) => JSON.parse(line))
+  const rows = benchmarkFiles().flatMap((file) => {
+    const fresh = measured.filter((row) => row.file === file).map((row) => ({ ...row, machine }))
+    return fresh.length > 0 && !failed.includes(file) ? fresh : stored.filter((row) => row.file === file)
+  })
+  writeFileSync(STORE, rows.map((row) => `${JSON.stringify(row)}\n`).join(''))
+
+  const charted = chartedRows(rows)
+  const chart = charted.length > 0 ? CHART : undefined
+  if (chart) writeFileSync(new URL(chart, PAGE), toChart(charted))
+  writeFileSync(PAGE, toPage({ rows, chart }))
+}
