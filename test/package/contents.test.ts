@@ -12,7 +12,7 @@ const project = usePackedProject()
 const WANTED = [
   /^dist\/[a-z-]+\.(js|cjs|d\.ts|d\.cts)$/,
   /^dist\/[\w-]+-[\w-]{8}\.(js|cjs|d\.ts|d\.cts)$/,
-  /^docs\/([a-z-]+\/)?[a-z-]+\.md$/,
+  /^docs\/([a-z-]+\/)?[a-z-]+\.(md|svg)$/,
   /^package\.json$/,
   /^README\.md$/,
   /^CHANGELOG\.md$/,
