@@ -171,6 +171,11 @@ export class SseConnection {
    * more (204). Rejects with `SseHttpError` for any other answer.
    */
   async open(cursor: string | undefined, retries: RetryPolicy): Promise<Response | undefined> {
+    const { platformError } = this.#requests
+    if (platformError) {
+      this.isFinal = true
+      throw platformError
+    }
     const exchange = this.#exchange
     exchange.limitTo(this.#options.connectTimeoutMs + this.#holdMs, 'no response within connectTimeoutMs')
     const response = await exchange.open((signal) => this.#requests.send(cursor, signal, this.#plan))

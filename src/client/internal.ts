@@ -18,6 +18,7 @@ export { FrameReader, type FrameSink } from './frame-reader.ts'
 export { HeartbeatMonitor } from './heartbeat.ts'
 export { type EndDetails, isLastFrame } from './last-frame.ts'
 export { BUS_STREAM_OPTIONS, type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
+export { missingApiError, whyCannotFetch } from './platform.ts'
 export { isFinalStatus, isGatewayStatus, type Refusal, readRefusal, retryAfterMsOf } from './refusal.ts'
 export { reportInPage, reportSkipped, reportUncaught } from './report.ts'
 export {

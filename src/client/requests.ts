@@ -6,6 +6,7 @@ import { invalidArgument, outOfRange } from '../util/errors.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { throwIfAborted } from './abort.ts'
 import { checkRequestOptions, type SseOptions } from './options.ts'
+import { resolveUrl, whyCannotFetch } from './platform.ts'
 
 const CURSOR_HEADER = 'Last-Event-ID'
 
@@ -40,7 +41,7 @@ export class StreamRequests {
     if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
     this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? BUS_CURSOR_PARAM : undefined)
     this.startCursor = checkLastEventId(lastEventId)
-    if (this.#headers instanceof Headers) {
+    if (typeof this.#headers !== 'function') {
       if (lastEventId === undefined) this.startCursor = this.#headers.get(CURSOR_HEADER) || undefined
       // Later on it would be a cursor that the stream has left behind.
       this.#headers.delete(CURSOR_HEADER)
@@ -51,10 +52,15 @@ export class StreamRequests {
     if (body !== undefined) init.body = body
     if (credentials !== undefined) init.credentials = credentials
     // Some hosts have no cache, and refuse the option.
-    if ('cache' in Request.prototype) init.cache = 'no-store'
+    if (globalThis.Request && 'cache' in Request.prototype) init.cache = 'no-store'
     this.#init = init
     // A request that the platform can never send would be tried for ever. The caller's own `fetch` may take others.
-    if (!fetch) checkSendable('method, body or credentials', () => new Request(this.url, init))
+    if (!fetch) checkRequest('method, body or credentials', this.url, init)
+  }
+
+  /** Why this platform cannot send the requests, if so. */
+  get platformError(): Error | undefined {
+    return whyCannotFetch(this.#fetch)
   }
 
   /** Sending the request again changes nothing on the server. */
@@ -120,7 +126,10 @@ export function checkRequestHeaders({
 }: Pick<SseOptions, 'headers' | 'onRetry'>): Headers | (() => Promise<Headers>) {
   if (headers !== undefined) check('headers', headers, 'function or object')
   const toHeaders = (init: RequestInit['headers']) => checkSendable('headers', () => new Headers(init))
-  if (typeof headers !== 'function') return toHeaders(headers)
+  if (typeof headers !== 'function') {
+    // A missing API is reported by the first request, so that a component can still mount.
+    return globalThis.Headers ? toHeaders(headers) : async () => toHeaders(headers)
+  }
   return async () => {
     try {
       return toHeaders(await headers())
@@ -140,8 +149,15 @@ export function plainHeaders(headers: Headers): Record<string, string> {
 /** Throws `TypeError` for what is no URL, and for one that the platform's `fetch` could never send where that is used. */
 export function checkUrl(url: string | URL, fetch: unknown): string {
   const text = check('url', typeof url === 'object' ? url?.href : url, 'string or URL')
-  if (!fetch) checkSendable('url (absolute outside browsers)', () => new Request(text))
-  return text
+  // The caller's own `fetch` may have another base URL.
+  if (fetch) return text
+  const resolved = resolveUrl(text)
+  checkRequest('url (absolute outside browsers)', resolved)
+  return resolved
+}
+
+function checkRequest(name: string, url: string, init?: RequestInit): void {
+  if (globalThis.Request) checkSendable(name, () => new Request(url, init))
 }
 
 /**

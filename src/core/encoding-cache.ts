@@ -178,8 +178,11 @@ function digitsOf(id: number): number {
 // characters instead of 520.
 const BEYOND_ASCII = /[^ -~]/
 
-function utf8Length(text: string): number {
-  return BEYOND_ASCII.test(text) ? utf8(text).length : text.length
+/** Takes JSON, which has no lone surrogates. */
+export function utf8Length(text: string): number {
+  if (!BEYOND_ASCII.test(text)) return text.length
+  // Each escape stands for one byte.
+  return globalThis.TextEncoder ? utf8(text).length : encodeURI(text).replace(/%../g, '.').length
 }
 
 /**
@@ -216,14 +219,14 @@ export function keysAfterData(frame: object): string[] {
   ]
 }
 
-const encoder = /* @__PURE__ */ new TextEncoder()
+// Created on first use: some environments that never serve a stream, such as Jest's jsdom, have neither.
+let encoder: InstanceType<typeof TextEncoder> | undefined
+let decoder: InstanceType<typeof TextDecoder> | undefined
 
 export function utf8(text: string): Uint8Array {
+  encoder ??= new TextEncoder()
   return encoder.encode(text)
 }
-
-/** Made on first use: some runtimes that never serve a stream have no `TextDecoder`. */
-let decoder: InstanceType<typeof TextDecoder> | undefined
 
 function textOf({ bytes }: EncodedJson): string {
   decoder ??= new TextDecoder()

@@ -12,7 +12,7 @@
  * the oldest first. A reply that no transport took is never dropped.
  */
 
-import { utf8 } from '../core/encoding-cache.ts'
+import { utf8Length } from '../core/encoding-cache.ts'
 import type { Cursor } from '../protocol/cursor.ts'
 import { createError, hasCode, invalidArgument } from '../util/errors.ts'
 import { toJson } from '../util/json-depth.ts'
@@ -212,7 +212,7 @@ function isAtOrPast(cursor: Cursor, fence: Cursor): boolean {
 /** UTF-8 bytes of a message's JSON. Throws `TypeError` where JSON cannot carry it. */
 export function bytesOf(message: unknown): number {
   try {
-    return utf8(toJson(message)).length
+    return utf8Length(toJson(message))
   } catch (cause) {
     const isTooDeep = hasCode(cause, 'too_deep')
     if (isTooDeep) throw createError('too_deep', 'message is nested too deeply', { type: TypeError, cause })

@@ -122,13 +122,15 @@ function lowestId(lastId: number): number {
   return Math.max(lastId + 1 - PLACES, 0)
 }
 
-const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+/** Created on first use, so that importing needs no `TextDecoder`. */
+let strictDecoder: InstanceType<typeof TextDecoder> | undefined
 
 /**
  * Text is read as bytes: where it is damaged, `libsql` would end the process, and the others would change it. Throws `SyntaxError`
  * there.
  */
 function decodeText(bytes: Uint8Array): string {
+  strictDecoder ??= new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   try {
     return strictDecoder.decode(bytes)
   } catch {

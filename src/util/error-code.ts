@@ -24,6 +24,7 @@ export type ErrorCode =
   | 'closed'
   | 'connection_lost'
   | 'connection_timeout'
+  | 'api_missing'
   | 'invalid_message'
   | 'too_deep'
   // Bus and streams

@@ -38,6 +38,7 @@ const FRAMEWORKS = [
   'svelte',
   'zod',
   'vue',
+  'vitest',
 ]
 const TYPES = [
   '@redis',

@@ -9,6 +9,7 @@ import {
   readRefusal,
   SseHttpError,
   throwIfAborted,
+  whyCannotFetch,
 } from '../../client/internal.ts'
 import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
@@ -66,6 +67,8 @@ export async function sendUntilAccepted(
   rules: RequestRules,
 ): Promise<Accepted> {
   const { signal, mayRetry, hasNotFoundGrace } = rules
+  const platformError = whyCannotFetch(settings.fetch)
+  if (platformError) throw platformError
   const policy = new RetryPolicy(settings)
   if (hasNotFoundGrace) policy.onConnected()
   throwIfAborted(signal)

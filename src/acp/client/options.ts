@@ -1,6 +1,11 @@
 /* The options of the ACP clients, and the settings derived from them. */
 
-import { checkRequestHeaders, checkStreamOptions, type SseOptions } from '../../client/internal.ts'
+import {
+  checkRequestHeaders,
+  checkStreamOptions,
+  missingApiError,
+  type SseOptions,
+} from '../../client/internal.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { checkOptions, type OptionRules } from '../../util/read-options.ts'
 import { CookieJar } from './cookies.ts'
@@ -71,6 +76,10 @@ export function clientSettings(url: string, options: AcpHttpStreamOptions) {
   const streamOptions = checkStreamOptions(options)
   const given = checkRequestHeaders(options)
   if (state) checkOptions(state, STORAGE_RULES)
+  const { ReadableStream, WritableStream } = globalThis
+  // Without these, there is no stream that could report the error.
+  const platformError = missingApiError({ ReadableStream, WritableStream })
+  if (platformError) throw platformError
   const cookies = new CookieJar(url)
   return {
     ...streamOptions,

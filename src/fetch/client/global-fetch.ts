@@ -1,3 +1,5 @@
+import { resolveUrl } from '../../client/platform.ts'
+
 /**
  * The global `fetch`, for a `resumingFetch` that may itself be installed as the global `fetch`.
  *
@@ -11,7 +13,7 @@ export class GlobalFetch {
   readonly send: typeof fetch = (input, init) => {
     this.#isSending = true
     try {
-      return fetch(input, init)
+      return fetch(typeof input === 'string' ? resolveUrl(input) : input, init)
     } finally {
       this.#isSending = false
     }

@@ -1,3 +1,4 @@
+import { missingApiError } from '../../client/platform.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
 import { Call, type Endpoint } from './call.ts'
 import { GlobalFetch } from './global-fetch.ts'
@@ -54,6 +55,11 @@ export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch
     const { bypass } = globalFetch
     if (bypass) return bypass(input, init)
     const { fetch } = settings
+    const platformError = missingApiError({
+      fetch: fetch === globalFetch.send ? globalThis.fetch : fetch,
+      Headers: globalThis.Headers,
+    })
+    if (platformError) throw platformError
     const method = methodOf(input, init)
     if (method !== 'GET' && method !== 'POST') return fetch(input, init)
     const requests = new RunRequests(input, init, settings)
