@@ -144,7 +144,7 @@ export class SseConnection {
   /** It delivered an event or stood for a second, and the server did not end it with an error. */
   get hasWorked(): boolean {
     if (this.endError && !this.wasEvicted) return false
-    return this.#plan.followsHandover || this.hasDelivered || performance.now() - this.#openedAt >= WORKING_MS
+    return this.#plan.followsHandover || this.hasDelivered || now() - this.#openedAt >= WORKING_MS
   }
 
   get wasOpen(): boolean {
@@ -196,7 +196,7 @@ export class SseConnection {
     exchange.stopTimer()
     exchange.readAhead()
     retries.onConnected()
-    this.#openedAt = performance.now()
+    this.#openedAt = now()
     return response
   }
 
