@@ -255,8 +255,12 @@ end $$;
 -- The epoch that a log has after the last reset: <name>-<name of the reset>. Its row is updated when it is next locked, so that a
 -- reset takes the same time for any number of logs.
 create or replace function resumable_bus.current_epoch(epoch text) returns text language plpgsql stable as $$
+declare
+  reset_name text;
 begin
-  return coalesce((select split_part(epoch, '-', 1) || '-' || name from last_reset where singleton), epoch);
+  select name into reset_name from last_reset where singleton;
+  if not found then return epoch; end if;
+  return split_part(epoch, '-', 1) || '-' || reset_name;
 end $$;
 
 -- Keys share 1,024 advisory locks, so that a transaction with many keys cannot exhaust the server's lock table.
@@ -348,7 +352,9 @@ begin
 end $$;
 
 -- Trims, renews and writes back a locked log. The byte limit spares the events from spared_id on, which buses have yet to read.
-create or replace function resumable_bus.save(log resumable_bus.logs, spared_id bigint) returns resumable_bus.logs language plpgsql as $$
+-- With generic plans, since the planner overestimates a range of unknown IDs, and would plan the DELETE again on every call.
+create or replace function resumable_bus.save(log resumable_bus.logs, spared_id bigint) returns resumable_bus.logs
+language plpgsql set plan_cache_mode = force_generic_plan as $$
 declare
   old_first_id constant bigint := log.first_id;
   kept_id bigint := greatest(log.first_id, log.last_id + 1 - log.max_entries);
@@ -415,9 +421,10 @@ begin
   perform pg_advisory_xact_lock(1919055219, lock_of(log_key));
   select * into log from logs where key = log_key for update;
   -- stage() takes events for an ended log that has expired. They belong to its successor.
-  if log.ended and log.expires_at < clock_timestamp() and exists (select from queued where key = log_key) then
-    delete from logs where key = log_key;
-    log := null;
+  -- The flag is tested alone: in one condition with the subquery, it would be planned again on every call.
+  if log.ended then
+    delete from logs where key = log_key and expires_at < clock_timestamp() and exists (select from queued where key = log_key);
+    if found then log := null; end if;
   end if;
   if log.key is null then
     -- Left by a TRUNCATE of "logs", which fires no trigger.
@@ -431,7 +438,8 @@ begin
   elsif log.epoch <> current_epoch(log.epoch) then
     update logs set epoch = current_epoch(epoch), inherited_id = last_id where key = log_key returning * into log;
   end if;
-  if exists (select from queued where key = log_key) then
+  perform from queued where key = log_key limit 1;
+  if found then
     if not log.ended and exists (select from age_limits where key = log_key) then
       insert into marks
       select log_key, id, stored_at
