@@ -101,7 +101,7 @@ function wakeAll(): void {
   const pumps = woken
   woken = []
   for (const pump of pumps) pump.wake()
-  eventLoop.requestTurn()
+  eventLoop.ensureTurn()
 }
 
 export class BytePump implements Writer {

@@ -17,6 +17,14 @@ const FEW_STREAMS = 32
 /** A long line gets more writes, or its latency would grow with its length times the duration of a turn. */
 const TURNS_PER_ROUND = 8
 
+/**
+ * Cloudflare Workers drop the callbacks of a request with its response, so the turn that a publishing request asks for may never come.
+ * The user agent is their documented means of detection.
+ */
+function dropsTurns(): boolean {
+  return (globalThis as { navigator?: { userAgent?: string } }).navigator?.userAgent === 'Cloudflare-Workers'
+}
+
 /** A stream whose writes can be postponed. */
 export interface Writer {
   /** The last turn in which it wrote without waiting. Only `LoopShare` uses it. */
@@ -27,6 +35,7 @@ export interface Writer {
 
 export class LoopShare {
   readonly #nextTurn: (callback: () => void) => void
+  readonly #postponesWrites = !dropsTurns()
   #turn = 0
   /** When the first backlog continued in this turn. */
   #startedAt: number | undefined
@@ -47,17 +56,21 @@ export class LoopShare {
   enter(callback: () => void): void {
     if (this.#startedAt === undefined) {
       this.#startedAt = now()
-      this.requestTurn()
+      this.#requestTurn()
     }
     if (now() - this.#startedAt < BACKLOG_MS) callback()
-    else this.#backlogs.push(callback)
+    else {
+      this.#backlogs.push(callback)
+      this.ensureTurn()
+    }
   }
 
   /** Counts a write and returns true, or puts the writer into the line of its room. */
   mayWrite(writer: Writer, room: object): boolean {
+    if (!this.#postponesWrites) return true
     const line = this.#lines.get(room)
     if (!line) {
-      if (this.#writes === 0) this.requestTurn()
+      if (this.#writes === 0) this.#requestTurn()
       if (writer.lastTurn !== this.#turn) this.#writers++
       writer.lastTurn = this.#turn
       if (++this.#writes <= WRITES_PER_TURN || this.#writers <= FEW_STREAMS) return true
@@ -68,8 +81,12 @@ export class LoopShare {
     return false
   }
 
-  /** Also replaces a request that the runtime has dropped. */
-  requestTurn(): void {
+  /** Requests a turn if a stream waits for one. This also replaces a request that the runtime has dropped. */
+  ensureTurn(): void {
+    if (this.#waiting > 0 || this.#backlogs.length > 0) this.#requestTurn()
+  }
+
+  #requestTurn(): void {
     this.#nextTurn(this.#beginTurn)
   }
 
@@ -81,7 +98,7 @@ export class LoopShare {
     this.#backlogs = []
     for (const callback of backlogs) this.enter(callback)
     this.#serveLines()
-    if (this.#waiting > 0) this.requestTurn()
+    this.ensureTurn()
   }
 
   /** Rooms get equal shares, so that a quiet one does not wait behind the clients of a busy one. */

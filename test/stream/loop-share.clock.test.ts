@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { LoopShare } from '../../src/stream/loop-share.ts'
 import { fakeClock } from '../support/http-surfaces.ts'
 
@@ -34,6 +34,27 @@ describe('a turn of the event loop', () => {
     nextTurn()
     nextTurn()
     expect(ran).toEqual(['a', 'b', 'c'])
+  })
+
+  it('is requested again by a stream that has to wait, in case the runtime has dropped it', () => {
+    const { turns, ran, enter, nextTurn } = sharing()
+    enter('a', 5)
+    turns.length = 0
+    enter('b', 5)
+    nextTurn()
+    expect(ran).toEqual(['a', 'b'])
+  })
+
+  it.each([
+    ['Node.js/24', true],
+    ['Cloudflare-Workers', false],
+  ])('is awaited by the writes of a large room on %s: %s', (userAgent, isAwaited) => {
+    vi.stubGlobal('navigator', { userAgent })
+    onTestFinished(() => void vi.unstubAllGlobals())
+    const loop = new LoopShare(() => {})
+    const room = {}
+    const allowed = Array.from({ length: 1000 }, () => loop.mayWrite({ lastTurn: -1, onTurn() {} }, room))
+    expect(allowed.includes(false)).toBe(isAwaited)
   })
 
   it('is not asked for while nobody waits', () => {
