@@ -3,21 +3,21 @@ import { defineConfig } from 'tsup'
 
 const entry = {
   index: 'src/index.ts',
-  sse: 'src/sse/index.ts',
-  'last-event-id': 'src/last-event-id/index.ts',
-  web: 'src/web/index.ts',
-  node: 'src/node/index.ts',
+  sse: 'src/wire/sse/index.ts',
+  'last-event-id': 'src/wire/last-event-id/index.ts',
+  web: 'src/server/web/index.ts',
+  node: 'src/server/node/index.ts',
   client: 'src/client/index.ts',
-  session: 'src/session/index.ts',
-  acp: 'src/acp/index.ts',
-  log: 'src/log/index.ts',
-  redis: 'src/redis/index.ts',
-  postgres: 'src/postgres/index.ts',
-  sqlite: 'src/sqlite/index.ts',
-  mcp: 'src/mcp/index.ts',
-  router: 'src/router/index.ts',
-  fetch: 'src/fetch/index.ts',
-  state: 'src/state/index.ts',
+  session: 'src/server/session/index.ts',
+  acp: 'src/integrations/acp/index.ts',
+  log: 'src/backends/log/index.ts',
+  redis: 'src/backends/redis/index.ts',
+  postgres: 'src/backends/postgres/index.ts',
+  sqlite: 'src/backends/sqlite/index.ts',
+  mcp: 'src/integrations/mcp/index.ts',
+  router: 'src/extensions/router/index.ts',
+  fetch: 'src/integrations/fetch/index.ts',
+  state: 'src/extensions/state/index.ts',
   testing: 'src/testing/index.ts',
 }
 
@@ -30,7 +30,7 @@ const ownChunks = {
   'own-chunk-event': 'src/core/event.ts',
   'own-chunk-errors': 'src/core/errors.ts',
   'own-chunk-queue': 'src/core/queue.ts',
-  'own-chunk-registry': 'src/registry/registry.ts',
+  'own-chunk-registry': 'src/extensions/registry/registry.ts',
 }
 
 /**

@@ -14,16 +14,21 @@ const scripts = {
 const BUILT_TESTS = 'test/{package,runtimes,demo,hosts,agents}/**'
 
 /** Files that start Redis or PostgreSQL, without their extension. */
-const SERVER_TESTS = ['test/{redis,postgres}/**/*', 'test/**/*{redis,postgres}', 'test/fetch/processes']
+const SERVER_TESTS = [
+  'test/backends/{redis,postgres}/**/*',
+  'test/**/*{redis,postgres}',
+  'test/integrations/fetch/processes',
+]
 
 /** The Redis tests whose result can depend on the server's implementation. */
 const VALKEY_TESTS = [
   'test/{conformance,compatibility}/*redis.test.ts',
-  'test/redis/{announcements,cluster,failover,hosts,late-batches,max-age,pages,read-only,refusals,sentinel,trimming}.test.ts',
+  'test/backends/redis/{announcements,cluster,failover,hosts,late-batches,max-age,pages,read-only,refusals,sentinel,trimming}.test.ts',
 ]
 
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */
-const LONG_TESTS = /\/test\/(conformance\/postgres|redis\/cluster|hosts\/(install|next)|demo\/live\.)/
+const LONG_TESTS =
+  /\/test\/(conformance\/postgres|backends\/redis\/cluster|hosts\/(install|next)|demo\/live\.)/
 
 /** Vitest's own order relies on the durations of an earlier run, which a fresh clone does not have. */
 class LongFirst extends BaseSequencer {

@@ -31,8 +31,13 @@ export type { EventBusOptions } from './core/options.ts'
 export { BoundedAsyncQueue, type BoundedAsyncQueueOptions } from './core/queue.ts'
 export type { SchemaEvents, SchemaIssue, SchemaOptions, StandardSchema } from './core/schemas.ts'
 export type { TrimOptions } from './core/trim.ts'
-export { type BusFollower, type FollowBusOptions, type FollowedItem, followBus } from './follow/follow-bus.ts'
-export { type HistoryOptions, type HistoryPage, readHistory } from './history/read-history.ts'
-export { BusRegistry, type BusRegistryOptions } from './registry/registry.ts'
-export type { BusRegistryStats } from './registry/stats.ts'
+export {
+  type BusFollower,
+  type FollowBusOptions,
+  type FollowedItem,
+  followBus,
+} from './extensions/follow/follow-bus.ts'
+export { type HistoryOptions, type HistoryPage, readHistory } from './extensions/history/read-history.ts'
+export { BusRegistry, type BusRegistryOptions } from './extensions/registry/registry.ts'
+export type { BusRegistryStats } from './extensions/registry/stats.ts'
 export type { ErrorCode } from './util/error-code.ts'

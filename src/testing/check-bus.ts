@@ -1,6 +1,6 @@
 import type { BusLike, SubscribeOptions } from '../core/bus-like.ts'
 import type { BusEvent } from '../core/event.ts'
-import { readHistory } from '../history/read-history.ts'
+import { readHistory } from '../extensions/history/read-history.ts'
 import { check, wrongType } from '../util/check.ts'
 import { hasCode, invalidArgument } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'

@@ -13,7 +13,7 @@ import {
   test,
   vi,
 } from 'vitest'
-import type { AcpBridgeOptions, AcpDiagnostic } from '../../src/acp/index.ts'
+import type { AcpBridgeOptions, AcpDiagnostic } from '../../src/integrations/acp/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
 import { Deployment } from './deployment.ts'
 import { words } from './model.ts'

@@ -10,8 +10,8 @@ import {
   type AcpBridgeOptions,
   createAcpBridge,
   type MessageStream,
-} from '../../src/acp/index.ts'
-import { spawnAgent, toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
+} from '../../src/integrations/acp/index.ts'
+import { spawnAgent, toNodeHandler, toNodeUpgradeHandler } from '../../src/server/node/index.ts'
 import { until } from '../support/until.ts'
 import { close, createBlockingProxy, listen } from './loopback.ts'
 import { MockModel } from './model.ts'

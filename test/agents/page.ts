@@ -2,7 +2,11 @@
 
 import { onTestFailed, onTestFinished } from 'vitest'
 import { WebSocket } from 'ws'
-import { type AcpClientStream, createAcpHttpStream, createAcpWebSocketStream } from '../../src/acp/index.ts'
+import {
+  type AcpClientStream,
+  createAcpHttpStream,
+  createAcpWebSocketStream,
+} from '../../src/integrations/acp/index.ts'
 import { until } from '../support/until.ts'
 import { type Deployment, WAIT_MS } from './deployment.ts'
 import { type Message, View } from './view.ts'

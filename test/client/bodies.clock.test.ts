@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { createAcpHttpStream } from '../../src/acp/index.ts'
 import { connectSse } from '../../src/client/index.ts'
-import { resumingFetch } from '../../src/fetch/index.ts'
+import { createAcpHttpStream } from '../../src/integrations/acp/index.ts'
+import { resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { eventText, pass } from '../support/client-server.ts'
 import { ENDPOINT, follow, Script, scripted, settle, useClockWithoutJitter } from './scripted.ts'
 

@@ -8,8 +8,8 @@ import {
   connectChannels,
   connectSse,
 } from '../../src/client/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { markerBlock } from '../../src/protocol/channels.ts'
-import { createStore } from '../../src/state/index.ts'
 import { Recording } from '../support/channels.ts'
 import { controlText, cursorText, eventText, pass, snapshotText } from '../support/client-server.ts'
 import { fakeBrowser } from '../support/fake-browser.ts'

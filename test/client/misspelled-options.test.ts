@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus, connectChannels, connectSse, createResyncGate } from '../../src/client/index.ts'
-import { resumingFetch } from '../../src/fetch/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
-import { createStore } from '../../src/state/index.ts'
-import { sseResponse, sseTransport } from '../../src/web/index.ts'
+import { resumingFetch } from '../../src/integrations/fetch/index.ts'
+import { sseResponse, sseTransport } from '../../src/server/web/index.ts'
 
 const URL = 'http://127.0.0.1/'
 const signal = AbortSignal.abort()

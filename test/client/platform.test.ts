@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { createAcpHttpStream } from '../../src/acp/index.ts'
 import { connectBus, connectChannels, connectSse, watchBus } from '../../src/client/index.ts'
-import { resumingFetch } from '../../src/fetch/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
-import { createStore } from '../../src/state/index.ts'
+import { createAcpHttpStream } from '../../src/integrations/acp/index.ts'
+import { resumingFetch } from '../../src/integrations/fetch/index.ts'
 
 afterEach(() => vi.unstubAllGlobals())
 

@@ -1,10 +1,10 @@
 import { runInNewContext } from 'node:vm'
 import { build } from 'esbuild'
 import { expect, test } from 'vitest'
-import { resumable, type resumingFetch } from '../../src/fetch/index.ts'
+import type { createStore } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
-import type { createStore } from '../../src/state/index.ts'
-import { sseResponse } from '../../src/web/index.ts'
+import { resumable, type resumingFetch } from '../../src/integrations/fetch/index.ts'
+import { sseResponse } from '../../src/server/web/index.ts'
 import { fetchWire, type RequestFate } from '../support/fetch-wire.ts'
 
 const URL = 'http://host/'
@@ -29,7 +29,7 @@ class StreamlessResponse {
 const { outputFiles } = await build({
   stdin: {
     contents:
-      "export { resumingFetch } from './src/fetch/index.ts'; export { createStore } from './src/state/index.ts'",
+      "export { resumingFetch } from './src/integrations/fetch/index.ts'; export { createStore } from './src/extensions/state/index.ts'",
     resolveDir: process.cwd(),
   },
   bundle: true,

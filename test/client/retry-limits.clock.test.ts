@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import { connectBus, connectSse } from '../../src/client/index.ts'
-import { type ResumingFetchOptions, resumingFetch } from '../../src/fetch/index.ts'
+import { type ResumingFetchOptions, resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { controlText, eventText, pass } from '../support/client-server.ts'
 import { fakeBrowser } from '../support/fake-browser.ts'
 import { ENDPOINT, msUntil, Script, scripted, settle, useClockWithoutJitter } from './scripted.ts'

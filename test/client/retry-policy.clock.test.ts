@@ -2,8 +2,8 @@
 
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectBus, connectSse } from '../../src/client/index.ts'
-import { resumingFetch } from '../../src/fetch/index.ts'
-import { createStore } from '../../src/state/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
+import { resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { pass, snapshotText } from '../support/client-server.ts'
 import { ticks } from '../support/store.ts'
 

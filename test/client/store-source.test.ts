@@ -1,5 +1,5 @@
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
-import { createStore } from '../../src/state/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { fakeServer } from '../support/client-server.ts'
 import { ticks } from '../support/store.ts'
 

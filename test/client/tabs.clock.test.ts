@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectBus, connectChannels } from '../../src/client/index.ts'
-import { createStore } from '../../src/state/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { cursorText, eventText, pass } from '../support/client-server.ts'
 import { type FakeBrowser, fakeBrowser } from '../support/fake-browser.ts'
 import { range } from '../support/frames.ts'

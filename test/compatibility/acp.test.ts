@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { Deployment, type DeploymentOptions, SETUPS } from '../acp/support/deployment.ts'
-import type { Page } from '../acp/support/page.ts'
+import { Deployment, type DeploymentOptions, SETUPS } from '../integrations/acp/support/deployment.ts'
+import type { Page } from '../integrations/acp/support/page.ts'
 import { until } from '../support/until.ts'
 import { ORDERS, useVersions } from './rolling-deploy.ts'
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { createPostgresBus } from '../../src/backends/postgres/index.ts'
 import type { BusEvent } from '../../src/index.ts'
-import { createPostgresBus } from '../../src/postgres/index.ts'
 import {
   age,
   describeWithDatabases,

@@ -1,7 +1,7 @@
 import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { createRedisBus } from '../../src/backends/redis/index.ts'
 import { readHistory } from '../../src/index.ts'
-import { createRedisBus } from '../../src/redis/index.ts'
 import { KEY, node, separateClient } from '../support/redis-bus.ts'
 import { backdate, HOUR, retainedIds } from '../support/redis-history.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'

@@ -1,7 +1,7 @@
 import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { createSqliteBus, type SqliteBus } from '../../src/sqlite/index.ts'
+import { createSqliteBus, type SqliteBus } from '../../src/backends/sqlite/index.ts'
 import { publishNotes, TestFile } from '../support/sqlite-bus.ts'
 import { changed, TestDatabase } from '../support/sqlite-database.ts'
 import { useVersions } from './rolling-deploy.ts'

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import type { BusEvent, PublishInput } from '../../src/index.ts'
-import { formatSseFrame } from '../../src/sse/index.ts'
-import { createProjection } from '../../src/state/index.ts'
-import { sseResponse } from '../../src/web/index.ts'
+import { sseResponse } from '../../src/server/web/index.ts'
+import { formatSseFrame } from '../../src/wire/sse/index.ts'
 import { nested, nestedJson } from '../support/nested.ts'
 import { nextFrame, publishEvent, type World } from './world.ts'
 

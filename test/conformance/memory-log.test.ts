@@ -1,4 +1,4 @@
-import { createLogBus, type LogBus, type LogBusOptions } from '../../src/log/index.ts'
+import { createLogBus, type LogBus, type LogBusOptions } from '../../src/backends/log/index.ts'
 import { MemoryServer } from '../support/memory-log.ts'
 import { openNode } from '../support/shared-bus.ts'
 import { describeSharedLog } from './shared-log-suite.ts'

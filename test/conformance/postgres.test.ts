@@ -1,6 +1,10 @@
 import pg from 'pg'
 import { afterAll, beforeAll } from 'vitest'
-import { createPostgresBus, POSTGRES_SCHEMA_SQL, type PostgresBus } from '../../src/postgres/index.ts'
+import {
+  createPostgresBus,
+  POSTGRES_SCHEMA_SQL,
+  type PostgresBus,
+} from '../../src/backends/postgres/index.ts'
 import { describeWithDatabases, node, sql, uniqueName } from '../support/postgres-bus.ts'
 import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres-server.ts'
 import { describeSharedLog } from './shared-log-suite.ts'

@@ -1,8 +1,8 @@
 /** Printing is rate-limited for the whole process, so these rules need a fake clock. Redis and PostgreSQL use the log bus. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { createLogBus } from '../../src/backends/log/index.ts'
 import { EventBus, type SubscribeOptions } from '../../src/index.ts'
-import { createLogBus } from '../../src/log/index.ts'
 import { useConsole } from '../support/console.ts'
 import { MemoryServer } from '../support/memory-log.ts'
 import { TestFile } from '../support/sqlite-bus.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { createProjection } from '../../src/state/index.ts'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import { range } from '../support/frames.ts'
 import { until } from '../support/until.ts'
 import { type ConformingBus, type Opened, type OpenOptions, pagedIds, publish, type World } from './world.ts'

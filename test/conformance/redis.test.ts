@@ -1,7 +1,7 @@
 import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { afterAll, beforeAll, describe } from 'vitest'
-import { createRedisBus, type RedisBus, type RedisClient } from '../../src/redis/index.ts'
+import { createRedisBus, type RedisBus, type RedisClient } from '../../src/backends/redis/index.ts'
 import { node, separateClient, separateIoRedis } from '../support/redis-bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
 import { describeSharedLog } from './shared-log-suite.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { parseCursor } from '../../src/last-event-id/index.ts'
-import { handleEvents } from '../../src/router/index.ts'
+import { handleEvents } from '../../src/extensions/router/index.ts'
+import { parseCursor } from '../../src/wire/last-event-id/index.ts'
 import { complete, DONE, EPOCH, range, resync } from '../support/frames.ts'
 import { mismatch, type Row, resumeTable } from '../support/resume-table.ts'
 import { beforeNext, nextFrame, ofBus, publish, Reports, read, rest, unbatched, type World } from './world.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
-import { createProjection } from '../../src/state/index.ts'
 import { complete, range } from '../support/frames.ts'
 import { publish } from '../support/shared-bus.ts'
 import { until } from '../support/until.ts'

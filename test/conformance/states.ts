@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { createProjection } from '../../src/state/index.ts'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import { range } from '../support/frames.ts'
 import { Watched } from '../support/garbage.ts'
 import { last, publish, publishTogether } from '../support/shared-bus.ts'

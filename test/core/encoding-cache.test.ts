@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { cacheOf, envelopeJson, payloadJson, sizeOf, stamp } from '../../src/core/encoding-cache.ts'
 import { type BusEvent, EventBus } from '../../src/index.ts'
-import { sseResponse } from '../../src/web/index.ts'
+import { sseResponse } from '../../src/server/web/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 const stamped = <E extends object>(event: E): E => {

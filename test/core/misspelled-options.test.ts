@@ -1,9 +1,15 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { createRedisBus } from '../../src/backends/redis/index.ts'
+import {
+  AwaitService,
+  bridgePort,
+  handleEvents,
+  matchEvents,
+  startRouter,
+} from '../../src/extensions/router/index.ts'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import { BoundedAsyncQueue, BusRegistry, EventBus } from '../../src/index.ts'
-import { createRedisBus } from '../../src/redis/index.ts'
-import { AwaitService, bridgePort, handleEvents, matchEvents, startRouter } from '../../src/router/index.ts'
-import { formatSseFields, formatSseFrame } from '../../src/sse/index.ts'
-import { createProjection } from '../../src/state/index.ts'
+import { formatSseFields, formatSseFrame } from '../../src/wire/sse/index.ts'
 import { TestFile } from '../support/sqlite-bus.ts'
 import { sum } from '../support/sum.ts'
 

@@ -3,7 +3,7 @@ import { createServer, type Server } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { client } from '@agentclientprotocol/sdk'
 import { onTestFinished } from 'vitest'
-import { createAcpHttpStream } from '../../src/acp/index.ts'
+import { createAcpHttpStream } from '../../src/integrations/acp/index.ts'
 import { type Served, startServing } from './demo.ts'
 
 const START = fileURLToPath(new URL('../../examples/acp-bridge/start.mjs', import.meta.url))

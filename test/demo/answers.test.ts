@@ -8,8 +8,8 @@ import { Hono } from 'hono'
 import { cors } from 'hono/cors'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
-import type { resumingFetch } from '../../src/fetch/index.ts'
-import { resumable } from '../../src/fetch/index.ts'
+import type { resumingFetch } from '../../src/integrations/fetch/index.ts'
+import { resumable } from '../../src/integrations/fetch/index.ts'
 import { cuttingProxy, serveFetch, wordsOf } from '../support/fetch-server.ts'
 import { streamOf } from '../support/fetch-wire.ts'
 import { describeInBrowser, launchBrowser } from './browser.ts'
@@ -19,7 +19,7 @@ const WORDS = wordsOf(2000)
 /** An empty page of an origin of its own, whose global `post` is a `resumingFetch()`. */
 async function openPage(browser: Browser): Promise<Page> {
   const { outputFiles } = await build({
-    entryPoints: [fileURLToPath(new URL('../../src/fetch/index.ts', import.meta.url))],
+    entryPoints: [fileURLToPath(new URL('../../src/integrations/fetch/index.ts', import.meta.url))],
     bundle: true,
     format: 'iife',
     globalName: 'client',

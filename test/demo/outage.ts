@@ -10,7 +10,7 @@ import { build } from 'esbuild'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { onTestFinished } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { serveSse } from '../../src/node/index.ts'
+import { serveSse } from '../../src/server/node/index.ts'
 import type { Fate } from '../support/chaos-plan.ts'
 import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
 

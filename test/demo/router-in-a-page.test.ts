@@ -7,7 +7,7 @@ import { describeInBrowser, launchBrowser } from './browser.ts'
 async function script(): Promise<string> {
   const { outputFiles } = await build({
     stdin: {
-      contents: `export * from './index.ts'; export * from './router/index.ts'`,
+      contents: `export * from './index.ts'; export * from './extensions/router/index.ts'`,
       resolveDir: fileURLToPath(new URL('../../src', import.meta.url)),
       loader: 'ts',
     },
@@ -38,7 +38,7 @@ describeInBrowser('a bus in a page', () => {
         async ([kind, code]) => {
           const { EventBus, bridgePort } = (globalThis as never as { library: Record<string, never> })
             .library as never as typeof import('../../src/index.ts') &
-            typeof import('../../src/router/index.ts')
+            typeof import('../../src/extensions/router/index.ts')
           const { port1, port2 } = new MessageChannel()
           if (kind === 'worker') {
             const worker = new Worker(URL.createObjectURL(new Blob([code])))

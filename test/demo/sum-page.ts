@@ -5,7 +5,7 @@
 
 import { createElement, StrictMode } from 'react'
 import { createRoot, hydrateRoot } from 'react-dom/client'
-import { createStore } from '../../src/state/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { type Sum, sum } from '../support/sum.ts'
 import { SumView } from './sum-view.ts'
 

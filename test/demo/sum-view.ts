@@ -1,7 +1,7 @@
 /** A state that is shown in two places, with React as the manual says. A mixture of two states would show. */
 
 import { createElement, Fragment, useSyncExternalStore } from 'react'
-import type { StateStore } from '../../src/state/index.ts'
+import type { StateStore } from '../../src/extensions/state/index.ts'
 import type { Sum } from '../support/sum.ts'
 
 interface Props {

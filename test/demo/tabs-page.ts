@@ -1,7 +1,7 @@
 /** Follows the rooms in its URL: over one connection, or with `separately` each over its own. */
 
 import { connectChannels } from '../../src/client/index.ts'
-import { createStore } from '../../src/state/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { digest } from './tabs-state.ts'
 
 const query = new URLSearchParams(location.search)

@@ -3,10 +3,10 @@
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { createClient } from 'redis'
+import { createRedisBus } from '../../src/backends/redis/index.ts'
+import { createProjection, type Projection } from '../../src/extensions/state/index.ts'
 import { BusRegistry } from '../../src/index.ts'
-import { serveChannels } from '../../src/node/index.ts'
-import { createRedisBus } from '../../src/redis/index.ts'
-import { createProjection, type Projection } from '../../src/state/index.ts'
+import { serveChannels } from '../../src/server/node/index.ts'
 import { digest } from './tabs-state.ts'
 
 const client = createClient({ url: `${process.argv[2]}` })

@@ -26,7 +26,7 @@ const PAGE = `
   import { useChat } from '@ai-sdk/react'
   import { DefaultChatTransport } from 'ai'
   import { createRoot } from 'react-dom/client'
-  import { resumingFetch } from './src/fetch/index.ts'
+  import { resumingFetch } from './src/integrations/fetch/index.ts'
 
   globalThis.chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
   const transport = new DefaultChatTransport({ api: '/chat', fetch: chatFetch })

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { createStore } from '../../src/state/index.ts'
+import { createStore } from '../../src/extensions/state/index.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { printedWith } from '../support/printed.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'

@@ -3,7 +3,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Page } from 'playwright-core'
 import { EventBus } from '../../src/index.ts'
-import { serveChannels } from '../../src/node/index.ts'
+import { serveChannels } from '../../src/server/node/index.ts'
 import { until, within } from '../support/until.ts'
 
 export type Step = 'read' | 'respond' | 'fail' | 'subscribe' | 'commit' | 'deliver'

@@ -3,9 +3,9 @@
 import type { RequestListener } from 'node:http'
 import { expect, test } from 'vitest'
 import type { EventBus } from '../../src/index.ts'
-import * as lastEventId from '../../src/last-event-id/index.ts'
-import * as sse from '../../src/sse/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
+import * as lastEventId from '../../src/wire/last-event-id/index.ts'
+import * as sse from '../../src/wire/sse/index.ts'
 import { evaluate, printedWith } from '../support/printed.ts'
 
 const { createHandler } = evaluate<{ createHandler(bus: EventBus): RequestListener }>(

@@ -1,9 +1,9 @@
 /** The recipes of docs/history.md, as printed, for any durable backend. */
 
 import { expect, onTestFinished, test } from 'vitest'
+import * as state from '../../src/extensions/state/index.ts'
 import * as root from '../../src/index.ts'
-import * as state from '../../src/state/index.ts'
-import { sseResponse } from '../../src/web/index.ts'
+import { sseResponse } from '../../src/server/web/index.ts'
 import { importPrinted } from '../support/printed.ts'
 import { until } from '../support/until.ts'
 

@@ -15,23 +15,35 @@ import { describe, mutantsOf, probeName, ROOT } from './mutations.mjs'
 
 const BUS_TESTS = [
   'test/core/',
-  'test/registry/',
+  'test/extensions/registry/',
   'test/conformance/event-bus',
   'test/conformance/memory-log',
 ]
 
 /** The tests for each folder of `src`. None needs a server. */
 const TESTS = {
-  core: [...BUS_TESTS, 'test/sse/', 'test/log/', 'test/web/', 'test/sqlite/unusable', 'test/state/'],
-  log: ['test/log/', 'test/conformance/memory-log', 'test/registry/', 'test/state/'],
-  client: ['test/client/', 'test/state/store'],
-  registry: BUS_TESTS,
-  snapshot: ['test/web/snapshot', 'test/state/'],
-  stream: ['test/stream/', 'test/web/', 'test/node/'],
-  protocol: ['test/core/', 'test/sse/', 'test/last-event-id/', 'test/client/'],
-  util: [...BUS_TESTS, 'test/util/', 'test/sse/', 'test/web/'],
-  sse: ['test/sse/', 'test/web/frames', 'test/web/encoding'],
-  'last-event-id': ['test/last-event-id/', 'test/web/cursors'],
+  core: [
+    ...BUS_TESTS,
+    'test/wire/sse/',
+    'test/backends/log/',
+    'test/server/web/',
+    'test/backends/sqlite/unusable',
+    'test/extensions/state/',
+  ],
+  'backends/log': [
+    'test/backends/log/',
+    'test/conformance/memory-log',
+    'test/extensions/registry/',
+    'test/extensions/state/',
+  ],
+  client: ['test/client/', 'test/extensions/state/store'],
+  'extensions/registry': BUS_TESTS,
+  'extensions/snapshot': ['test/server/web/snapshot', 'test/extensions/state/'],
+  'server/stream': ['test/server/stream/', 'test/server/web/', 'test/server/node/'],
+  protocol: ['test/core/', 'test/wire/sse/', 'test/wire/last-event-id/', 'test/client/'],
+  util: [...BUS_TESTS, 'test/util/', 'test/wire/sse/', 'test/server/web/'],
+  'wire/sse': ['test/wire/sse/', 'test/server/web/frames', 'test/server/web/encoding'],
+  'wire/last-event-id': ['test/wire/last-event-id/', 'test/server/web/cursors'],
 }
 
 /** Most changes fail a quick test, so the others run afterwards. */
@@ -135,7 +147,7 @@ const { values } = parseArgs({
   options: {
     count: { type: 'string', default: '300' },
     seed: { type: 'string', default: '1' },
-    in: { type: 'string', multiple: true, default: ['core', 'log', 'client'] },
+    in: { type: 'string', multiple: true, default: ['core', 'backends/log', 'client'] },
     only: { type: 'string' },
   },
 })

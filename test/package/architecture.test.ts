@@ -1,46 +1,38 @@
 import { describe, expect, test } from 'vitest'
-import { cyclesOf, readSources, unitOf } from './support/source.ts'
+import { cyclesOf, layerOf, readSources, unitOf } from './support/source.ts'
 
-/** Shared by all entries. */
-const FOUNDATION = ['util', 'protocol', 'stream', 'core', 'root']
+const FOUNDATION = ['util', 'protocol', 'core']
 
-/**
- * What each part of `src` may import beside itself, types included. An entry stands on what is below it only: a new row
- * here is a decision about the shape of the package, not a repair of this test.
- */
-const MAY_IMPORT: Record<string, string[]> = {
+/** The other layers that each folder of `src` may import, types included. Changing this changes the shape of the package. */
+const LAYERS: Record<string, string[]> = {
   util: [],
-  root: ['util', 'core', 'registry', 'follow', 'history'],
   protocol: [],
-  stream: ['util'],
   core: ['util', 'protocol'],
-  registry: ['util', 'core'],
-  follow: ['util', 'protocol', 'core', 'last-event-id'],
-  history: ['util', 'core'],
-  snapshot: ['util', 'protocol', 'core'],
-  sse: ['util', 'protocol', 'core'],
-  'last-event-id': ['util', 'protocol'],
-  web: [...FOUNDATION, 'snapshot', 'sse', 'last-event-id'],
-  node: [...FOUNDATION, 'sse', 'last-event-id', 'web'],
+  wire: FOUNDATION,
   client: FOUNDATION,
-  session: FOUNDATION,
-  mcp: FOUNDATION,
-  acp: [...FOUNDATION, 'last-event-id', 'session', 'web', 'client'],
-  log: [...FOUNDATION, 'snapshot'],
-  redis: [...FOUNDATION, 'log'],
-  postgres: [...FOUNDATION, 'log'],
-  sqlite: [...FOUNDATION, 'snapshot'],
-  router: FOUNDATION,
-  fetch: [...FOUNDATION, 'client'],
-  testing: [...FOUNDATION, 'history', 'client', 'web'],
-  state: [...FOUNDATION, 'snapshot', 'client'],
+  extensions: [...FOUNDATION, 'wire', 'client'],
+  server: [...FOUNDATION, 'wire', 'extensions'],
+  backends: [...FOUNDATION, 'extensions'],
+  integrations: [...FOUNDATION, 'wire', 'client', 'server'],
+  testing: [...FOUNDATION, 'client', 'extensions', 'server'],
+  root: [...FOUNDATION, 'extensions'],
+}
+
+/** Within a layer, the parts are independent except for these. */
+const SIBLINGS: Record<string, string[]> = {
+  state: ['snapshot'],
+  web: ['stream'],
+  session: ['stream'],
+  node: ['stream', 'web'],
+  redis: ['log'],
+  postgres: ['log'],
 }
 
 /** Packages that the build puts into the package itself, with their notice. */
 const BUNDLED = [
   'client/block-parser.ts imports eventsource-parser',
-  'fetch/digest.ts imports @noble/hashes/sha2.js',
-  'fetch/digest.ts imports @noble/hashes/utils.js',
+  'integrations/fetch/digest.ts imports @noble/hashes/sha2.js',
+  'integrations/fetch/digest.ts imports @noble/hashes/utils.js',
 ]
 
 const files = readSources()
@@ -48,14 +40,17 @@ const outsideNode = files.filter((file) => !['node', 'redis', 'sqlite'].includes
 
 describe('the source', () => {
   test('is there', () => {
-    expect(new Set(files.map((file) => file.unit))).toEqual(new Set(Object.keys(MAY_IMPORT)))
+    expect(new Set(files.map((file) => layerOf(file.path)))).toEqual(new Set(Object.keys(LAYERS)))
   })
 
   test('imports downwards only', () => {
     const upward = files.flatMap((file) => {
-      const allowed = [file.unit, ...(MAY_IMPORT[file.unit] as string[])]
+      const layer = layerOf(file.path)
+      const units = [file.unit, ...(SIBLINGS[file.unit] ?? [])]
+      const isAllowed = (path: string) =>
+        LAYERS[layer]?.includes(layerOf(path)) || units.includes(unitOf(path))
       return file.imports
-        .filter((one) => one.local && !allowed.includes(unitOf(one.target)))
+        .filter((one) => one.local && !isAllowed(one.target))
         .map((one) => `${file.path} imports ${one.typeOnly ? 'types of ' : ''}${one.target}`)
     })
     expect(upward).toEqual([])
@@ -106,7 +101,7 @@ describe('the source', () => {
 
   test('uses the console only to report what would otherwise fail silently', () => {
     expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
-      'session/registry.ts',
+      'server/session/registry.ts',
       'util/misspelled-options.ts',
       'util/print-unhandled.ts',
     ])

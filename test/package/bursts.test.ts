@@ -14,7 +14,7 @@ import { CODE, fencesOf, readPages } from './support/readme.ts'
 const EXCEPTIONS = [
   // These read one frame, or none.
   'docs/channels.md: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
-  "src/registry/registry.ts: rooms.get('kitchen').subscribe()",
+  "src/extensions/registry/registry.ts: rooms.get('kitchen').subscribe()",
   'src/util/error-code.ts: bus.subscribe()',
   // It reads a bus that has ended, and a replay bypasses the queue.
   'src/testing/invariants.ts: bus.subscribe({ lastEventId: 0 })',

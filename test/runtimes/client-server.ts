@@ -9,8 +9,8 @@ import { text } from 'node:stream/consumers'
 import type { Project } from '../package/support/project.ts'
 
 type Root = typeof import('../../src/index.ts')
-type Node = typeof import('../../src/node/index.ts')
-type Web = typeof import('../../src/web/index.ts')
+type Node = typeof import('../../src/server/node/index.ts')
+type Web = typeof import('../../src/server/web/index.ts')
 
 export interface ClientServer {
   readonly origin: string

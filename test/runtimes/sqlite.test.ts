@@ -21,7 +21,7 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
           'states',
           'trim',
           'age.clock',
-        ].map((name) => `test/sqlite/${name}.test.ts`),
+        ].map((name) => `test/backends/sqlite/${name}.test.ts`),
       ]
       const passed = await runUnitTests(runtime(name), files)
       expect(passed.some((title) => title.startsWith(`with ${library}`))).toBe(true)

@@ -1,7 +1,7 @@
 /** Agents for the tests of ACP: one built with the official SDK, and one whose messages are written by the test. */
 
 import { type AgentApp, agent } from '@agentclientprotocol/sdk'
-import type { MessageStream } from '../../src/acp/index.ts'
+import type { MessageStream } from '../../src/integrations/acp/index.ts'
 import { until } from './until.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: tests look into messages of any shape.

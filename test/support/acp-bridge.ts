@@ -7,7 +7,7 @@ import {
   type AcpBridgeOptions,
   type AcpDiagnostic,
   createAcpBridge,
-} from '../../src/acp/index.ts'
+} from '../../src/integrations/acp/index.ts'
 import { type Message, MockAgent } from './acp-agent.ts'
 import { until } from './until.ts'
 

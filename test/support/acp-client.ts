@@ -1,7 +1,11 @@
 /** The client stream of this package on a bridge in the same process, with a network that the test controls. */
 
 import { onTestFinished } from 'vitest'
-import { type AcpClientStream, type AcpHttpStreamOptions, createAcpHttpStream } from '../../src/acp/index.ts'
+import {
+  type AcpClientStream,
+  type AcpHttpStreamOptions,
+  createAcpHttpStream,
+} from '../../src/integrations/acp/index.ts'
 import type { Message } from './acp-agent.ts'
 import type { Scene } from './acp-bridge.ts'
 import { until } from './until.ts'

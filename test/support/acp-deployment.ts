@@ -1,6 +1,6 @@
 /** A bridge that can be restarted, with one user's pages on either wire. */
 
-import type { AcpBridgeOptions } from '../../src/acp/index.ts'
+import type { AcpBridgeOptions } from '../../src/integrations/acp/index.ts'
 import { type Message, MockAgent } from './acp-agent.ts'
 import { scene } from './acp-bridge.ts'
 import { isChunk, isResponseTo } from './acp-client.ts'

@@ -11,8 +11,8 @@ import {
   type AcpWebSocketStreamOptions,
   createAcpBridge,
   createAcpWebSocketStream,
-} from '../../src/acp/index.ts'
-import { toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
+} from '../../src/integrations/acp/index.ts'
+import { toNodeHandler, toNodeUpgradeHandler } from '../../src/server/node/index.ts'
 import { type Message, MockAgent } from './acp-agent.ts'
 import { until } from './until.ts'
 

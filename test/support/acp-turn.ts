@@ -6,8 +6,8 @@ import {
   createAcpBridge,
   createAcpHttpStream,
   type MessageStream,
-} from '../../src/acp/index.ts'
-import { toNodeHandler } from '../../src/node/index.ts'
+} from '../../src/integrations/acp/index.ts'
+import { toNodeHandler } from '../../src/server/node/index.ts'
 import { type Message, permission, update } from './acp-agent.ts'
 import type { Fate } from './chaos-plan.ts'
 import { chaosProxy } from './chaos-proxy.ts'

@@ -4,7 +4,7 @@ import {
   type AcpHttpStreamOptions,
   createAcpWebSocketStream,
   type WebSocketConstructor,
-} from '../../src/acp/index.ts'
+} from '../../src/integrations/acp/index.ts'
 import type { Scene } from './acp-bridge.ts'
 import { clientOf, interruptible, type User, userOf } from './acp-client.ts'
 

@@ -1,7 +1,7 @@
 /** An `AwaitService` on a bus, and the replies that it waits for. */
 
+import { AwaitService } from '../../src/extensions/router/index.ts'
 import type { EventBus, PublishInput } from '../../src/index.ts'
-import { AwaitService } from '../../src/router/index.ts'
 import { type BusOptions, observedBus } from './bus.ts'
 
 export const RESPONSE = 'response.(accept|reject)'

@@ -3,8 +3,12 @@
 import { onTestFinished } from 'vitest'
 import { type ConnectChannelsOptions, connectChannels, type SseStream } from '../../src/client/index.ts'
 import { BusRegistry, EventBus, type EventBusOptions, type Frame } from '../../src/index.ts'
+import {
+  type ChannelResolver,
+  channelsResponse,
+  type ServeChannelsOptions,
+} from '../../src/server/web/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
-import { type ChannelResolver, channelsResponse, type ServeChannelsOptions } from '../../src/web/index.ts'
 
 export type Handler = (request: Request) => Response | Promise<Response>
 

@@ -3,8 +3,8 @@
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished } from 'vitest'
-import { type ResumableOptions, resumable, resumingFetch } from '../../src/fetch/index.ts'
-import { toNodeHandler } from '../../src/node/index.ts'
+import { type ResumableOptions, resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
+import { toNodeHandler } from '../../src/server/node/index.ts'
 import { drawFrom, type Fate, type Place, type Way } from './chaos-plan.ts'
 import { type ChaosProxy, chaosProxy } from './chaos-proxy.ts'
 

@@ -1,4 +1,4 @@
-import { toNodeHandler } from '../../src/node/index.ts'
+import { toNodeHandler } from '../../src/server/node/index.ts'
 import { over, type RawClient, type RequestShape } from './http-client.ts'
 import { serve, type TestServer } from './http-server.ts'
 

@@ -14,7 +14,7 @@ import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/
 import { CallToolRequestSchema, LoggingMessageNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
 import { Server as Server2 } from '@modelcontextprotocol/server'
 import { onTestFinished } from 'vitest'
-import type { EventStore } from '../../src/mcp/index.ts'
+import type { EventStore } from '../../src/integrations/mcp/index.ts'
 import { pause } from './until.ts'
 
 const INFO = { name: 'test', version: '1' }

@@ -1,6 +1,6 @@
 /** A small vocabulary for event stores. */
 
-import { createEventStore, type EventStore } from '../../src/mcp/index.ts'
+import { createEventStore, type EventStore } from '../../src/integrations/mcp/index.ts'
 
 /** A JSON-RPC notification that can be told from the others. */
 export const note = (n: unknown) => ({ jsonrpc: '2.0' as const, method: 'note', params: { n } })

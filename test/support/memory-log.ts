@@ -7,7 +7,7 @@ import type {
   LogPosition,
   LogState,
   SharedLog,
-} from '../../src/log/index.ts'
+} from '../../src/backends/log/index.ts'
 
 interface Stored {
   epoch: string

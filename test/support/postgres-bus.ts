@@ -2,9 +2,13 @@
 
 import pg from 'pg'
 import { afterAll, beforeAll, describe, onTestFinished } from 'vitest'
+import type { LogBus } from '../../src/backends/log/index.ts'
+import {
+  createPostgresBus,
+  type PostgresBus,
+  type PostgresBusOptions,
+} from '../../src/backends/postgres/index.ts'
 import { readHistory } from '../../src/index.ts'
-import type { LogBus } from '../../src/log/index.ts'
-import { createPostgresBus, type PostgresBus, type PostgresBusOptions } from '../../src/postgres/index.ts'
 import { describeOnPostgres, PostgresServer } from './postgres-server.ts'
 import { type Follower, type Node, openNode } from './shared-bus.ts'
 

@@ -2,7 +2,7 @@
 
 import { beforeAll, expect, it } from 'vitest'
 import { z } from 'zod'
-import type { OrmTransaction } from '../../src/postgres/index.ts'
+import type { OrmTransaction } from '../../src/backends/postgres/index.ts'
 import { range } from './frames.ts'
 import { type Databases, heard, node, sql, uniqueName } from './postgres-bus.ts'
 import { Follower } from './shared-bus.ts'

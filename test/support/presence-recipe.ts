@@ -1,7 +1,7 @@
 /** The recipe of docs/presence.md, evaluated as printed. */
 
 import { type BusLike, EventBus } from '../../src/index.ts'
-import type { ChannelSource } from '../../src/web/index.ts'
+import type { ChannelSource } from '../../src/server/web/index.ts'
 import { printedCode } from './printed.ts'
 
 interface Recipe {

@@ -2,7 +2,7 @@
 
 import { Redis, type RedisOptions } from 'ioredis'
 import { createClient } from 'redis'
-import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../src/redis/index.ts'
+import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../src/backends/redis/index.ts'
 import { meddled, operationOf } from './redis-client.ts'
 import type { RedisServer } from './redis-server.ts'
 import { type Node, openNode } from './shared-bus.ts'

@@ -1,8 +1,8 @@
 /** A client whose commands a test may change, hold or lose on their way: what a network or a server does by chance. */
 
 import { createClient } from 'redis'
-import type { RedisClient } from '../../src/redis/index.ts'
-import { scripts } from '../../src/redis/scripts.ts'
+import type { RedisClient } from '../../src/backends/redis/index.ts'
+import { scripts } from '../../src/backends/redis/scripts.ts'
 
 type Send = (args: readonly string[]) => Promise<unknown>
 

@@ -1,7 +1,7 @@
 /** The stored history of a stream, and its times. */
 
+import type { LogBus } from '../../src/backends/log/index.ts'
 import { readHistory } from '../../src/index.ts'
-import type { LogBus } from '../../src/log/index.ts'
 import { KEY } from './redis-bus.ts'
 import type { RedisServer } from './redis-server.ts'
 

@@ -3,7 +3,7 @@
 import { expect } from 'vitest'
 import type { BusEvent, StateResyncRequired } from '../../src/index.ts'
 import { assertReplayInvariants } from '../../src/testing/index.ts'
-import type { RoomReport, RoomsSetup } from '../redis/programs/rooms.ts'
+import type { RoomReport, RoomsSetup } from '../backends/redis/programs/rooms.ts'
 import { range } from './frames.ts'
 import { Program } from './programs.ts'
 import type { RedisServer } from './redis-server.ts'
@@ -20,7 +20,7 @@ export class RoomLoad {
     const programs = []
     for (const library of ['redis', 'ioredis']) {
       const program = await Program.start(
-        'redis/programs/rooms.ts',
+        'backends/redis/programs/rooms.ts',
         JSON.stringify({ ...setup, client: `${library} ${kind}` }),
       )
       await program.said()

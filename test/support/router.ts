@@ -1,7 +1,7 @@
 /** Handlers whose calls a test can see and finish. */
 
+import { type HandlerContext, startRouter } from '../../src/extensions/router/index.ts'
 import { type BusEvent, EventBus } from '../../src/index.ts'
-import { type HandlerContext, startRouter } from '../../src/router/index.ts'
 import { publish } from './bus.ts'
 import { flush } from './reading.ts'
 

@@ -1,7 +1,7 @@
 /** A transport in a test's hand: what it was sent, in short notation, and when a send settles. */
 
 import type { Frame } from '../../src/index.ts'
-import type { TransportStream } from '../../src/session/index.ts'
+import type { TransportStream } from '../../src/server/session/index.ts'
 import { notationOf } from './frames.ts'
 
 /** An event is its id, a control frame its type, a reply its text, a moved cursor `cursor n`. */

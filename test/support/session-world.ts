@@ -1,7 +1,7 @@
 /** A session, its bus and one client, driven step by step, with what the client has read and what it must have. */
 
 import { type BusEvent, EventBus, type Frame, type StateResyncRequired } from '../../src/index.ts'
-import { ResumableSession } from '../../src/session/index.ts'
+import { ResumableSession } from '../../src/server/session/index.ts'
 import { FENCE } from './session.ts'
 import { FakeTransport } from './session-transport.ts'
 import { hops } from './until.ts'

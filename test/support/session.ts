@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, vi } from 'vitest'
 import type { Diagnostic, EventBus } from '../../src/index.ts'
-import { ResumableSession } from '../../src/session/index.ts'
+import { ResumableSession } from '../../src/server/session/index.ts'
 import { type BusOptions, observedBus, publish } from './bus.ts'
 import { flush } from './reading.ts'
 import { FakeTransport } from './session-transport.ts'

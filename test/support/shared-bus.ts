@@ -1,9 +1,9 @@
 /** Buses on a shared log, and readers and publishers that keep books. */
 
 import { onTestFinished } from 'vitest'
+import type { LogBus, LogBusOptions, LogDiagnostic } from '../../src/backends/log/index.ts'
+import { joinSweep, leaveSweep } from '../../src/backends/log/sweep.ts'
 import type { BusEvent, Frame, StateResyncRequired, SubscribeOptions } from '../../src/index.ts'
-import type { LogBus, LogBusOptions, LogDiagnostic } from '../../src/log/index.ts'
-import { joinSweep, leaveSweep } from '../../src/log/sweep.ts'
 import { Ledger } from './ledger.ts'
 import { until } from './until.ts'
 

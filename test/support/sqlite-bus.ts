@@ -9,7 +9,7 @@ import {
   type SqliteBus,
   type SqliteBusOptions,
   type SqliteDiagnostic,
-} from '../../src/sqlite/index.ts'
+} from '../../src/backends/sqlite/index.ts'
 import { TestDatabase } from './sqlite-database.ts'
 
 export type BusOptions = Omit<SqliteBusOptions, 'file' | 'key'>

@@ -2,7 +2,7 @@
 
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
-import type { SqliteBusOptions, SqliteDatabase } from '../../src/sqlite/index.ts'
+import type { SqliteBusOptions, SqliteDatabase } from '../../src/backends/sqlite/index.ts'
 
 type Open = new (file: string) => SqliteDatabase
 

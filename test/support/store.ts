@@ -1,8 +1,8 @@
 /** A store of ticks, against the server of `client-server.ts`. Needs fake timers. */
 
 import { onTestFinished } from 'vitest'
+import { createStore, type StateStore, type StoreOptions } from '../../src/extensions/state/index.ts'
 import type { BusEvent } from '../../src/index.ts'
-import { createStore, type StateStore, type StoreOptions } from '../../src/state/index.ts'
 import { type FakeExchange, fakeServer, pass } from './client-server.ts'
 
 /** The ids of all events that are in a state. */

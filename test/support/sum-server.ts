@@ -1,7 +1,7 @@
 /** The server of a sum. It can be replaced by another one, or lag behind, as a second node does. */
 
+import { createProjection, type Projection, type Snapshot } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
-import { createProjection, type Projection, type Snapshot } from '../../src/state/index.ts'
 import { type Sum, sum, textOf } from './sum.ts'
 
 export class SumServer {

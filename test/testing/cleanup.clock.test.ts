@@ -1,6 +1,6 @@
 import express from 'express'
 import { expect, test, vi } from 'vitest'
-import { serveSse } from '../../src/node/index.ts'
+import { serveSse } from '../../src/server/node/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 

@@ -1,8 +1,8 @@
 /** `checkBus` on trimming, paging and age. */
 
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { createLogBus, type SharedLog } from '../../src/backends/log/index.ts'
 import { type BusLike, EventBus, type EventBusOptions, type Frame } from '../../src/index.ts'
-import { createLogBus, type SharedLog } from '../../src/log/index.ts'
 import { type BusFactory, checkBus } from '../../src/testing/index.ts'
 import { MemoryServer, minimalLog } from '../support/memory-log.ts'
 

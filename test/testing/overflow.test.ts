@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
-import { createProjection, createStore } from '../../src/state/index.ts'
+import { createProjection, createStore } from '../../src/extensions/state/index.ts'
 import { checkConsumer } from '../../src/testing/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { consumerWith, counter, texts } from './subjects.ts'

@@ -2,8 +2,8 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { EventBus } from '../../src/index.ts'
-import { parseCursor } from '../../src/last-event-id/index.ts'
-import { formatSseCursor, formatSseFrame } from '../../src/sse/index.ts'
+import { parseCursor } from '../../src/wire/last-event-id/index.ts'
+import { formatSseCursor, formatSseFrame } from '../../src/wire/sse/index.ts'
 
 export interface Flaws {
   ignoresEpoch?: boolean

@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
+import { createProjection, createStore } from '../../src/extensions/state/index.ts'
 import type { BusEvent, EventBus } from '../../src/index.ts'
-import { createProjection, createStore } from '../../src/state/index.ts'
+import { type SseStreamOptions, sseResponse } from '../../src/server/web/index.ts'
 import { checkBus, checkConsumer, checkEndpoint, faultPlans } from '../../src/testing/index.ts'
-import { type SseStreamOptions, sseResponse } from '../../src/web/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { busWith, consumerWith, counter, endpointWith, texts } from './subjects.ts'
 

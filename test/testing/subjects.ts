@@ -3,8 +3,8 @@
 import { createParser } from 'eventsource-parser'
 import fc from 'fast-check'
 import { type BusLike, EventBus, type Frame, type SubscribeOptions } from '../../src/index.ts'
-import { parseCursor, parseLastEventId } from '../../src/last-event-id/index.ts'
-import { formatSseCursor, formatSseFields, formatSseFrame } from '../../src/sse/index.ts'
+import { parseCursor, parseLastEventId } from '../../src/wire/last-event-id/index.ts'
+import { formatSseCursor, formatSseFields, formatSseFrame } from '../../src/wire/sse/index.ts'
 
 export const counter = { initial: 0, reduce: (count: number) => count + 1 }
 

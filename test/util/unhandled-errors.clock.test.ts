@@ -1,7 +1,6 @@
 /** Every place that calls the user's code prints its error once if no handler receives it. */
 
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { createAcpHttpStream } from '../../src/acp/index.ts'
 import {
   type ConnectBusOptions,
   connectBus,
@@ -9,19 +8,20 @@ import {
   type WatchBusOptions,
   watchBus,
 } from '../../src/client/index.ts'
-import { type ResumableOptions, resumable } from '../../src/fetch/index.ts'
+import { handleEvents } from '../../src/extensions/router/index.ts'
+import { createProjection, createStore } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
-import { toNodeHandler, toNodeUpgradeHandler } from '../../src/node/index.ts'
-import { handleEvents } from '../../src/router/index.ts'
-import { ResumableSession } from '../../src/session/index.ts'
-import { createProjection, createStore } from '../../src/state/index.ts'
-import { faultyFetch } from '../../src/testing/index.ts'
+import { createAcpHttpStream } from '../../src/integrations/acp/index.ts'
+import { type ResumableOptions, resumable } from '../../src/integrations/fetch/index.ts'
+import { toNodeHandler, toNodeUpgradeHandler } from '../../src/server/node/index.ts'
+import { ResumableSession } from '../../src/server/session/index.ts'
 import {
   type ChannelResolver,
   channelsResponse,
   type SseStreamOptions,
   sseResponse,
-} from '../../src/web/index.ts'
+} from '../../src/server/web/index.ts'
+import { faultyFetch } from '../../src/testing/index.ts'
 import { scene } from '../support/acp-bridge.ts'
 import { ChannelSite, Recording } from '../support/channels.ts'
 import { useConsole } from '../support/console.ts'

@@ -3,8 +3,8 @@
 import { once } from 'node:events'
 import pg from 'pg'
 import { createClient } from 'redis'
-import { createPostgresBus } from '../../../src/postgres/index.ts'
-import { createRedisBus } from '../../../src/redis/index.ts'
+import { createPostgresBus } from '../../../src/backends/postgres/index.ts'
+import { createRedisBus } from '../../../src/backends/redis/index.ts'
 import { type Action, Racer } from '../racing.ts'
 
 const [url = '', key = '', name = ''] = process.argv.slice(2)

@@ -1,7 +1,7 @@
 /* The public API as an editor sees it: every export, member and option with its hover text. */
 
-import { readFileSync } from 'node:fs'
-import { join, relative } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
+import { basename, join, relative } from 'node:path'
 import ts from 'typescript'
 import { ROOT } from './project.ts'
 
@@ -31,9 +31,10 @@ const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as
 const ENTRIES = Object.keys(manifest.exports).filter((key) => key !== './package.json')
 
 export function readSourceApi(): Export[] {
+  const files = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
   return readApi(
     ROOT,
-    ENTRIES.map((entry) => join(ROOT, 'src', entry, 'index.ts')),
+    files.filter((file) => basename(file) === 'index.ts').map((file) => join(ROOT, 'src', file)),
   )
 }
 

@@ -80,8 +80,15 @@ function readSource(path: string): SourceFile {
   return { path, unit: unitOf(path), imports, freeNames, instanceOf }
 }
 
-export function unitOf(path: string): string {
+/** Layers that have a folder for each of their parts. */
+const GROUPS = ['wire', 'extensions', 'server', 'backends', 'integrations']
+
+export function layerOf(path: string): string {
   return path.includes('/') ? (path.split('/')[0] as string) : 'root'
+}
+
+export function unitOf(path: string): string {
+  return GROUPS.includes(layerOf(path)) ? (path.split('/')[1] as string) : layerOf(path)
 }
 
 /** Files that reach themselves, each cycle as the path that closes it. */

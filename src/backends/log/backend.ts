@@ -1,0 +1,109 @@
+/* A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
+
+import { hasCode } from '../../util/errors.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after, sleep } from '../../util/timer.ts'
+import { BackendUnavailableError } from './errors.ts'
+import type { LogErrorKind, SharedLog } from './shared-log.ts'
+
+const FIRST_RETRY_MS = 100
+const LONGEST_RETRY_MS = 1000
+/** Of the errors that this layer creates, which no driver knows. */
+const FATAL_CODES = ['invalid_log', 'backend_unsupported', 'read_only'] as const
+
+export function retryDelay(failures: number): number {
+  return Math.min(FIRST_RETRY_MS * 2 ** failures, LONGEST_RETRY_MS)
+}
+
+export class Backend {
+  readonly log: SharedLog
+  readonly timeoutMs: number
+  isAvailable = false
+  isClosed = false
+  /** The cause of the last failure, until a request succeeds. */
+  lastError: unknown
+  /** Ends the waits of `retry`. */
+  readonly #waiting = new Set<() => void>()
+
+  constructor(log: SharedLog, timeoutMs: number) {
+    this.log = log
+    this.timeoutMs = timeoutMs
+  }
+
+  classify(error: unknown): LogErrorKind {
+    if (error === undefined) return 'unknown'
+    if (FATAL_CODES.some((code) => hasCode(error, code))) return 'fatal'
+    return this.log.classify?.(error) ?? 'unknown'
+  }
+
+  setAvailable(isAvailable: boolean, error?: unknown): void {
+    this.isAvailable = isAvailable && !this.isClosed
+    this.lastError = error
+    for (const wake of this.#waiting) wake()
+  }
+
+  /**
+   * Repeats a request until it succeeds. Rejects with a fatal error, and with the last error once the bus is closed or
+   * the signal has aborted. Nothing of an aborted call remains, however long the backend is unavailable.
+   */
+  async retry<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    for (let failures = 0; !this.isClosed && !signal?.aborted; ) {
+      if (this.isAvailable) {
+        try {
+          return await request()
+        } catch (error) {
+          if (this.classify(error) === 'fatal') throw error
+          this.lastError = error ?? this.lastError
+          if (this.isAvailable && !signal?.aborted) await sleep(retryDelay(failures++))
+        }
+      } else if (this.classify(this.lastError) === 'fatal') break
+      else await this.#nextChange(signal)
+    }
+    throw this.lastError
+  }
+
+  /** Resolves when the availability is set, or the signal aborts. */
+  #nextChange(signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = () => {
+        this.#waiting.delete(wake)
+        forgetSignal()
+        resolve()
+      }
+      const forgetSignal = onAbort(signal, wake)
+      this.#waiting.add(wake)
+    })
+  }
+
+  /** Like `retry`, but rejects with `BackendUnavailableError` after `timeoutMs`. `what` names the operation. */
+  confirm<T>(what: string, request: (timeout: AbortSignal) => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const timeout = new AbortController()
+      const cancelTimeout = after(
+        this.timeoutMs,
+        () => {
+          reject(this.unavailable(what))
+          timeout.abort()
+        },
+        'awaited',
+      )
+      this.retry(() => request(timeout.signal), timeout.signal)
+        .finally(cancelTimeout)
+        .then(resolve, (error) => reject(this.classify(error) === 'fatal' ? error : this.unavailable(what)))
+    })
+  }
+
+  unavailable(what: string, cause: unknown = this.lastError): BackendUnavailableError {
+    return new BackendUnavailableError(what, this.timeoutMs, cause)
+  }
+
+  async close(): Promise<void> {
+    this.isClosed = true
+    this.setAvailable(false, this.lastError)
+    try {
+      await this.log.close?.()
+    } catch {
+      // The bus no longer needs the backend, so its caller has nothing to handle.
+    }
+  }
+}

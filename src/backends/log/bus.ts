@@ -1,0 +1,521 @@
+/*
+ * The bus on a log that several processes share. Subscriptions, frames, limits, warnings and evictions are those of `EventBus`.
+ * A cursor is checked against the log itself, so it means the same in every process.
+ */
+
+import { BusCore } from '../../core/bus-core.ts'
+import { attachHooks } from '../../core/bus-hooks.ts'
+import type { CloseOptions, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
+import type { BusStats } from '../../core/diagnostics.ts'
+import { draftOf, rejection } from '../../core/draft.ts'
+import {
+  type AnyEvents,
+  controlFrame,
+  type EphemeralOf,
+  type EventMap,
+  type EventOf,
+  type Frame,
+  type PublishInput,
+} from '../../core/event.ts'
+import type { JsonEvents } from '../../core/json-view.ts'
+import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../../core/options.ts'
+import { resyncFor, startCursor } from '../../core/replay.ts'
+import type { SchemaOptions } from '../../core/schemas.ts'
+import type { RetainedEvents } from '../../core/subscription.ts'
+import { checkTrim, type TrimOptions } from '../../core/trim.ts'
+import type { EventTypes } from '../../core/typed-bus.ts'
+import type { PlacedSnapshot } from '../../extensions/snapshot/snapshot.ts'
+import type { RemoteStateKeeper } from '../../extensions/snapshot/state-keeper.ts'
+import { afterTurn } from '../../util/after-turn.ts'
+import { check } from '../../util/check.ts'
+import { asyncDispose } from '../../util/dispose.ts'
+import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
+import { runSoon } from '../../util/run-soon.ts'
+import { after } from '../../util/timer.ts'
+import { Backend } from './backend.ts'
+import { storedJsonOf } from './entries.ts'
+import { EphemeralRelay } from './ephemeral-relay.ts'
+import { invalidLog, readOnlyError } from './errors.ts'
+import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
+import { PublishQueue } from './publish-queue.ts'
+import { readOnlyLog } from './read-only-log.ts'
+import { readRange } from './read-range.ts'
+import { LogReplay } from './replay.ts'
+import type { SharedLog } from './shared-log.ts'
+import { LogSubscription } from './subscription.ts'
+import { LogTail } from './tail.ts'
+import { TrimTarget, trimLog } from './trim.ts'
+
+/**
+ * Opens a bus on a shared log, for a backend of your own. The bus owns `log` from then on: closing the bus closes it, as does a
+ * backend failure while opening.
+ *
+ * Rejects with a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid argument, with `BackendUnavailableError`
+ * (`code: 'backend_unavailable'`) if the backend does not respond within `timeoutMs`, with `code: 'invalid_log'` if the driver
+ * breaks its contract, with `'backend_unsupported'` if it lacks what `maxAgeMs` or `readOnly` needs, and with any fatal error of the driver.
+ *
+ * @example
+ * ```ts
+ * import { createLogBus, type SharedLog } from 'resumable-bus/log'
+ *
+ * declare function openLog(key: string): SharedLog // your driver
+ *
+ * const room = await createLogBus(openLog('room:42'), { onDiagnostic: console.warn })
+ * await room.publish({ type: 'progress', data: { step: 1 } })
+ * await room.close()
+ * ```
+ */
+export async function createLogBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+>(
+  log: SharedLog,
+  options: LogBusOptions & SchemaOptions<Events, Inputs> = {},
+): Promise<LogBus<Events, Inputs>> {
+  for (const method of ['sync', 'append', 'read', 'end'] as const) {
+    check(`log.${method}`, check('log', log, 'object')[method], 'function')
+  }
+  const checked = checkLogOptions(options)
+  const driver = checked.readOnly ? readOnlyLog(log) : log
+  const tail = new LogTail(new Backend(driver, checked.timeoutMs), checked)
+  try {
+    if (driver.watch) driver.watch(tail)
+    else tail.onAvailable()
+    await tail.backend.confirm('opening the bus', () => tail.catchUp())
+  } catch (error) {
+    void tail.close()
+    throw error
+  }
+  return new LogBus<Events, Inputs>(checked as never, tail as never)
+}
+
+/**
+ * A bus on a log that several processes share. All of them see the same events under the same IDs, so a client can resume on any.
+ * The API is that of `EventBus`, except that `publish`, `trim`, `end` and `close` return promises. Open one with `createRedisBus`,
+ * `createPostgresBus` or `createLogBus`, and await `close()` before the process exits.
+ */
+export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events>
+  implements RemoteStateKeeper
+{
+  /** Never set. It lets the functions that take a bus infer its events, which have passed through JSON. */
+  declare readonly '~types'?: EventTypes<JsonEvents<Events>>
+  readonly #options: CheckedLogOptions
+  readonly #core: BusCore
+  readonly #tail: LogTail
+  readonly #queue: PublishQueue
+  /** Created on first use: a process may have thousands of buses that never see an ephemeral event. */
+  #relay: EphemeralRelay | undefined
+  /** For subscribers that fall behind their queue. */
+  readonly #retained: RetainedEvents = {
+    covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
+    replayTo: (subscriber, cursor, options) => {
+      const subscription = subscriber as LogSubscription
+      const resync = resyncFor(cursor, subscription.liveEpoch, this)
+      subscription.liveEpoch = this.epoch
+      subscription.skipTo(this.lastEventId)
+      const replay = this.#replay(subscription, cursor, options, false)
+      replay.begin(cursor, resync)
+      // A moment later, since `onDiagnostic` may end this subscription.
+      if (resync) runSoon(() => this.#core.announce('resyncs', resync, options.label))
+      return replay
+    },
+  }
+  /** Each makes one projection store its state. */
+  readonly #stateSavers = new Set<() => Promise<void>>()
+  /** The calls of `trim` without an ID that are in progress. */
+  #trims: Set<TrimTarget> | undefined
+  #published = 0
+  #received = 0
+  /** By the last diagnostic about the backend; true before the first one. */
+  #isAvailable = true
+  #ended = false
+  #closed = false
+  #closing: Promise<void> | undefined
+  #ending: Promise<void> | undefined
+  /** Settles when every state was stored that projections have handed over. */
+  #saving: Promise<unknown> | undefined
+
+  /** @internal Use `createLogBus`. */
+  constructor(options: never, tail: never)
+  constructor(options: CheckedLogOptions, tail: LogTail) {
+    const core = new BusCore(options, tail.window.ring)
+    const queue = new PublishQueue(tail, options)
+    attachHooks(this, core)
+    this.#options = options
+    this.#core = core
+    this.#tail = tail
+    this.#queue = queue
+    this.#ended = tail.hasEnded
+    core.onReadersChange = () => tail.setIdle(this.#ended || !core.hasReaders)
+    core.outage = tail.outage
+    core.isStale = () => tail.isStale
+    core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
+    tail.listener = {
+      onEvent: (event, bytes, dedupKey) => {
+        if (!queue.isOwn(dedupKey)) this.#received++
+        else if (this.#trims) for (const trim of this.#trims) trim.spare(event.id)
+        core.deliver(event, bytes)
+        queue.onEvent(event, dedupKey)
+      },
+      onRestart(restart) {
+        core.ring = tail.window.ring
+        core.fannedOutId = restart.earliestAvailableId - 1
+        core.tellListeners(controlFrame('state_resync_required', restart))
+        for (const subscription of core.subscribers) (subscription as LogSubscription).restart(restart)
+        queue.onRestart(restart)
+      },
+      onEnd: () => {
+        this.#finish()
+        queue.onEnd()
+      },
+      onFollowing: () => {
+        this.#reportAvailable()
+        queue.flushSoon()
+      },
+      onBroadcast: (message) => this.#ephemeralRelay().receive(message),
+      onRejection: (rejection) => core.report(rejection),
+      onFailure: (error) => {
+        this.#reportUnavailable(error)
+        queue.onFailure(error)
+      },
+    }
+  }
+
+  /** Identifies the log's ID sequence. It changes if the log is deleted or loses events. A cursor of another epoch gets a resync. */
+  get epoch(): string {
+    return this.#tail.epoch
+  }
+
+  /** The last ID that this bus has read. Another process may be slightly ahead: see `catchUp`. */
+  get lastEventId(): number {
+    return this.#tail.head
+  }
+
+  /** The oldest ID that the log retains as far as this bus knows, or the next ID if it retains nothing. */
+  get earliestAvailableId(): number {
+    return this.#tail.window.earliestAvailableId
+  }
+
+  /** The last event ID inherited from an earlier epoch, for example after a failover, or 0. */
+  get inheritedId(): number {
+    return this.#tail.window.inheritedId
+  }
+
+  /** The number of open subscriptions on this bus. Those of other processes are not counted. */
+  get subscriberCount(): number {
+    return this.#core.subscribers.size
+  }
+
+  /** Whether this bus is closed, or has read the end of the log as recorded by any process. */
+  get ended(): boolean {
+    return this.#ended
+  }
+
+  /** Whether `close` was called on this bus. Other processes are unaffected. */
+  get closed(): boolean {
+    return this.#closed
+  }
+
+  /** Whether the bus was opened with `readOnly`. */
+  get readOnly(): boolean {
+    return this.#options.readOnly
+  }
+
+  /**
+   * Appends an event to the log. Events are stored in call order, at most once each.
+   *
+   * Resolves with the event, after a JSON round trip, once this bus has delivered it; later subscribers without a
+   * cursor do not receive it. Resolves with undefined if the bus has ended or the input is invalid, including data that
+   * is not JSON-serializable. The `event_rejected` diagnostic gives the reason.
+   *
+   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend does not confirm within
+   * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. Rejects immediately if the backend is
+   * unavailable and 10,000 publishes are pending. The event may still be stored, so retry only if duplicates are
+   * harmless. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, with `'read_only'`, and with a fatal
+   * error of the driver, such as a missing permission.
+   *
+   * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
+   */
+  publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
+    const published = this.#publish(input)
+    // Prevents an unhandled rejection.
+    published.catch(() => {})
+    return published
+  }
+
+  /**
+   * Like `EventBus.publishEphemeral`. Subscribers of this bus get the event immediately, and those in other processes at most
+   * once: it is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses
+   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`. So is the first
+   * write on a read-only bus, where this returns undefined.
+   */
+  publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
+    if (this.readOnly) return void this.#refuseWrite('publishEphemeral')
+    if (this.#isEnding) return undefined
+    const event = this.#core.publishEphemeral(input)
+    if (event) void this.#ephemeralRelay().send(event)
+    return event as EphemeralOf<EventOf<Events>> | undefined
+  }
+
+  /**
+   * Registers a subscriber synchronously. Without a cursor, it receives the events after this bus's `lastEventId`.
+   * With one, delivery starts after the cursor is checked against the log, so it may come from another process or be ahead
+   * of this one.
+   *
+   * While the backend is unavailable, replays wait and live subscriptions stay open. `state_resync_required` reports events
+   * trimmed before a slow reader reached them, and a deleted or replaced log. A fatal error of the driver rejects
+   * the replay's next read and ends the subscription. Returns and throws like `EventBus.subscribe`.
+   */
+  subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {
+    const checked = checkSubscribeOptions(options as SubscribeOptions, {
+      ...this.#options,
+      epoch: this.epoch,
+    })
+    const { signal } = checked
+    const isOver = this.#closed || signal?.aborted === true
+    if (!isOver && !this.#ended) this.#core.checkLimit()
+
+    const subscription = new LogSubscription(this.#core, checked, this.#tail, this.#retained)
+    const cursor = startCursor(checked, this)
+    if (cursor !== undefined) {
+      const replay = this.#replay(subscription, cursor, checked, checked.lastEventId === undefined)
+      subscription.resume(cursor, replay)
+      if (!isOver) void replay.place()
+    }
+    if (isOver || this.#ended) subscription.close({ drain: !isOver })
+    return subscription as Subscription<Frame<Events>>
+  }
+
+  /**
+   * Resolves when this bus has read every event stored before the call. `lastEventId` then covers every `publish` that
+   * had resolved in any process. Rejects with `BackendUnavailableError` after `timeoutMs`, or with a fatal error of the driver.
+   */
+  catchUp(): Promise<void> {
+    const tail = this.#tail
+    return tail.backend.confirm('catchUp', (timeout) => tail.catchUp(timeout))
+  }
+
+  /**
+   * Deletes the events up to and including `toId` from the log. IDs and the epoch continue. Once it resolves, no process starts to
+   * replay or page them. Other processes drop them from memory and from replays in progress as soon as they are notified, and
+   * a subscriber that needs one gets `state_resync_required`. Live events that are already on their way to a subscriber still arrive.
+   *
+   * The default is the backend's last ID, even if this bus has yet to read that far. It spares what this bus publishes meanwhile.
+   *
+   * Projections with `storeAs` survive: those of this bus store their states first, and those of other processes get three seconds to
+   * do so. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and deletes nothing; see `force`.
+   *
+   * Also rejects with the codes `invalid_argument`, `bus_closed`, `read_only` and `backend_unsupported`, with a fatal error of the
+   * driver, and with `BackendUnavailableError` if a step takes longer than `timeoutMs`. The events may then be deleted or not, and
+   * it is safe to repeat.
+   */
+  async trim(toId?: number, options: TrimOptions = {}): Promise<void> {
+    const requestedId = toId === undefined ? Infinity : toId
+    const force = checkTrim(this, requestedId, options)
+    if (this.readOnly) throw readOnlyError('trim')
+    const saveStates = () => Promise.all(Array.from(this.#stateSavers, (save) => save()))
+    const target = new TrimTarget(this.#tail, requestedId)
+    if (toId === undefined) this.#trims = (this.#trims ?? new Set<TrimTarget>()).add(target)
+    const trimming = trimLog(this.#tail, target, force, saveStates)
+    this.stayOpenFor(trimming)
+    await trimming.finally(() => this.#trims?.delete(target))
+  }
+
+  /**
+   * Ends the bus in every process. The end is recorded after this bus's earlier publishes, and each bus sets `ended`
+   * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
+   *
+   * If the backend does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open,
+   * though the end may still be recorded. Also rejects with `code: 'read_only'`, and with a fatal error of the driver. Idempotent.
+   */
+  end(): Promise<void> {
+    if (this.readOnly) {
+      const refusal = Promise.reject(readOnlyError('end'))
+      refusal.catch((error) => this.#core.report({ type: 'callback_error', error }))
+      return refusal
+    }
+    this.#ending ??= this.#end().finally(() => {
+      this.#ending = undefined
+    })
+    this.#ending.catch((error) => this.#reportUnavailable(error))
+    return this.#ending
+  }
+
+  /**
+   * Closes the bus in this process only. Queued frames stay readable unless `drain` is false. Replays in progress deliver
+   * the events in memory and report the rest as a gap.
+   *
+   * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. Never
+   * rejects, but throws a `TypeError` for an invalid option.
+   */
+  close(options: CloseOptions = {}): Promise<void> {
+    const drain = checkCloseOptions(options)
+    if (drain && this.#closing) return this.#closing
+    const hadEnded = drain && this.#ended
+    this.#ended = this.#closed = true
+    this.#core.closeAll(drain)
+    this.#core.notifyClosed(hadEnded)
+    this.#closing ??= this.#leave()
+    return this.#closing
+  }
+
+  /** @internal Use `storeAs` of `createProjection`. */
+  async loadState(name: string): Promise<PlacedSnapshot | null> {
+    const log = this.#stateStore()
+    const state = await this.#tail.backend.confirm('loadState', () => log.loadState(name))
+    return state ? { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch } : null
+  }
+
+  /** @internal Use `storeAs` of `createProjection`. */
+  saveState(name: string, snapshot: PlacedSnapshot): Promise<void> {
+    const saving = this.#saveState(name, snapshot)
+    this.stayOpenFor(saving)
+    return saving
+  }
+
+  /** @internal Use `storeAs` of `createProjection`, for which this makes `trim` store the state first. */
+  beforeTrim(save: () => Promise<void>): () => void {
+    this.#stateSavers.add(save)
+    return () => void this.#stateSavers.delete(save)
+  }
+
+  /** @internal Use `save` of `createProjection`, for which this makes `close` wait up to `timeoutMs`. */
+  stayOpenFor(saving: Promise<void>): void {
+    const over = new Promise<void>((resolve) => {
+      saving.finally(after(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
+    })
+    // Without a value, which would hold those of all earlier ones.
+    this.#saving = Promise.all([this.#saving, over]).then(() => {})
+  }
+
+  /** Returns the statistics of this bus, without a request. `published` counts its own publishes, and `ringBytes` the events in memory. */
+  stats(): BusStats {
+    const { lastEventId, earliestAvailableId } = this
+    return {
+      ...this.#core.counts,
+      published: this.#published,
+      received: this.#received,
+      backendAvailable: this.#tail.isHealthy && !this.#queue.isFailing,
+      lastEventId,
+      earliestAvailableId,
+      ringEvents: lastEventId + 1 - earliestAvailableId,
+      ringBytes: this.#tail.window.ring.bytes,
+      subscribers: Array.from(this.#core.subscribers, (subscriber) => subscriber.stats),
+    }
+  }
+
+  /** Calls `close({ drain: false })` at the end of an `await using` block, so queued frames are discarded. */
+  async [asyncDispose](): Promise<void> {
+    await this.close({ drain: false })
+  }
+
+  #ephemeralRelay(): EphemeralRelay {
+    this.#relay ??= new EphemeralRelay(this.#tail.backend, this.#core)
+    return this.#relay
+  }
+
+  #stateStore(): Required<Pick<SharedLog, 'loadState' | 'saveState'>> {
+    const { log } = this.#tail.backend
+    if (log.loadState && log.saveState) return log as Required<SharedLog>
+    throw invalidLog('storeAs requires a log with loadState and saveState')
+  }
+
+  async #saveState(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<void> {
+    const log = this.#stateStore()
+    const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
+    const { backend, window } = this.#tail
+    const { position } = window
+    await backend.confirm('saveState', () => log.saveState(name, state, position))
+  }
+
+  #replay(
+    subscription: LogSubscription,
+    cursor: number,
+    options: CheckedSubscribeOptions,
+    hasNoCursor: boolean,
+  ): LogReplay {
+    return new LogReplay(this.#tail, subscription, options, cursor, {
+      subscriber: options.filter && subscription,
+      hasNoCursor,
+      announce: (gap) => this.#core.announce('resyncs', gap, options.label),
+    })
+  }
+
+  /** Reports the first one too, since the caller may not be waiting. Not each: an `onDiagnostic` that publishes would never stop. */
+  #refuseWrite(operation: string): Error {
+    const error = readOnlyError(operation)
+    if (this.#core.counts.rejected++ === 0) this.#core.report({ ...rejection('not_stored'), error })
+    return error
+  }
+
+  async #publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
+    if (this.readOnly) throw this.#refuseWrite('publish')
+    if (this.#isEnding) return undefined
+    const draft = draftOf(input, true, this.#options.schemas)
+    // Getters and `toJSON` have run, and may have ended the bus.
+    if (this.#isEnding) return undefined
+    if (draft.id === undefined) return this.#core.reject(draft)
+    if (this.#tail.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
+      return this.#core.reject(rejection('ids_exhausted', draft.type))
+    }
+    let json: string
+    try {
+      json = storedJsonOf(draft, this.#options.maxEventBytes)
+    } catch (error) {
+      this.#core.reject(rejection('too_large', draft.type))
+      throw error
+    }
+    try {
+      const event = await this.#queue.publish(json)
+      if (event === undefined) return undefined
+      this.#published++
+      if (this.#tail.isFollowing) this.#reportAvailable()
+      return event as EventOf<Events>
+    } catch (error) {
+      this.#reportUnavailable(error)
+      throw error
+    }
+  }
+
+  /** Reported once, after an outage. */
+  #reportAvailable(): void {
+    if (this.#isAvailable) return
+    this.#isAvailable = true
+    this.#core.report({ type: 'backend_available' })
+  }
+
+  /** The backend cannot be reached, or something that was published is lost. Reported once for an outage. */
+  #reportUnavailable(error: unknown): void {
+    if (!this.#isAvailable) return
+    this.#isAvailable = false
+    this.#core.report({ type: 'backend_unavailable', error })
+  }
+
+  /** `publish` takes no more events. */
+  get #isEnding(): boolean {
+    return this.#ended || this.#ending !== undefined
+  }
+
+  async #end(): Promise<void> {
+    if (!this.#ended) await this.#queue.end()
+  }
+
+  /** This bus has read the end of the log. Idempotent. */
+  #finish(): void {
+    this.#ended = true
+    this.#tail.setIdle(true)
+    this.#core.closeAll(true)
+  }
+
+  async #leave(): Promise<void> {
+    await Promise.allSettled([this.#ending, this.#queue.idle()])
+    let saved: unknown
+    while (saved !== this.#saving) {
+      saved = this.#saving
+      await saved
+      // A projection that was saving hands over its last state only now.
+      await new Promise<void>(afterTurn)
+    }
+    await this.#tail.close()
+  }
+}

@@ -1,0 +1,56 @@
+/* Carries the ephemeral events of one bus to and from the other buses on its log. Nothing is retried. */
+
+import type { BusCore } from '../../core/bus-core.ts'
+import { rejection } from '../../core/draft.ts'
+import { envelopeJson } from '../../core/encoding-cache.ts'
+import { ephemeralOf } from '../../core/ephemeral.ts'
+import type { EphemeralEvent } from '../../core/event.ts'
+import { freshEpoch } from '../../core/options.ts'
+import type { Backend } from './backend.ts'
+
+/** Characters on their way to the backend. More are dropped, since they would delay the events that must be stored. */
+const MAX_PENDING_LENGTH = 2 ** 20
+
+export class EphemeralRelay {
+  readonly #backend: Backend
+  readonly #core: BusCore
+  /** Starts each message, so that this bus recognizes its own. */
+  readonly #prefix = `${freshEpoch()} `
+  #pendingLength = 0
+  #hasReportedRefusal = false
+
+  constructor(backend: Backend, core: BusCore) {
+    this.#backend = backend
+    this.#core = core
+  }
+
+  async send(event: EphemeralEvent): Promise<void> {
+    const backend = this.#backend
+    if (!backend.isAvailable || this.#pendingLength > MAX_PENDING_LENGTH) return
+    const message = this.#prefix + envelopeJson(event)
+    this.#pendingLength += message.length
+    try {
+      await backend.log.broadcast?.(message)
+    } catch (error) {
+      if (this.#hasReportedRefusal || backend.classify(error) !== 'fatal') return
+      this.#hasReportedRefusal = true
+      this.#core.report({ ...rejection('not_stored', event.type), error })
+    } finally {
+      this.#pendingLength -= message.length
+    }
+  }
+
+  /** Ignores what `send` cannot have written: another program may use the same channel. */
+  receive(message: string): void {
+    if (this.#core.subscribers.size === 0) return
+    let input: unknown
+    try {
+      if (message.startsWith(this.#prefix)) return
+      input = JSON.parse(message.slice(message.indexOf(' ') + 1))
+    } catch {
+      return
+    }
+    const event = ephemeralOf(input)
+    if ('v' in event) this.#core.deliverEphemeral(event)
+  }
+}

@@ -1,0 +1,57 @@
+/* The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
+
+import { after, settlesWithin } from '../../util/timer.ts'
+
+/** A renewal may come late. */
+const MIN_TTL_MS = 3000
+/** So that one renewal may fail, and the next may be late. */
+const RENEWALS_PER_TTL = 3
+/** How long `stop` waits for a server that is silent. */
+const LAST_RENEWAL_MS = 1000
+
+export const TTL_RULE = { type: 'number', default: 0, min: 0 } as const
+
+/** Returns 0 for a log that never expires. */
+export function effectiveTtl(ttlMs: number): number {
+  // Servers have no `Infinity`, nor times that are longer than their clock.
+  return ttlMs === 0 || ttlMs > Number.MAX_SAFE_INTEGER ? 0 : Math.max(ttlMs, MIN_TTL_MS)
+}
+
+/** Keeps the log of an open bus from expiring. Failures are ignored: after an outage, the next sync renews the log. */
+export class Renewals {
+  readonly #ttlMs: number
+  readonly #renew: () => Promise<unknown>
+  #cancel: (() => void) | undefined
+
+  constructor(ttlMs: number, renew: () => Promise<unknown>) {
+    this.#ttlMs = ttlMs
+    this.#renew = renew
+  }
+
+  /** Returns whether this call has started them. */
+  start(): boolean {
+    if (this.#ttlMs === 0 || this.#cancel) return false
+    this.#renewLater()
+    return true
+  }
+
+  /** Renews once more, so that the time to live counts from now. */
+  async stop(): Promise<void> {
+    const wasStarted = this.#cancel !== undefined
+    this.#cancel?.()
+    // A sync in flight must not start the renewals again.
+    this.#cancel = () => {}
+    if (wasStarted) await settlesWithin(LAST_RENEWAL_MS, this.#renewNow())
+  }
+
+  #renewLater(): void {
+    this.#cancel = after(Math.floor(this.#ttlMs / RENEWALS_PER_TTL), () => {
+      void this.#renewNow()
+      this.#renewLater()
+    })
+  }
+
+  #renewNow(): Promise<unknown> {
+    return this.#renew().catch(() => {})
+  }
+}

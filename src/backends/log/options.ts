@@ -1,0 +1,75 @@
+/* The options of a bus on a shared log, checked, with every default filled in. */
+
+import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../../core/diagnostics.ts'
+import { checkStoredBusOptions, type EventBusOptions } from '../../core/options.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+
+/** What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` once per outage. */
+export type LogDiagnostic = Diagnostic | BackendDiagnostic
+
+/**
+ * The options of `createLogBus`, which the Redis and PostgreSQL buses also take. The limits are those of `EventBus`: use the same
+ * ring limits in every process. Subscriber limits apply per process. `epoch` and `startAfterId` come from the log.
+ */
+export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
+  /**
+   * Receives the diagnostics of `EventBus`, `backend_unavailable` once per outage or refusal, and `backend_available` after it.
+   * Without a handler here or on its registry, errors, rejected events and outages are printed, as on `EventBus`.
+   */
+  onDiagnostic?: BackendDiagnosticCallback | undefined
+  /**
+   * Milliseconds that opening, `publish`, `end` and `catchUp` wait for the backend before they reject with
+   * `code: 'backend_unavailable'`. Default: 10000. 0 means no timeout, like `Infinity`.
+   */
+  timeoutMs?: number | undefined
+  /**
+   * Maximum size of one event, in UTF-8 bytes of JSON. Default: 16 MiB. Above it, `publish` rejects with `code: 'event_too_large'`.
+   * A large event delays every bus that shares its connection.
+   */
+  maxEventBytes?: number | undefined
+  /**
+   * Milliseconds between safety checks, the requests that find changes whose notification was lost. They run while the bus has a
+   * subscriber or a projection, or gets no notifications. Default: 1000. Values below 100, including 0, are refused.
+   *
+   * `Infinity` disables the check, and such a change is then found with the next event, resume or `catchUp`. It also lets an unread bus
+   * stop polling and reconnecting. Its next subscriber may then get old events as live ones, unless you await `catchUp()` first.
+   */
+  checkIntervalMs?: number | undefined
+  /**
+   * Opens the log only to read it: this bus never creates, trims, renews or reconfigures it. Writes fail with `code: 'read_only'`, and
+   * projections load their stored states but save none. A log that does not exist reads as empty until it does. `ringSize` and
+   * `maxAgeMs` only limit what this bus serves, and `ringSize` defaults to all that is stored. Default: false.
+   */
+  readOnly?: boolean | undefined
+}
+
+const LOG_RULES = {
+  timeoutMs: { type: 'number', default: 10_000, min: 0 },
+  maxEventBytes: { type: 'number', default: 16_777_216 },
+  checkIntervalMs: { type: 'number', default: 1000, min: 100 },
+  readOnly: { type: 'boolean', default: false },
+} as const satisfies OptionRules<Omit<LogBusOptions, keyof EventBusOptions>>
+
+export type CheckedLogOptions = ReturnType<typeof checkLogOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkLogOptions(options: LogBusOptions) {
+  const { timeoutMs, maxEventBytes, checkIntervalMs, readOnly } = readOptions(options, LOG_RULES)
+  const readsAll = readOnly && options.ringSize === undefined
+  const { epoch, startAfterId, ...shared } = checkStoredBusOptions(
+    readsAll ? { ...options, ringSize: Infinity } : options,
+  )
+  return { ...shared, timeoutMs: timeoutMs || Infinity, maxEventBytes, checkIntervalMs, readOnly }
+}
+
+/** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */
+const SPARE_ENTRIES = 1000
+
+export function maxEntriesOf(ringSize: number): number {
+  return ringSize + SPARE_ENTRIES
+}
+
+/** Whether a driver may stop following the log for a bus, to spare a host that bills requests or suspends. */
+export function mayPause(isIdle: boolean, checkIntervalMs: number): boolean {
+  return isIdle && checkIntervalMs === Infinity
+}

@@ -1,0 +1,37 @@
+/* Times how long a bus has been unable to follow its log, whether the backend is down, silent or refusing. */
+
+import type { Outage } from '../../core/bus-hooks.ts'
+import { after } from '../../util/timer.ts'
+
+/** Long enough for a restart or a failover to pass unnoticed. */
+const PROLONGED_MS = 10_000
+
+export class OutageTimer implements Outage {
+  isProlonged = false
+  /** Created on first use: most buses of a process have no stream. */
+  #listeners: Set<() => void> | undefined
+  #cancel: (() => void) | undefined
+
+  onProlonged(listener: () => void): () => void {
+    this.#listeners ??= new Set()
+    this.#listeners.add(listener)
+    return () => this.#listeners?.delete(listener)
+  }
+
+  /** The bus waits for its backend. Does nothing if it was waiting already. */
+  start(): void {
+    this.#cancel ??= after(PROLONGED_MS, () => {
+      this.#cancel = undefined
+      this.isProlonged = true
+      this.start()
+      for (const listener of this.#listeners ?? []) listener()
+    })
+  }
+
+  /** The bus has made progress, or is closed. */
+  stop(): void {
+    this.#cancel?.()
+    this.#cancel = undefined
+    this.isProlonged = false
+  }
+}

@@ -1,0 +1,357 @@
+/*
+ * The events that one bus publishes, on their way to the log: in order, and each at most once.
+ *
+ * Waiting events are appended together as a batch. The next batch is sent when the bus has delivered the previous one, so none
+ * overtakes another. A batch that was sent is
+ *
+ * - *stored*: its events are confirmed as the bus delivers them.
+ * - *rejected*, as by a backend that is out of memory: it is sent again.
+ * - *unknown*, because the reply was lost: the bus reads the log, and sends the batch again if it is not there. The first
+ *   request may still arrive, so the repeat is the same batch, even if some of its publishes have timed out. If the log has
+ *   trimmed unread events, the batch may have been among them, and its publishes fail.
+ *
+ * The end of the log goes the same way, as a batch of its own.
+ */
+
+import type { BusEvent } from '../../core/event.ts'
+import { freshEpoch } from '../../core/options.ts'
+import { runSoon } from '../../util/run-soon.ts'
+import { after, now, sleep } from '../../util/timer.ts'
+import { retryDelay } from './backend.ts'
+import { checkId, parseEvent } from './entries.ts'
+import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
+import type { LogTail, Restart } from './tail.ts'
+
+const MAX_BATCH_EVENTS = 500
+/** In characters. A longer event is a batch of its own. */
+const MAX_BATCH_LENGTH = 1_000_000
+/** Events that may wait for an unavailable backend. */
+const MAX_WAITING = 10_000
+
+interface PendingPublish {
+  /** The event without its ID. Undefined for the end of the log. */
+  readonly json: string | undefined
+  readonly deadline: number
+  readonly resolve: (event: BusEvent | undefined) => void
+  readonly reject: (error: unknown) => void
+}
+
+interface Batch {
+  readonly publishes: readonly PendingPublish[]
+  readonly dedupKey: string
+  readonly epoch: string
+  /** The head when the batch was last sent. If it is stored, then after that ID. */
+  readonly sentAfter: number
+  /** An earlier request for it may still arrive. */
+  readonly isRepeat: boolean
+  /** The ID of its first event; 0 until that is known. */
+  firstId: number
+  confirmedCount: number
+  /** The log has trimmed unread events, perhaps these. */
+  mayBeTrimmed: boolean
+}
+
+export class PublishQueue {
+  readonly #tail: LogTail
+  readonly #options: CheckedLogOptions
+  /** Names this bus in its dedup keys. */
+  readonly #publisher = freshEpoch()
+  /** Unsettled publishes, the oldest first. */
+  readonly #pending = new Set<PendingPublish>()
+  #unsent: PendingPublish[] = []
+  /** The batch that was sent, until the bus has delivered it. */
+  #batch: Batch | undefined
+  #batchCount = 0
+  #isFlushing = false
+  /** Appends that failed in a row, and the last one's error. */
+  #failures = 0
+  #lastError: unknown
+  #cancelTimer: (() => void) | undefined
+  #onIdle: (() => void)[] = []
+
+  constructor(tail: LogTail, options: CheckedLogOptions) {
+    this.#tail = tail
+    this.#options = options
+  }
+
+  /** How many events may still get an ID. */
+  get size(): number {
+    return this.#pending.size
+  }
+
+  /** Whether publishes are waiting because the backend does not store them. */
+  get isFailing(): boolean {
+    return this.#pending.size > 0 && this.#lastError !== undefined
+  }
+
+  /** Whether this bus published the event that has this dedup key. */
+  isOwn(dedupKey: string): boolean {
+    return dedupKey?.startsWith(this.#publisher)
+  }
+
+  /**
+   * Appends an event, given as JSON without its ID. Resolves with the event once the bus has delivered it, or with undefined if
+   * the log has ended. Rejects with `BackendUnavailableError` or a fatal error of the driver.
+   */
+  publish(json: string): Promise<BusEvent | undefined> {
+    return this.#add(json)
+  }
+
+  /** Ends the log after everything that was published before. Resolves once the bus has read that far. */
+  async end(): Promise<void> {
+    await this.#add(undefined)
+  }
+
+  /** Resolves when nothing is pending. */
+  idle(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onIdle.push(resolve)
+      this.#checkIdle()
+    })
+  }
+
+  /** Sends what waits, together with whatever else is published before the next microtask. */
+  flushSoon(): void {
+    if (this.#isFlushing) return
+    this.#isFlushing = true
+    runSoon(() => {
+      this.#isFlushing = false
+      this.#flush()
+    })
+  }
+
+  /** The bus has delivered an event. */
+  onEvent(event: BusEvent, dedupKey: string): void {
+    const batch = this.#batch
+    if (batch === undefined || !dedupKey?.startsWith(`${batch.dedupKey}.`)) return
+    const place = Number(dedupKey.slice(batch.dedupKey.length + 1))
+    if (!(place >= 1 && place <= batch.publishes.length)) return
+    batch.firstId = event.id + 1 - place
+    this.#confirm(batch, place, event)
+  }
+
+  /** The bus continues elsewhere in the log, or in another epoch. */
+  onRestart({ reason, earliestAvailableId }: Restart): void {
+    const batch = this.#batch
+    if (batch === undefined) return
+    if (batch.firstId === 0) batch.mayBeTrimmed ||= batch.sentAfter + 1 < earliestAvailableId
+    else {
+      const isPassed = batch.firstId + batch.publishes.length <= earliestAvailableId
+      if (isPassed || reason === 'epoch_reset') this.#confirm(batch)
+    }
+  }
+
+  /** The bus has read the end of the log. What is still pending is not in it. */
+  onEnd(): void {
+    this.#batch = undefined
+    this.#unsent = []
+    for (const publish of this.#pending) this.#settle(publish, undefined)
+  }
+
+  onFailure(error: unknown): void {
+    if (this.#tail.backend.classify(error) !== 'fatal') return
+    for (const publish of this.#unsent.splice(0)) this.#fail(publish, error)
+  }
+
+  #add(json: string | undefined): Promise<BusEvent | undefined> {
+    return new Promise((resolve, reject) => {
+      const publish = { json, deadline: now() + this.#options.timeoutMs, resolve, reject }
+      if (!this.#tail.backend.isAvailable && this.#unsent.length >= MAX_WAITING) {
+        reject(this.#timeoutOf(publish))
+        return
+      }
+      this.#pending.add(publish)
+      this.#unsent.push(publish)
+      this.#startTimer()
+      this.flushSoon()
+    })
+  }
+
+  #flush(): void {
+    if (this.#batch !== undefined || this.#unsent.length === 0) return
+    if (this.#tail.isFollowing) void this.#send(this.#takeUnsent())
+    // Leads to `flushSoon` or to `onFailure`.
+    else this.#tail.onChange()
+  }
+
+  /** Takes as many publishes as fit into one batch. */
+  #takeUnsent(): PendingPublish[] {
+    let count = 0
+    let length = 0
+    for (const { json } of this.#unsent) {
+      // The end goes alone.
+      length += json?.length ?? Infinity
+      if (count === MAX_BATCH_EVENTS || (count > 0 && length > MAX_BATCH_LENGTH)) break
+      count++
+    }
+    return this.#unsent.splice(0, count)
+  }
+
+  /** Sends publishes as a new batch, or repeats `lost`, whose outcome is unknown. */
+  async #send(publishes: readonly PendingPublish[], lost?: Batch): Promise<void> {
+    const { epoch, head, backend } = this.#tail
+    const batch: Batch = {
+      publishes,
+      dedupKey: lost?.dedupKey ?? `${this.#publisher}.${++this.#batchCount}`,
+      epoch,
+      sentAfter: head,
+      isRepeat: lost !== undefined,
+      firstId: 0,
+      confirmedCount: 0,
+      mayBeTrimmed: false,
+    }
+    this.#batch = batch
+    // A repeat that is rejected says nothing about the first attempt.
+    let isUnknown = batch.isRepeat
+    try {
+      const result = await this.#append(batch)
+      this.#lastError = undefined
+      if (result !== 'epoch' && result !== 'ended') {
+        this.#failures = 0
+        return this.#stored(batch, checkId('the result of append', result))
+      }
+      // Without a pause, a driver whose `sync` contradicts this result would keep the event loop busy.
+      if (this.#failures++ > 0) await sleep(retryDelay(this.#failures - 2))
+    } catch (error) {
+      const kind = backend.classify(error)
+      if (kind === 'fatal') return this.#abandon(batch, error)
+      this.#lastError = error
+      isUnknown ||= kind === 'unknown'
+      if (backend.isAvailable) await sleep(retryDelay(this.#failures++))
+    }
+    await this.#recover(batch, isUnknown)
+  }
+
+  #append(batch: Batch): Promise<number | 'epoch' | 'ended'> {
+    const { log } = this.#tail.backend
+    const { epoch, dedupKey, publishes, sentAfter: afterId, isRepeat } = batch
+    if (publishes[0]?.json === undefined) return log.end(epoch)
+    const { ringSize, maxRingBytes: maxBytes, maxAgeMs } = this.#options
+    const events = publishes.map(({ json }) => json as string)
+    return log.append({
+      epoch,
+      dedupKey,
+      afterId,
+      isRepeat,
+      events,
+      maxEntries: maxEntriesOf(ringSize),
+      maxBytes,
+      ...(maxAgeMs < Infinity && { maxAgeMs }),
+    })
+  }
+
+  /** The reply serves as a hint, so a publish never depends on the driver's. */
+  async #stored(batch: Batch, lastId: number): Promise<void> {
+    const tail = this.#tail
+    const { epoch, dedupKey, publishes } = batch
+    const firstId = lastId + 1 - publishes.length
+    batch.firstId = firstId
+    // The hints for the events before these have usually arrived too, on another connection.
+    if (firstId > tail.head + 1) await tail.nextTurn()
+    if (this.#batch !== batch) return
+    if (tail.epoch === epoch && tail.head < lastId) {
+      tail.onEntries(
+        publishes.map(({ json }, at) => ({
+          id: firstId + at,
+          epoch,
+          json: json as string,
+          dedupKey: `${dedupKey}.${at + 1}`,
+        })),
+      )
+      return
+    }
+    this.#confirm(batch)
+    // The bus has read other events under these IDs, so the log has lost those.
+    if (tail.epoch === epoch) tail.onChange()
+  }
+
+  /** Finds out whether the batch is in the log, and sends it again if not. */
+  async #recover(batch: Batch, isUnknown: boolean): Promise<void> {
+    const tail = this.#tail
+    try {
+      await tail.backend.retry(() => tail.catchUp())
+    } catch (error) {
+      return this.#abandon(batch, error)
+    }
+    // The rest of a batch whose first events were delivered is on its way.
+    if (this.#batch !== batch || batch.firstId > 0) return
+    const pending = batch.publishes.filter((publish) => this.#pending.has(publish))
+    if (isUnknown && batch.mayBeTrimmed) return this.#abandon(batch)
+    // The same batch in the same epoch is stored once, however often it arrives.
+    if (isUnknown && pending.length > 0 && batch.epoch === tail.epoch) {
+      return this.#send(batch.publishes, batch)
+    }
+    this.#batch = undefined
+    this.#unsent = [...pending, ...this.#unsent]
+    this.#flush()
+  }
+
+  #abandon(batch: Batch, error?: unknown): void {
+    if (this.#batch !== batch) return
+    this.#batch = undefined
+    for (const publish of batch.publishes) this.#fail(publish, error)
+    this.flushSoon()
+  }
+
+  /** Confirms the first `count` publishes of a batch, of which `last` was delivered. The bus may have missed the others. */
+  #confirm(batch: Batch, count = batch.publishes.length, last?: BusEvent): void {
+    for (; batch.confirmedCount < count; batch.confirmedCount++) {
+      const publish = batch.publishes[batch.confirmedCount] as PendingPublish
+      const id = batch.firstId + batch.confirmedCount
+      this.#settle(publish, id === last?.id ? last : parseEvent(id, publish.json as string))
+    }
+    if (count < batch.publishes.length) return
+    this.#batch = undefined
+    if (this.#unsent.length > 0) this.flushSoon()
+  }
+
+  #settle(publish: PendingPublish, event: BusEvent | undefined): void {
+    if (!this.#pending.delete(publish)) return
+    publish.resolve(event)
+    this.#checkIdle()
+  }
+
+  #fail(publish: PendingPublish, error?: unknown): void {
+    if (!this.#pending.delete(publish)) return
+    publish.reject(error ?? this.#timeoutOf(publish))
+    this.#checkIdle()
+  }
+
+  #timeoutOf({ json }: PendingPublish): Error {
+    const { backend } = this.#tail
+    return backend.unavailable(json === undefined ? 'end' : 'publish', this.#lastError ?? backend.lastError)
+  }
+
+  #checkIdle(): void {
+    if (this.#pending.size > 0) return
+    this.#cancelTimer?.()
+    this.#cancelTimer = undefined
+    for (const resolve of this.#onIdle.splice(0)) resolve()
+  }
+
+  /** One timer, for the oldest publish: all wait equally long. */
+  #startTimer(): void {
+    if (this.#cancelTimer !== undefined) return
+    const [oldest] = this.#pending
+    if (oldest === undefined) return
+    this.#cancelTimer = after(
+      Math.ceil(Math.max(0, oldest.deadline - now())),
+      () => this.#expire(),
+      'awaited',
+    )
+  }
+
+  #expire(): void {
+    this.#cancelTimer = undefined
+    const time = now()
+    const batch = this.#batch
+    for (const publish of this.#pending) {
+      if (publish.deadline > time) break
+      // The event is in the log, though the bus could not read up to it.
+      if (batch !== undefined && batch.firstId > 0 && batch.publishes.includes(publish)) this.#confirm(batch)
+      else this.#fail(publish)
+    }
+    this.#unsent = this.#unsent.filter((publish) => this.#pending.has(publish))
+    this.#startTimer()
+  }
+}

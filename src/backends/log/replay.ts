@@ -1,0 +1,230 @@
+/*
+ * What a subscriber of a shared log reads before its live events. Events come from memory where possible, and otherwise from
+ * the log, page by page as the subscriber reads. Those that the log has trimmed by then are announced as lost.
+ *
+ * A replay starts with `begin`, or with `place`, which first checks the subscriber's cursor against the log. Reads wait while a
+ * request is in flight.
+ */
+
+import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
+import type { CheckedSubscribeOptions } from '../../core/options.ts'
+import { WAITING } from '../../core/queue.ts'
+import { Replay, type ReplayReader, type RetainedRange, resyncFor } from '../../core/replay.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { checkPage, readEntry } from './entries.ts'
+import type { WindowView } from './event-window.ts'
+import type { LogEntry } from './shared-log.ts'
+import type { LogSubscription } from './subscription.ts'
+import type { LogTail } from './tail.ts'
+
+type ReplayResult = IteratorResult<Frame, undefined>
+
+const NOT_YET = { value: WAITING, done: false } as unknown as ReplayResult
+const DONE: ReplayResult = { value: undefined, done: true }
+const NO_EVENTS = {} as WindowView
+
+export class LogReplay extends Replay {
+  readonly #tail: LogTail
+  readonly #subscription: LogSubscription
+  readonly #options: CheckedSubscribeOptions
+  readonly #announce: ReplayReader['announce']
+  /** The events in memory. The replay ends with the last of them. */
+  #view: WindowView
+  #hasBegun = false
+  /** It has begun without asking the log, which another process may have trimmed. */
+  #isUnchecked = false
+  /** The bus was closed when events were about to expire, and can no longer find out which. */
+  #isRestExpired = false
+  /** Events from the log that are read next. None is missing between them. */
+  #page: BusEvent[] = []
+  #isWaiting = false
+  #forgetSignal = () => {}
+  /** Cancels the request in flight. */
+  #pending: AbortController | undefined
+  /** A fatal error of the driver, which the next read rejects with. */
+  #error: unknown
+
+  constructor(
+    tail: LogTail,
+    subscription: LogSubscription,
+    options: CheckedSubscribeOptions,
+    cursor: number,
+    reader: ReplayReader,
+  ) {
+    super(cursor, reader)
+    this.#tail = tail
+    this.#subscription = subscription
+    this.#options = options
+    this.#announce = reader.announce
+    this.#view = tail.window.view()
+  }
+
+  /** Begins after `cursor`, or after the events that `resync` announces as gone. */
+  begin(cursor: number, resync: StateResyncRequired | undefined): void {
+    this.position = cursor
+    this.unreadResync = resync
+    this.#hasBegun = true
+    this.#wake()
+  }
+
+  /** Begins at the subscriber's cursor, as soon as the log can be asked. */
+  async place(): Promise<void> {
+    const tail = this.#tail
+    const { epoch: startEpoch, head: startHead, isStale } = tail
+    // An ended log no longer grows, so a replay that has no event to serve needs no request.
+    this.#isUnchecked = tail.hasEnded && !this.#subscription.isHeld && this.#options.epoch === tail.epoch
+    if (!this.#isUnchecked) {
+      await this.#request((signal) => (isStale ? tail.catchUp(signal) : tail.sync(signal)))
+      if (this.done || this.#error) return
+    }
+    const bounds = this.#retainedRange()
+    const { head } = this.#view
+    const { lastEventId, last = 0, epoch } = this.#options
+    // Not counted from the new head, which may include events that were published after the call.
+    const countedFrom = bounds.epoch === startEpoch ? startHead : 0
+    const cursor = lastEventId ?? Math.max(countedFrom - last, bounds.earliestAvailableId - 1)
+    if (this.#tail.backend.isClosed && epoch === bounds.epoch && cursor > head) {
+      // It cannot be known whether anything came after this cursor, so there is no `replay_complete` either.
+      this.#subscription.place(cursor, cursor)
+      this.return()
+      return
+    }
+    // With `from`, no resync tells the subscriber of an epoch that began while this request was in flight.
+    if (lastEventId === undefined) this.#subscription.epoch = bounds.epoch
+    const resync = lastEventId === undefined ? undefined : resyncFor(cursor, epoch, bounds)
+    this.#subscription.place(cursor, resync ? head : Math.max(cursor, head))
+    this.begin(cursor, resync)
+    if (resync) this.#announce(resync)
+  }
+
+  next(): ReplayResult {
+    if (this.#error && !this.done) {
+      // Live events must not follow a replay that broke off.
+      this.#subscription.close({ drain: false })
+      throw this.#error
+    }
+    if (this.#hasBegun) {
+      const value = this.nextFrame(this.#view.head, this.#view.epoch)
+      if (value) return { value, done: false }
+      if (!this.done) void (this.withheld ? this.#checkLog() : this.#loadPage())
+    }
+    return this.done ? DONE : this.#wait()
+  }
+
+  /** Ends the replay. Nothing more will be read. */
+  return(): ReplayResult {
+    this.finish()
+    this.#wake()
+    return DONE
+  }
+
+  protected finish(): void {
+    this.done = true
+    this.#view = NO_EVENTS
+    this.#page = []
+    this.withheld = undefined
+    this.#pending?.abort()
+  }
+
+  protected takeEvent(id: number): BusEvent | undefined {
+    if (id >= this.#view.earliestId) return this.#view.event(id)
+    // The replay may have skipped trimmed events since the page was read.
+    while ((this.#page[0]?.id ?? id) < id) this.#page.shift()
+    return this.#page.shift()
+  }
+
+  protected trimmedId(): number {
+    return this.#isRestExpired ? Infinity : this.#tail.trimmedIdOf(this.#view.epoch)
+  }
+
+  protected override mayServe(): boolean {
+    return !this.#isUnchecked && !this.#tail.expiry?.isDue
+  }
+
+  /** Finds out which events the log has deleted. */
+  async #checkLog(): Promise<void> {
+    const tail = this.#tail
+    await this.#request((signal) => tail.sync(signal))
+    this.#isUnchecked = false
+    this.#isRestExpired = tail.backend.isClosed && tail.expiry?.isDue === true
+    this.#wake()
+  }
+
+  /** The part of the log that can be replayed, by the last sync. */
+  #retainedRange(): RetainedRange {
+    const { backend, bounds, window, earliestId: earliestInLog } = this.#tail
+    if (this.#subscription.isHeld && !backend.isClosed) this.#view = window.view()
+    const { epoch, earliestId, head } = this.#view
+    if (backend.isClosed || bounds?.epoch !== epoch) {
+      // The events in memory are all that is left, or all that can be had.
+      return { epoch, earliestAvailableId: earliestId, lastEventId: head }
+    }
+    // An event that this bus has not read yet comes live, and so is not gone.
+    return { epoch, earliestAvailableId: Math.min(earliestInLog, head + 1), lastEventId: bounds.lastId }
+  }
+
+  /** Reads the next events from the log, and announces what is missing in front of them. */
+  async #loadPage(): Promise<void> {
+    const view = this.#view
+    let events: BusEvent[] = []
+    // A page may have nothing but entries of other programs.
+    for (let id = this.position; events.length === 0; ) {
+      const entries = await this.#readPage(id, view.earliestId - 1)
+      if (this.done || this.#error) return
+      const lastEntry = entries.at(-1)
+      if (lastEntry === undefined) break
+      id = lastEntry.id
+      events = entries.flatMap((entry) => {
+        const event = readEntry(entry, view)
+        return event.id === undefined ? [] : event
+      })
+    }
+    const nextId = events[0]?.id ?? view.earliestId
+    if (nextId > this.position + 1) this.skipTo(nextId - 1, view.epoch)
+    // Events after a further gap are read again, after that gap was announced.
+    this.#page = events.filter(({ id }, at) => id === nextId + at)
+    this.#wake()
+  }
+
+  /** Entries after `id`, up to `last`. None if the bus is closed. */
+  async #readPage(id: number, last: number): Promise<readonly LogEntry[]> {
+    const { log } = this.#tail.backend
+    return (await this.#request(async () => checkPage(await log.read(id, last), id, last))) ?? []
+  }
+
+  /** Retries for as long as the subscriber waits. Resolves with undefined if the bus is closed or the error is fatal. */
+  async #request<T>(send: (signal: AbortSignal) => Promise<T>): Promise<T | undefined> {
+    const { backend } = this.#tail
+    this.#pending = new AbortController()
+    const { signal } = this.#pending
+    try {
+      return await backend.retry(() => send(signal), signal)
+    } catch (error) {
+      if (backend.classify(error) === 'fatal' && !backend.isClosed) {
+        this.#error = error
+        this.#wake()
+      }
+      return undefined
+    } finally {
+      this.#pending = undefined
+    }
+  }
+
+  /** Lets reads wait until `#wake`. */
+  #wait(): ReplayResult {
+    const { signal } = this.#options
+    // A filter may have aborted it just now.
+    if (signal?.aborted) return this.return()
+    this.#isWaiting = true
+    // A subscription that has ended hears no abort, and its reader would wait for an unavailable backend.
+    this.#forgetSignal = onAbort(signal, () => this.#wake())
+    return NOT_YET
+  }
+
+  #wake(): void {
+    if (!this.#isWaiting) return
+    this.#isWaiting = false
+    this.#forgetSignal()
+    this.#subscription.ready()
+  }
+}

@@ -1,0 +1,76 @@
+/* `trim` on a shared log: stored states first reach the last event that goes, then the driver deletes. */
+
+import { statesBehind } from '../../extensions/snapshot/states-behind.ts'
+import { createError } from '../../util/errors.ts'
+import { now, sleep } from '../../util/timer.ts'
+import { unsupported } from './errors.ts'
+import type { LogBounds } from './shared-log.ts'
+import type { LogTail } from './tail.ts'
+
+/** Projections of other processes save a second after an event. */
+const STATE_WAIT_MS = 3000
+const STATE_POLL_MS = 100
+
+/** The last event that a trim deletes. Once read, it can only move back. */
+export class TrimTarget {
+  readonly #tail: LogTail
+  #epoch: string
+  #id: number
+
+  constructor(tail: LogTail, toId: number) {
+    this.#tail = tail
+    this.#epoch = tail.epoch
+    this.#id = toId
+  }
+
+  /** A new epoch has other events under the IDs that it did not inherit. */
+  lastId(): number {
+    const { epoch, head, window } = this.#tail
+    const isSameLog = this.#epoch === epoch || this.#id === Infinity
+    this.#epoch = epoch
+    this.#id = Math.min(this.#id, isSameLog ? head : window.inheritedId)
+    return this.#id
+  }
+
+  /** Keeps the events from this ID on. */
+  spare(id: number): void {
+    this.#id = Math.min(this.lastId(), id - 1)
+  }
+}
+
+/** `saveStates` makes the projections of this bus store their states. */
+export async function trimLog(
+  tail: LogTail,
+  target: TrimTarget,
+  force: boolean,
+  saveStates: () => Promise<unknown>,
+): Promise<void> {
+  const { backend } = tail
+  const { log } = backend
+  if (!log.trim) throw unsupported('trim', 'a log with trim')
+  await backend.confirm('trim', (timeout) => tail.catchUp(timeout))
+  const id = target.lastId()
+  await backend.confirm('trim', saveStates)
+  if (!force) await awaitStates(tail, id)
+  await backend.confirm('trim', async (timeout) => {
+    const result = await log.trim?.(tail.epoch, target.lastId())
+    await tail.catchUp(timeout)
+    if (result === 'epoch') throw createError('backend_unavailable', 'the log has another epoch')
+  })
+}
+
+async function awaitStates(tail: LogTail, toId: number): Promise<void> {
+  const { backend } = tail
+  const deadline = now() + Math.min(STATE_WAIT_MS, backend.timeoutMs)
+  for (;;) {
+    const stored = await backend.confirm('trim', async () => (await backend.log.listStates?.()) ?? [])
+    const { epoch, inheritedId, firstId } = tail.bounds as LogBounds
+    const states = stored.map((state) =>
+      state.epoch === epoch ? state : { ...state, lastEventId: Math.min(state.lastEventId, inheritedId) },
+    )
+    const error = statesBehind(states, firstId, toId)
+    if (!error) return
+    if (now() >= deadline) throw error
+    await sleep(STATE_POLL_MS)
+  }
+}

@@ -1,0 +1,86 @@
+/* Runs a statement on the client or transaction of a database library, which is recognized by its public members. */
+
+import { isThenable, wrongType } from '../../util/check.ts'
+import { createError } from '../../util/errors.ts'
+
+/** A client of `pg`, an `EntityManager` or `QueryRunner` of TypeORM, or a transaction of pg-promise. */
+export interface PostgresClient {
+  /** Runs one statement with `$1` parameters, in the open transaction. May also resolve with the array of rows. */
+  query(text: string, values: string[]): PromiseLike<{ rows: unknown[] }>
+}
+
+/**
+ * The `tx` that Drizzle, Kysely or Prisma up to 7 passes to the callback of a transaction. The database object itself is not one, since its
+ * statements run outside the transaction.
+ */
+export type OrmTransaction = DrizzleTransaction | KyselyTransaction | PrismaTransaction
+
+/** What `publishIn` accepts. Every member has `query`, so that a stand-in for `publishIn` can call it without narrowing. */
+// biome-ignore lint/suspicious/noExplicitAny: it must be callable, and also match Drizzle's `query`, which is an object.
+export type TransactionClient = PostgresClient | (OrmTransaction & { query?: any })
+
+interface DrizzleTransaction {
+  /** Runs a statement with Drizzle. */
+  execute(query: unknown): PromiseLike<unknown>
+  /** Drizzle has this only on transactions, and not on those of MySQL or SQLite. */
+  setTransaction(config: never): unknown
+}
+
+interface KyselyTransaction {
+  /** Runs a statement with Kysely. */
+  executeQuery(query: unknown): PromiseLike<unknown>
+  /** Distinguishes a transaction of Kysely from its database object. */
+  readonly isTransaction: true
+}
+
+interface PrismaTransaction {
+  /** Runs a statement with Prisma. The event is passed as a parameter. */
+  $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>
+  /** Prisma removes this from the client of a transaction. */
+  readonly $connect?: undefined
+}
+
+type AnyClient = PostgresClient & DrizzleTransaction & KyselyTransaction & PrismaTransaction
+
+/** Runs one statement with `$1` parameters, and resolves with its rows or with an object that has them. */
+type Send = (sql: string, params: string[]) => PromiseLike<unknown>
+
+/** @throws TypeError with the code `invalid_client` if the client is not supported. */
+export function senderOf(given: unknown): Send {
+  const client = Object(given) as AnyClient
+  if (typeof client.query === 'function' && !hasIncompatibleQuery(client)) {
+    return (sql, params) => client.query(sql, params)
+  }
+  if (typeof client.$queryRawUnsafe === 'function' && !client.$connect) {
+    return (sql, params) => client.$queryRawUnsafe(sql, ...params)
+  }
+  if (typeof client.executeQuery === 'function' && client.isTransaction) {
+    return (sql, parameters) => {
+      // Kysely's `CompiledQuery`. Its loggers and plugins read `query` and `queryId`.
+      const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] }
+      return client.executeQuery({ sql, parameters, query, queryId: { queryId: 'publishIn' } })
+    }
+  }
+  if (typeof client.execute === 'function' && 'setTransaction' in client) {
+    return (sql, params) => {
+      // Drizzle takes parameters only from an `SQLWrapper`, and calls no other methods of it than these.
+      const result = client.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) })
+      // Its Effect drivers return an effect, which sends nothing unless it is run.
+      if (!isThenable(result)) throw invalidClient(given)
+      return result
+    }
+  }
+  throw invalidClient(given)
+}
+
+/** The `query` of Sequelize takes options instead of values, and that of Prisma 8 takes a query plan instead of text. */
+function hasIncompatibleQuery(client: object): boolean {
+  return 'getQueryInterface' in client || ('orm' in client && 'execute' in client)
+}
+
+function invalidClient(client: unknown): Error {
+  const expected =
+    'a client of pg, TypeORM or pg-promise, or the transaction (tx, not db) of Drizzle, Kysely or Prisma up to 7 ' +
+    '(with Prisma 8 and other libraries, run `select resumable_bus.publish(key, type, data)` in the transaction)'
+  return createError('invalid_client', wrongType('client', expected, client).message, { type: TypeError })
+}

@@ -1,0 +1,130 @@
+/*
+ * What the buses of a process share for one database: the connections and the cleanup. It lasts while one of them is open.
+ * Read-only buses share another, which writes nothing.
+ */
+
+import { now, settlesWithin } from '../../util/timer.ts'
+import { Cleanup } from './cleanup.ts'
+import type { Query } from './connection.ts'
+import { isReadOnly } from './errors.ts'
+import { Listener } from './listener.ts'
+import { Outbox } from './notifications.ts'
+import { copyOf, identityOf, type Pool } from './pool.ts'
+import { RequestPool } from './request-pool.ts'
+import { HISTORY_REVISION, isSchemaMissing, outdatedFor } from './schema.ts'
+import type { KeyWatcher } from './watchers.ts'
+
+/** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
+const MAX_CONNECTIONS = 4
+/** How long closing waits for a server that is silent. */
+const CLOSE_MS = 1000
+
+const databases = /* @__PURE__ */ new Map<string, Database>()
+
+export interface DatabaseSettings {
+  readonly pool: Pool
+  readonly listenPool: Pool
+  readonly readOnly: boolean
+}
+
+function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string {
+  return identityOf(pool) + identityOf(listenPool) + readOnly
+}
+
+export class Database {
+  readonly #identity: string
+  readonly #requests: RequestPool
+  readonly #listener: Listener
+  readonly #cleanup: Cleanup | undefined
+  readonly #outbox = new Outbox(async (payloads) => {
+    await this.request('select resumable_bus.broadcast($1)', [payloads])
+  })
+
+  /** Call `watch` on the result, which keeps it open until `unwatch`. */
+  static of(settings: DatabaseSettings): Database {
+    const identity = identityOfAll(settings)
+    const database = databases.get(identity) ?? new Database(identity, settings)
+    databases.set(identity, database)
+    return database
+  }
+
+  private constructor(identity: string, { pool, listenPool, readOnly }: DatabaseSettings) {
+    this.#identity = identity
+    this.#requests = new RequestPool(copyOf(pool, MAX_CONNECTIONS))
+    this.#listener = new Listener(copyOf(listenPool, 1), this.#requests, readOnly, (delayMs) =>
+      this.#cleanup?.runWithin(delayMs),
+    )
+    this.#cleanup = readOnly ? undefined : new Cleanup(this.query, this.#listener)
+  }
+
+  get lacksNotifications(): boolean {
+    return this.#listener.lacksNotifications
+  }
+
+  /** Whether the pools still have the settings that its connections use. */
+  matches(settings: DatabaseSettings): boolean {
+    return this.#identity === identityOfAll(settings)
+  }
+
+  watch(key: string, watcher: KeyWatcher): void {
+    this.#listener.add(key, watcher)
+  }
+
+  setFollowed(key: string, watcher: KeyWatcher, isFollowed: boolean): void {
+    this.#listener.setFollowed(key, watcher, isFollowed)
+  }
+
+  async unwatch(key: string, watcher: KeyWatcher): Promise<void> {
+    this.#listener.delete(key, watcher)
+    if (!this.#listener.isEmpty) return
+    databases.delete(this.#identity)
+    this.#cleanup?.stop()
+    const deadline = now() + CLOSE_MS
+    await settlesWithin(CLOSE_MS, this.#outbox.idle)
+    const graceMs = Math.max(0, Math.ceil(deadline - now()))
+    await Promise.all([settlesWithin(graceMs, this.#listener.close()), this.#requests.close(graceMs)])
+  }
+
+  /** Like `query`, but first makes sure that the process listens and that a restore has started new epochs. */
+  readonly request: Query = async (text, values) => {
+    await this.#listener.ready()
+    const rows = await this.query(text, values)
+    this.#cleanup?.onRequest()
+    return rows
+  }
+
+  /** Whether the schema was below `HISTORY_REVISION` at the last check. Rejects like `request`. */
+  async lacksHistory(): Promise<boolean> {
+    await this.#listener.ready()
+    return this.#listener.revision < HISTORY_REVISION
+  }
+
+  /** Rejects with `code: 'schema_outdated'`. Calling a function that is missing would instead restart the listener. */
+  async requireHistory(feature: string): Promise<void> {
+    if (!(await this.lacksHistory())) return
+    // Its owner may have upgraded it since.
+    this.#listener.requireCheck()
+    if (await this.lacksHistory()) throw outdatedFor(feature)
+  }
+
+  /** Runs one statement in a transaction of its own. */
+  readonly query: Query = async (text, values) => {
+    try {
+      return await this.#requests.query(text, values)
+    } catch (error) {
+      if (isSchemaMissing(error)) this.#listener.restart(error)
+      // The server may have been demoted, in which case the next connection can lead to its successor.
+      if (isReadOnly(error)) this.#listener.requireCheck()
+      throw error
+    }
+  }
+
+  broadcast(key: string, message: string): Promise<void> {
+    return this.#outbox.add(key, message)
+  }
+
+  /** Returns each warning once. */
+  takeWarnings(): Error[] {
+    return this.#listener.takeWarnings()
+  }
+}

@@ -1,0 +1,72 @@
+/* Sorts the errors of PostgreSQL into those that pass and those that only an operator can fix. */
+
+import { createError, hasCode } from '../../util/errors.ts'
+import { Refusal } from '../log/errors.ts'
+import type { LogErrorKind } from '../log/shared-log.ts'
+
+type RefusalCode =
+  | 'permission_denied'
+  | 'database_not_found'
+  | 'schema_too_new'
+  | 'schema_outdated'
+  | 'backend_unsupported'
+
+export class PostgresRefusal extends Refusal<RefusalCode> {}
+
+/** Something that works only with limitations. */
+export interface Warning extends Error {
+  readonly code: 'listen_unavailable' | 'restore_detection_unavailable' | 'schema_outdated'
+}
+
+export function warning(code: Warning['code'], message: string, cause?: unknown): Warning {
+  return createError(code, message, { cause })
+}
+
+export function closedError(): Error {
+  return createError('backend_unavailable', 'the connections to PostgreSQL were closed')
+}
+
+/** The patterns match `<SQLSTATE> <message>`. Errors of `pg` and of PgBouncer have no SQLSTATE of their own. */
+const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [
+  [
+    /^42501/,
+    'permission_denied',
+    'the role needs USAGE on the schema resumable_bus, or CREATE on the database to install it',
+  ],
+  [
+    /^28|^ SASL: .*password|^08P01 .*authentication failed/,
+    'permission_denied',
+    'check the user and password of the pool',
+  ],
+  [/^3D000|^08P01 no such database/, 'database_not_found', 'create it, or check the settings of the pool'],
+  [/^0A000/, 'backend_unsupported', 'use another server or database'],
+]
+
+/** Gives an error of PostgreSQL a code if it is permanent, and returns any other as it is. */
+export function explain(error: unknown): unknown {
+  const message = (error as Error | undefined)?.message
+  const [, code, advice] = REFUSALS.find(([pattern]) => pattern.test(`${sqlStateOf(error)} ${message}`)) ?? []
+  return code ? new PostgresRefusal(code, `${message} (${advice})`, error) : error
+}
+
+export function classify(error: unknown): LogErrorKind {
+  if (error instanceof PostgresRefusal || hasCode(error, 'invalid_key')) return 'fatal'
+  // A connection may fail (08) or be terminated (57P) after the commit. Proxies report that as a system (58) or internal (XX) error.
+  return /^(08|40003|57P|58|XX|$)/.test(sqlStateOf(error)) ? 'unknown' : 'rejected'
+}
+
+/** Whether the server sent the error, as opposed to a failure of the connection. */
+export function isServerError(error: unknown): boolean {
+  return sqlStateOf(error instanceof PostgresRefusal ? error.cause : error) !== ''
+}
+
+/** Whether a write failed on a standby or in a read-only session. */
+export function isReadOnly(error: unknown): boolean {
+  return sqlStateOf(error) === '25006'
+}
+
+/** Empty for errors that the server did not send, such as `EPIPE`. */
+export function sqlStateOf(error: unknown): string {
+  const { code, severity } = (error ?? {}) as { code?: unknown; severity?: unknown }
+  return severity && typeof code === 'string' ? code : ''
+}

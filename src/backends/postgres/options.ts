@@ -1,0 +1,77 @@
+/* The options of a bus on PostgreSQL, checked, with every default filled in. */
+
+import { utf8 } from '../../core/encoding-cache.ts'
+import { outOfRange } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
+import { checkPrefixedKey } from '../log/keys.ts'
+import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
+import { checkPool, type PostgresPool } from './pool.ts'
+
+/** The options of `createPostgresBus`: where the log is and when it expires, and all options of `createLogBus`. */
+export interface PostgresBusOptions extends LogBusOptions {
+  /**
+   * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
+   * sent on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails.
+   */
+  pool: PostgresPool
+  /**
+   * A pool whose connections support `LISTEN`, if those of `pool` go through a transaction pooler. Default: `pool`. Where `LISTEN`
+   * does not work, the process polls for events and receives no ephemeral events.
+   */
+  listenPool?: PostgresPool | undefined
+  /**
+   * Identifies the log, appended to `prefix`. Buses with the same key share events across all processes. It must not be empty, and may
+   * have 1,024 bytes of valid Unicode without NUL, including the prefix. Otherwise opening rejects with `code: 'invalid_key'`.
+   */
+  key: string
+  /** Goes before `key`. SQL functions take the key with its prefix. Default: none. */
+  prefix?: string | undefined
+  /**
+   * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Other values
+   * below 3000 are raised to 3000. An open bus renews it three times per period, even while it is idle, so a short one costs writes
+   * for every open bus. Ignored with `readOnly`.
+   */
+  ttlMs?: number | undefined
+}
+
+const POSTGRES_RULES = {
+  pool: {},
+  listenPool: {},
+  key: {},
+  prefix: { type: 'string', default: '' },
+  ttlMs: TTL_RULE,
+} as const satisfies OptionRules<Omit<PostgresBusOptions, keyof LogBusOptions>>
+
+/** A key and the name of a state must fit into one index entry, and an escaped key into a notification. */
+const MAX_NAME_BYTES = 1024
+
+export type CheckedPostgresOptions = ReturnType<typeof checkPostgresOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkPostgresOptions(options: PostgresBusOptions) {
+  const { pool, listenPool = pool, key, prefix, ttlMs } = readOptions(options, POSTGRES_RULES)
+  const { ringSize, maxRingBytes, maxEventBytes, schemas, readOnly, checkIntervalMs } =
+    checkLogOptions(options)
+  return {
+    pool: checkPool('pool', pool),
+    listenPool: checkPool('listenPool', listenPool),
+    key: checkKey('key', key, prefix),
+    ttlMs: effectiveTtl(ttlMs),
+    ringSize,
+    maxRingBytes,
+    maxEventBytes,
+    schemas,
+    readOnly,
+    checkIntervalMs,
+  }
+}
+
+/** Throws `TypeError` or `RangeError` with `code: 'invalid_key'`. */
+export function checkKey(option: string, name: string, prefix = ''): string {
+  return checkPrefixedKey(option, name, prefix, (key) => {
+    if (key.includes('\0')) throw outOfRange(`${option} must not contain NUL`)
+    if (utf8(key).length > MAX_NAME_BYTES)
+      throw outOfRange(`${option} must have at most ${MAX_NAME_BYTES} bytes`)
+  })
+}

@@ -1,0 +1,119 @@
+/*
+ * The part of `pg` that the driver uses. It opens its own connections with the settings of the user's pool. Borrowing them would
+ * deadlock once every client of the pool is in a transaction that waits for a bus.
+ */
+
+import { captureContext } from '../../util/async-context.ts'
+import { wrongType } from '../../util/check.ts'
+import { identityOfSettings } from '../log/settings-identity.ts'
+
+/** A `Pool` of `pg` 8.7 or later. The type names just enough of it to exclude a `Client`; an object that only has these members is refused. */
+export interface PostgresPool {
+  /** The number of the pool's own clients. The connections of the buses are not among them. */
+  readonly totalCount: number
+  /** Checks out a client. The bus never calls it: it opens its own connections with the settings of the pool. */
+  connect(): unknown
+}
+
+export interface Notification {
+  readonly channel: string
+  /** The server process that sent it. */
+  readonly processId: number
+  readonly payload: string
+}
+
+export interface Client {
+  readonly processID?: number
+  query(config: object): Promise<{ rows: string[][] }>
+  on(event: 'notification', listener: (notification: Notification) => void): void
+  on(event: 'error', listener: (error: unknown) => void): void
+  release(destroy?: boolean): void
+  connect(callback: (error?: unknown) => void): void
+  end(): unknown
+  unref?(): void
+}
+
+export interface Pool {
+  readonly options: { readonly max: number; readonly password?: unknown }
+  readonly Client: new (settings: object) => Client
+  connect(): Promise<Client>
+  end(): Promise<void>
+  on(event: 'connect' | 'error', listener: (client: Client) => void): void
+  listeners(event: 'connect'): ((client: Client) => void)[]
+}
+
+/** A connection or a query that takes longer is given up. */
+const SILENCE_MS = 15_000
+/** Also ends idle connections to a server that went silent, before a request can pick one. */
+const IDLE_MS = 10_000
+/** An idle listening connection sends no queries, so only TCP keeps its route open and detects its loss. */
+const KEEP_ALIVE_MS = 60_000
+
+/** Throws `TypeError`. */
+export function checkPool(name: string, pool: PostgresPool): Pool {
+  const { options, Client, listeners } = (pool ?? {}) as Partial<Pool>
+  if (options && Client && listeners) return pool as unknown as Pool
+  throw wrongType(name, 'a Pool of pg', pool)
+}
+
+/** Equal for pools whose connections are interchangeable. */
+export function identityOf(pool: Pool): string {
+  return identityOfSettings([settingsOf(pool), pool.listeners('connect')])
+}
+
+/**
+ * A new pool with the same settings and `connect` listeners, and at most `max` connections. Those listeners and a password function
+ * run in the caller's async context.
+ */
+export function copyOf(pool: Pool, max: number): Pool {
+  const copy = new (baseClassOf(pool))({
+    fallback_application_name: 'resumable-bus',
+    keepAlive: true,
+    keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
+    ...settingsOf(pool),
+    Client: clientClassOf(pool.Client),
+    min: 0,
+    max: Math.min(max, pool.options.max),
+    connectionTimeoutMillis: SILENCE_MS,
+    query_timeout: SILENCE_MS,
+    idleTimeoutMillis: IDLE_MS,
+    allowExitOnIdle: true,
+    binary: false,
+  })
+  // Without listeners, a lost connection would crash the process. The query on it rejects anyway.
+  copy.on('error', () => {})
+  copy.on('connect', (client) => client.on('error', () => {}))
+  for (const listener of pool.listeners('connect')) copy.on('connect', listener)
+  return copy
+}
+
+function clientClassOf(Base: Pool['Client']): Pool['Client'] {
+  // Otherwise a socket and its callbacks would keep the context of whichever request first needed it.
+  const inContext = captureContext()
+  return class extends Base {
+    override connect(callback: (error?: unknown) => void): void {
+      inContext(() =>
+        super.connect((error) => {
+          callback(error)
+          // `pg` leaves the socket open if the login fails on its side, as without a password. Retries would then fill the server.
+          if (error) void this.end()
+        }),
+      )
+    }
+  }
+}
+
+function settingsOf({ options, Client }: Pool): object {
+  // The password is not enumerable.
+  return { ...options, password: options.password, Client }
+}
+
+/** The constructor of an application's subclass may take other arguments. */
+function baseClassOf(pool: Pool): new (settings: object) => Pool {
+  let base: object = pool
+  for (let next = Object.getPrototypeOf(pool); next && 'connect' in next; next = Object.getPrototypeOf(next))
+    base = next
+  return base.constructor as new (
+    settings: object,
+  ) => Pool
+}

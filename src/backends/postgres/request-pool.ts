@@ -1,0 +1,82 @@
+/* The connections on which the buses of a process send their queries. */
+
+import { settlesWithin } from '../../util/timer.ts'
+import { Connection, type Query } from './connection.ts'
+import { closedError, sqlStateOf } from './errors.ts'
+import type { Client, Pool } from './pool.ts'
+
+/** Raised by `refuse_isolation_level` in schema.sql. */
+const NOT_READ_COMMITTED = 'RB001'
+
+interface Waiter {
+  resolve(): void
+  reject(error: unknown): void
+}
+
+export class RequestPool {
+  readonly #pool: Pool
+  readonly #busyClients = new Set<Client>()
+  /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */
+  readonly #waiting: Waiter[] = []
+  #running = 0
+  #isClosed = false
+  /** Set if the default isolation level is stricter. Each query then takes two more round trips. */
+  #setsIsolation = false
+
+  constructor(pool: Pool) {
+    this.#pool = pool
+  }
+
+  /** Runs one statement in a transaction of its own. */
+  readonly query: Query = async (text, values) => {
+    if (this.#isClosed) throw closedError()
+    if (this.#running < this.#pool.options.max) this.#running++
+    else await new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }))
+    try {
+      return await this.#run(text, values)
+    } finally {
+      const next = this.#waiting.shift()
+      if (next) next.resolve()
+      else this.#running--
+    }
+  }
+
+  /** Rejects the queries that have not been sent. */
+  rejectWaiting(error: unknown): void {
+    for (const { reject } of this.#waiting.splice(0)) reject(error)
+  }
+
+  /** Gives running queries `graceMs` to finish. */
+  async close(graceMs: number): Promise<void> {
+    this.#isClosed = true
+    this.rejectWaiting(closedError())
+    await settlesWithin(graceMs, this.#pool.end())
+    // Their queries would keep the process alive until they time out.
+    for (const client of this.#busyClients) void client.end()
+  }
+
+  async #run(text: string, values: readonly unknown[] | undefined): Promise<string[][]> {
+    const setsIsolation = this.#setsIsolation
+    const { client, query } = await Connection.from(this.#pool)
+    this.#busyClients.add(client)
+    try {
+      // Not for the session, which a pooler would pass on to other clients.
+      if (setsIsolation) await query('begin isolation level read committed')
+      const rows = await query(text, values)
+      if (setsIsolation) await query('commit')
+      this.#release(client)
+      return rows
+    } catch (error) {
+      // Its replacement may reach another server, as after a failover.
+      this.#release(client, true)
+      if (setsIsolation || sqlStateOf(error) !== NOT_READ_COMMITTED) throw error
+      this.#setsIsolation = true
+      return this.#run(text, values)
+    }
+  }
+
+  #release(client: Client, destroy = false): void {
+    this.#busyClients.delete(client)
+    client.release(destroy)
+  }
+}

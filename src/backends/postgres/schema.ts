@@ -1,0 +1,117 @@
+import { createError } from '../../util/errors.ts'
+import type { Query } from './connection.ts'
+import { PostgresRefusal, sqlStateOf, type Warning, warning } from './errors.ts'
+import sql from './schema.sql'
+
+/**
+ * Installs or upgrades the schema `resumable_bus`, for migration tools. It is one statement without parameters, which can run
+ * inside or outside a transaction and does nothing if the schema is up to date.
+ */
+export const POSTGRES_SCHEMA_SQL: string = sql
+
+/** See the header of schema.sql. */
+const SCHEMA_VERSION = 1
+export const SCHEMA_REVISION = 4
+/** The first revision with the functions for `maxAgeMs`, `trim` and `readOnly`. */
+export const HISTORY_REVISION = 3
+/** The first revision that says when something expires. */
+export const DUE_TIME_REVISION = 4
+
+const HOW_TO_UPGRADE = 'Run POSTGRES_SCHEMA_SQL as its owner'
+
+const VERSION_SQL =
+  "select resumable_bus.version(), substring(obj_description('resumable_bus.version'::regproc, 'pg_proc') from '^revision ([0-9]+)')"
+
+export interface SchemaState {
+  /** The notification channel. Empty on a standby, and until `prepareSchema` has handled a restore or promotion. */
+  readonly channel: string
+  /** Below `SCHEMA_REVISION`, the schema lacks the functions that were added since. */
+  readonly revision: number
+}
+
+/** Whether a query failed because the schema, or a part of it, does not exist. */
+export function isSchemaMissing(error: unknown): boolean {
+  return ['3F000', '42883', '42P01'].includes(sqlStateOf(error))
+}
+
+/** Rejects with `code: 'schema_too_new'`, or with an error for which `isSchemaMissing` holds. */
+export async function readSchemaState(query: Query): Promise<SchemaState> {
+  const [row = []] = await query(`${VERSION_SQL}, resumable_bus.channel()`)
+  return { revision: revisionOf(row), channel: row[2] ?? '' }
+}
+
+/**
+ * Installs or upgrades the schema, and starts new epochs if the data was restored or a standby was promoted. Resolves with
+ * warnings if the schema works only with limitations.
+ */
+export async function prepareSchema(query: Query): Promise<Warning[]> {
+  let revision = await readRevision(query).catch(async (error) => {
+    if (!isSchemaMissing(error)) throw error
+    await query(sql)
+    // Another version may have won the race.
+    return readRevision(query)
+  })
+  const warnings: Warning[] = []
+  if (revision < SCHEMA_REVISION) {
+    // An outdated schema still works.
+    const cause = await query(sql).then(
+      () => undefined,
+      (error: unknown) => error,
+    )
+    revision = await readRevision(query)
+    const message = `the schema resumable_bus is outdated, and this process could not upgrade it. ${HOW_TO_UPGRADE}`
+    if (revision < SCHEMA_REVISION) warnings.push(warning('schema_outdated', message, cause))
+  }
+  await query('select resumable_bus.connect()')
+  if (revision >= 2 && (await query('select where resumable_bus.detects_restores()')).length === 0) {
+    warnings.push(
+      warning(
+        'restore_detection_unavailable',
+        'this server withholds its WAL functions, so clients may miss events without notice after a restore or failover. ' +
+          'Run select resumable_bus.reset_epochs() after each',
+      ),
+    )
+  }
+  return warnings
+}
+
+/** For read-only buses, instead of `prepareSchema`. Rejects if that would have to install the schema or start new epochs. */
+export async function requireSchema(query: Query): Promise<void> {
+  const { channel } = await readSchemaState(query).catch((error) => {
+    if (!isSchemaMissing(error)) throw error
+    throw new PostgresRefusal(
+      'database_not_found',
+      'this database has no schema resumable_bus, and a read-only bus does not install it. ' +
+        'Check the settings of the pool, or run POSTGRES_SCHEMA_SQL',
+      error,
+    )
+  })
+  if (channel) return
+  // Under its old epoch, a restored log could serve other events for IDs that clients have seen.
+  throw createError(
+    'backend_unavailable',
+    'the server is a standby, or its data was restored and needs new epochs, which a read-only bus does not start. ' +
+      'On the primary, open a bus that writes or run select resumable_bus.reset_epochs()',
+  )
+}
+
+/** The error for a feature whose functions the installed revision lacks. */
+export function outdatedFor(feature: string): Error {
+  const message = `${feature} requires a later revision of the schema resumable_bus. ${HOW_TO_UPGRADE}`
+  return new PostgresRefusal('schema_outdated', message)
+}
+
+/** Calls only `version`, since a later version may lack any other function. */
+async function readRevision(query: Query): Promise<number> {
+  const [row = []] = await query(VERSION_SQL)
+  return revisionOf(row)
+}
+
+/** Takes a row of `VERSION_SQL`. Revision 1 has null there. */
+function revisionOf([version, revision]: readonly string[]): number {
+  if (Number(version) <= SCHEMA_VERSION) return Number(revision ?? 1)
+  throw new PostgresRefusal(
+    'schema_too_new',
+    `the schema resumable_bus has version ${version}, but this package supports ${SCHEMA_VERSION}: upgrade resumable-bus`,
+  )
+}

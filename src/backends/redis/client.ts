@@ -1,0 +1,155 @@
+/* The clients that a user may pass, of `redis` and `ioredis`, and what their settings say. */
+
+import { wrongType } from '../../util/check.ts'
+import { invalidArgument } from '../../util/errors.ts'
+
+interface Duplicable {
+  /** The settings of the client. Buses whose clients have equal settings share their connections. */
+  readonly options?: object | undefined
+  /** Returns an unconnected copy. The bus opens its own connections with it. */
+  duplicate(overrides?: object): RedisClient
+  /** Opens the connection. The bus calls it only on its own copies. */
+  connect(): Promise<unknown>
+  /** Adds a listener, as for connection errors. */
+  // biome-ignore lint/suspicious/noExplicitAny: each event has arguments of its own.
+  on(event: string, listener: (...args: any[]) => void): unknown
+}
+
+/** From `createClient` of `redis`. */
+export interface NodeRedisClient extends Duplicable {
+  /** Closes a client of `redis`. The bus never closes the one that you passed. */
+  destroy(): void
+  /** Sends a raw command with `redis`. */
+  sendCommand(args: readonly string[], options?: object): Promise<unknown>
+}
+
+/** From `new Redis` of `ioredis`, with or without `sentinels`. */
+export interface IoRedisClient extends Duplicable {
+  /** Closes a client of `ioredis`. The bus never closes the one that you passed. */
+  disconnect(): void
+  /** Sends a raw command with `ioredis`. */
+  call(command: string, args: string[]): Promise<unknown>
+}
+
+/** From `createCluster` of `redis`. */
+export interface NodeRedisCluster extends Duplicable {
+  /** Closes a cluster client of `redis`. The bus never closes the one that you passed. */
+  destroy(): void
+  /** Picks a node of a `redis` cluster client, from which the bus learns the layout. */
+  getRandomNode(): unknown
+  /** Returns the connection to one node. It distinguishes a cluster client of `redis`. */
+  nodeClient(node: never): unknown
+}
+
+/** From `createSentinel` of `redis`. */
+export interface NodeRedisSentinel extends Duplicable {
+  /** Closes a sentinel client of `redis`. The bus never closes the one that you passed. */
+  destroy(): unknown
+  /** Returns the current primary. It distinguishes a sentinel client of `redis`. */
+  getMasterNode(): unknown
+}
+
+/** From `new Cluster` of `ioredis`. */
+export interface IoRedisCluster extends Duplicable {
+  /** Closes a cluster client of `ioredis`. The bus never closes the one that you passed. */
+  disconnect(): void
+  /** Returns the connections to the primaries. It distinguishes a cluster client of `ioredis`. */
+  nodes(role: 'master'): unknown[]
+}
+
+/** A client that connects to one server at a time. */
+export type PlainClient = NodeRedisClient | IoRedisClient
+
+/** A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. */
+export type RedisClient = PlainClient | NodeRedisCluster | NodeRedisSentinel | IoRedisCluster
+
+/**
+ * Command options of `redis`, for replies as Redis sends them, whatever the user's client maps them to. The limit on the time until
+ * a command is written is off: it takes 12 µs per command, and replies have a limit of our own.
+ */
+export const PLAIN_REPLIES = { timeout: undefined, typeMapping: undefined }
+
+type ClientKind = 'redis' | 'redis cluster' | 'redis sentinel' | 'ioredis' | 'ioredis cluster'
+
+/** The method that only this kind of client has, of those that follow it. */
+const KINDS: readonly [method: string, kind: ClientKind][] = [
+  ['refreshSlotsCache', 'ioredis cluster'],
+  ['call', 'ioredis'],
+  ['nodeClient', 'redis cluster'],
+  ['getMasterNode', 'redis sentinel'],
+  ['sendCommand', 'redis'],
+]
+
+export function kindOf(client: RedisClient): ClientKind | undefined {
+  return KINDS.find(([method]) => hasMethod(client, method))?.[1]
+}
+
+/** Throws a `TypeError` that says which clients will do. */
+export function checkClient(client: RedisClient): void {
+  const kind = kindOf(client)
+  if (kind === 'redis sentinel' && !hasMethod(client, 'duplicate')) {
+    throw invalidArgument('client from createSentinel requires redis 6 or later')
+  }
+  if (kind === 'redis sentinel') checkSentinelInternals(client)
+  // `redis` 4 has no `destroy`.
+  if (kind && hasMethod(client, 'duplicate') && (kind.startsWith('ioredis') || hasMethod(client, 'destroy')))
+    return
+  throw wrongType('client', 'a client from redis 5 or later or from ioredis 5 or later', client)
+}
+
+/** A sentinel client of `redis` has no public way to reach its primary or read its prefix. */
+function checkSentinelInternals(client: RedisClient): void {
+  if (hasMethod(client, '_execute') && ('_keyPrefix' in client || leavesKeysUnchanged(client))) return
+  throw invalidArgument(
+    'client from createSentinel is not supported in this version of redis: use redis 6.3 or ioredis',
+  )
+}
+
+/**
+ * Distinguishes `redis` 6.0, which has no prefixes, from a version that stores its prefix elsewhere. Intercepts a command on an
+ * unconnected copy, so nothing is sent.
+ */
+function leavesKeysUnchanged(sentinel: RedisClient): boolean {
+  const copy = sentinel.duplicate() as unknown as { _self?: object; get(key: string): Promise<unknown> }
+  let sentKey: unknown
+  const primary = {
+    _executeCommand(_command: unknown, parser: { redisArgs: unknown[] }) {
+      sentKey = parser.redisArgs[1]
+    },
+  }
+  const _execute = (_isReadonly: boolean, use: (primary: object) => unknown) => use(primary)
+  Object.assign(copy._self ?? copy, { _execute })
+  // A failure leaves `sentKey` unset, which refuses the client.
+  copy.get('key').catch(() => {})
+  return sentKey === 'key'
+}
+
+/** The options that the client was created with. A sentinel client of `redis` does not show them. */
+// biome-ignore lint/suspicious/noExplicitAny: they differ by library and version.
+export function optionsOf(client: RedisClient): Record<string, any> {
+  return client.options ?? (client as { _options?: object })._options ?? {}
+}
+
+/** The inner client by which a connected sentinel client of `redis` reaches its primary. */
+export function primaryOf(sentinel: NodeRedisSentinel): Promise<PlainClient> {
+  const internals = sentinel as unknown as {
+    _execute(isReadonly: boolean, use: (primary: PlainClient) => Promise<PlainClient>): Promise<PlainClient>
+  }
+  return internals._execute(false, async (primary) => primary)
+}
+
+/** The prefix that the client puts in front of each key. */
+export function keyPrefixOf(client: RedisClient): string {
+  const { keyPrefix, redisOptions } = optionsOf(client)
+  return String(keyPrefix ?? (client as { _keyPrefix?: unknown })._keyPrefix ?? redisOptions?.keyPrefix ?? '')
+}
+
+/** The database in the client's options. */
+export function databaseOf(client: RedisClient): number {
+  const { database, db } = optionsOf(client)
+  return Number(database ?? db ?? 0)
+}
+
+function hasMethod(client: object, name: string): boolean {
+  return typeof (client as Record<string, unknown>)[name] === 'function'
+}

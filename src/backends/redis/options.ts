@@ -1,0 +1,64 @@
+/* The options of a bus on Redis, checked, with every default filled in. */
+
+import { outOfRange } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
+import { checkPrefixedKey } from '../log/keys.ts'
+import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
+import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
+import { isReservedKey } from './states.ts'
+
+/** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
+export interface RedisBusOptions extends LogBusOptions {
+  /**
+   * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
+   * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected
+   * now. To learn that, a connected client of `redis` is sent one `CLIENT INFO`.
+   */
+  client: RedisClient
+  /**
+   * The stream key, appended to the client's `keyPrefix` and to `prefix`. Buses with the same key share events across all processes.
+   * It must not be empty or end in `:states{…}`, and may have 65,536 characters of valid Unicode, including the prefixes. Otherwise
+   * opening rejects with `code: 'invalid_key'`.
+   */
+  key: string
+  /** Goes before `key`, and after the client's `keyPrefix`. Default: none. */
+  prefix?: string | undefined
+  /**
+   * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Other values below 3000 are raised
+   * to 3000. An open bus renews it three times per period, even without readers, so a short one costs commands for every open bus.
+   * Ignored with `readOnly`.
+   */
+  ttlMs?: number | undefined
+}
+
+const REDIS_RULES = {
+  client: { type: 'object', required: true },
+  key: {},
+  prefix: { type: 'string', default: '' },
+  ttlMs: TTL_RULE,
+} as const satisfies OptionRules<Omit<RedisBusOptions, keyof LogBusOptions>>
+
+const MAX_KEY_LENGTH = 65_536
+
+export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkRedisOptions(options: RedisBusOptions) {
+  const { client, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
+  checkClient(client)
+  const { checkIntervalMs, readOnly } = checkLogOptions(options)
+  return {
+    client,
+    key: checkPrefixedKey('key', key, keyPrefixOf(client) + prefix, checkKeyLimits),
+    ttlMs: readOnly ? 0 : effectiveTtl(ttlMs),
+    checkIntervalMs,
+    readOnly,
+  }
+}
+
+function checkKeyLimits(key: string): void {
+  if (key.length > MAX_KEY_LENGTH) throw outOfRange(`key must have at most ${MAX_KEY_LENGTH} characters`)
+  if (isReservedKey(key))
+    throw outOfRange('key must not end in :states{…}, which is reserved for stored states')
+}

@@ -1,0 +1,258 @@
+/* The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
+
+import { captureContext } from '../../util/async-context.ts'
+import { Renewals } from '../log/expiry.ts'
+import type {
+  InspectedLog,
+  ListedState,
+  LogBatch,
+  LogBounds,
+  LogEntry,
+  LogFollower,
+  LogPosition,
+  LogState,
+  SharedLog,
+} from '../log/shared-log.ts'
+import { selectionOf } from './database.ts'
+import { Deployment, type Member } from './deployment.ts'
+import { broadcastPrefix, type PageReply, toLogEntry } from './entries.ts'
+import { classify, type RedisRefusal } from './errors.ts'
+import type { CheckedRedisOptions } from './options.ts'
+import { scripts } from './scripts.ts'
+import { RedisStates } from './states.ts'
+import type { WatchedStream } from './watched-stream.ts'
+
+type BoundsReply = [
+  epoch: string,
+  inheritedId: string,
+  firstId: string,
+  firstIdWithinBytes: string,
+  lastId: string,
+  ended: number,
+  lastDedupKey: string,
+  isReplica: number,
+  oldestAgeMs: number,
+  hasLost: number,
+]
+
+export class RedisLog implements SharedLog {
+  readonly classify = classify
+  readonly #options: CheckedRedisOptions
+  readonly #renewals: Renewals
+  // Set before the follower is told that the backend is available, and so before the first request.
+  #deployment!: Deployment
+  #stream!: WatchedStream
+  #member: Member | undefined
+  #warning: Error | undefined
+  #isIdle = true
+  #isClosed = false
+
+  constructor(options: CheckedRedisOptions) {
+    this.#options = options
+    this.#renewals = new Renewals(options.ttlMs, () => this.#renew())
+  }
+
+  watch(follower: LogFollower): void {
+    const { client, key } = this.#options
+    const context = captureContext()
+    void selectionOf(client).then(({ database, warning }) => {
+      if (this.#isClosed) return
+      this.#warning = warning
+      const onSettingsChange = () => {
+        this.#deployment.leave(member)
+        this.#join(member)
+      }
+      const member: Member = { client, database, context, key, follower, onSettingsChange }
+      this.#join(member)
+    })
+  }
+
+  /** Even while the fallback reads the stream, since `XREAD` notices neither a trim nor a deletion. */
+  get isPaused(): boolean {
+    return this.#link?.reader.isResponsibleFor(this.#stream) === true
+  }
+
+  setIdle(isIdle: boolean): void {
+    this.#isIdle = isIdle
+    const { checkIntervalMs } = this.#options
+    if (this.#member) this.#deployment.setUse(this.#member, { isIdle, checkIntervalMs })
+  }
+
+  /** What opening has found that the user should know. Each warning goes to one bus only. */
+  takeWarnings(): Error[] {
+    return [this.#warning, this.#deployment.takeWarning()].filter((warning) => warning !== undefined)
+  }
+
+  async sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs = 0): Promise<LogBounds> {
+    const { epoch, lastId, dedupKey } = seen
+    const { ttlMs } = this.#options
+    this.#stream.needsTimes ||= maxAgeMs > 0
+    const reply = this.#run('sync', freshEpoch, epoch, lastId, dedupKey, ttlMs, capOf(maxBytes), maxAgeMs)
+    const bounds = (await this.#follow(reply)) as LogBounds
+    if (this.#renewals.start()) this.#states.renew()
+    return bounds
+  }
+
+  inspect(
+    { epoch, lastId, dedupKey }: LogPosition,
+    maxBytes: number,
+    maxAgeMs = 0,
+  ): Promise<InspectedLog | null> {
+    return this.#follow(this.#run('inspect', epoch, lastId, dedupKey, capOf(maxBytes), maxAgeMs))
+  }
+
+  async append({
+    epoch,
+    dedupKey,
+    afterId,
+    isRepeat,
+    events,
+    maxEntries,
+    maxBytes,
+    maxAgeMs,
+  }: LogBatch): Promise<number | 'epoch' | 'ended'> {
+    const { key, ttlMs } = this.#options
+    const settings = [
+      epoch,
+      `${maxEntries}`,
+      `${ttlMs}`,
+      `${capOf(maxBytes)}`,
+      dedupKey,
+      `${afterId}`,
+      `${this.#link?.database ?? 0}`,
+      isRepeat ? '1' : '0',
+      maxAgeMs ? '1' : '0',
+    ]
+    const reply = await this.#deployment.run(scripts().append, [key], settings.concat(events))
+    return reply === 'epoch' || reply === 'ended' ? reply : Number(reply)
+  }
+
+  async read(afterId: number, toId: number): Promise<LogEntry[]> {
+    const { key, readOnly } = this.#options
+    const [, pages] = (await this.#deployment.run(
+      scripts().read,
+      [key],
+      [`0-${toId}`, `0-${afterId}`],
+      readOnly,
+    )) as PageReply
+    const entries = pages[0]?.[1] ?? []
+    this.#link?.reader.inspect(this.#stream, entries)
+    return entries.map(toLogEntry)
+  }
+
+  end(epoch: string): Promise<'epoch' | 'ended'> {
+    return this.#run('end', epoch, this.#link?.database ?? 0) as Promise<'epoch' | 'ended'>
+  }
+
+  /** The states follow in requests of their own, since the user may have no permission for their keys. A repeat completes both. */
+  async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
+    if ((await this.#run('trim', epoch, toId, this.#link?.database ?? 0)) === 'epoch') return 'epoch'
+    return (await this.#states.prune(epoch, toId)) ? 'trimmed' : 'epoch'
+  }
+
+  async broadcast(message: string): Promise<void> {
+    const { key } = this.#options
+    try {
+      await this.#deployment.send(key, [
+        'SPUBLISH',
+        key,
+        broadcastPrefix(this.#link?.database ?? 0) + message,
+      ])
+    } catch (error) {
+      // One warning is enough for a feature that the host lacks.
+      if (!this.#deployment.hasWarned || (error as RedisRefusal).code !== 'backend_unsupported') throw error
+    }
+  }
+
+  loadState(name: string): Promise<LogState | null> {
+    return this.#states.load(name)
+  }
+
+  saveState(name: string, state: LogState, seen: LogPosition): Promise<void> {
+    return this.#states.save(name, state, seen)
+  }
+
+  listStates(): Promise<ListedState[]> {
+    return this.#states.list()
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#renewals.stop()
+    if (this.#member) this.#deployment.leave(this.#member)
+    this.#member = undefined
+  }
+
+  /** Takes the reply of `sync` or `inspect`, and passes on what it says about the server and the stream. */
+  async #follow(request: Promise<unknown>): Promise<InspectedLog | null> {
+    let reply: BoundsReply | null
+    try {
+      reply = (await request) as BoundsReply | null
+    } catch (error) {
+      // It would fail the fallback read of all streams.
+      if (classify(error) === 'fatal') this.#stream.hintedId = undefined
+      throw error
+    }
+    if (!reply) return null
+    const [
+      epoch,
+      inheritedId,
+      firstId,
+      firstIdWithinBytes,
+      lastId,
+      ended,
+      lastDedupKey,
+      isReplica,
+      oldestAgeMs,
+      hasLost,
+    ] = reply
+    this.#deployment.serverOf(this.#options.key)?.checkRole(isReplica === 1)
+    const bounds = {
+      epoch,
+      inheritedId: Number(inheritedId),
+      firstId: Number(firstId),
+      firstIdWithinBytes: Number(firstIdWithinBytes),
+      lastId: Number(lastId),
+      ended: ended === 1,
+      lastDedupKey,
+      oldestAgeMs,
+      hasLost: hasLost === 1,
+    }
+    this.#stream.isInspected ||= this.#options.readOnly
+    if (bounds.hasLost) this.#stream.hintedId = undefined
+    this.#stream.onSync(bounds)
+    this.#link?.reader.include(this.#stream)
+    return bounds
+  }
+
+  #join(member: Member): void {
+    this.#member = member
+    this.#deployment = Deployment.of(member)
+    this.#stream = this.#deployment.join(member)
+    this.setIdle(this.#isIdle)
+  }
+
+  get #link() {
+    return this.#deployment.serverOf(this.#options.key)?.link
+  }
+
+  get #states(): RedisStates {
+    return new RedisStates(this.#deployment, this.#options)
+  }
+
+  #renew(): Promise<unknown> {
+    const { key, ttlMs } = this.#options
+    this.#states.renew()
+    return this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`])
+  }
+
+  #run(operation: 'sync' | 'inspect' | 'trim' | 'end', ...args: (string | number)[]): Promise<unknown> {
+    const { key, readOnly } = this.#options
+    return this.#deployment.run(scripts().stream, [key], [operation, ...args.map(String)], readOnly)
+  }
+}
+
+/** The scripts take 0 for no limit. */
+function capOf(maxBytes: number): number {
+  return maxBytes === Infinity ? 0 : maxBytes
+}

@@ -1,0 +1,242 @@
+/*
+ * The bus whose events are in a file. It is an `EventBus`, with its ring, its subscribers and its adapters. Only the way of an
+ * event into the ring is longer: first into the file, and at the end of the turn, when it is stored, to everybody.
+ */
+
+import { Archive } from '../../core/archive.ts'
+import { EventBus } from '../../core/bus.ts'
+import type { BusCore } from '../../core/bus-core.ts'
+import { hooksOf } from '../../core/bus-hooks.ts'
+import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
+import type { BusStats } from '../../core/diagnostics.ts'
+import { draftOf, rejection } from '../../core/draft.ts'
+import { envelopeJson, sizeOf } from '../../core/encoding-cache.ts'
+import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../../core/event.ts'
+import { checkCloseOptions, type EventBusOptions } from '../../core/options.ts'
+import type { EventRing } from '../../core/ring.ts'
+import type { CheckedSchemas } from '../../core/schemas.ts'
+import { checkTrim, type TrimOptions } from '../../core/trim.ts'
+import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
+import { olderCopy } from './delete-events.ts'
+import { EventFile } from './event-file.ts'
+import type { CheckedSqliteOptions } from './options.ts'
+import type { LogReader, OpenLog } from './write-queue.ts'
+
+/**
+ * An `EventBus` whose epoch, IDs, retained events and end are stored in SQLite, so that clients resume after a restart. An event
+ * reaches subscribers only once it is stored. Open one with `createSqliteBus`.
+ */
+export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs extends EventMap<Inputs> = Events>
+  extends EventBus<Events, Inputs>
+  implements StateKeeper
+{
+  /** The last ID in the file when this bus was opened. After a machine crash, the events up to it belong to an earlier epoch. */
+  readonly inheritedId: number
+  readonly #file: EventFile
+  /** The log of the key, which other buses of this process may have open, too. */
+  readonly #log: OpenLog
+  /** This bus's events in memory. */
+  readonly #ring: EventRing
+  readonly #core: BusCore
+  readonly #isMeasured: boolean
+  readonly #schemas: CheckedSchemas | undefined
+  readonly #reader: LogReader
+  readonly #ttlMs: number
+  readonly #hasMaxAge: boolean
+  #published = 0
+  #received = 0
+
+  /** @internal Use `createSqliteBus`. */
+  constructor({ source, key, ttlMs, durability, bus }: CheckedSqliteOptions) {
+    const file = EventFile.open(source, durability)
+    const maxAgeMs = bus.maxAgeMs < Infinity ? bus.maxAgeMs : 0
+    if (maxAgeMs > 0 && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
+    const { log, events, times } = file.openLog(key, ttlMs, maxAgeMs)
+    const { epoch, lastId } = log
+    super({ ...bus, epoch, startAfterId: lastId } as EventBusOptions)
+    const core = hooksOf(this as BusLike) as BusCore
+    const { ring } = core
+    core.flush = () => file.queue.settle()
+    this.inheritedId = lastId
+    this.#file = file
+    this.#log = log
+    this.#ring = ring
+    this.#core = core
+    this.#isMeasured = bus.measured
+    this.#schemas = bus.schemas
+    this.#ttlMs = ttlMs
+    this.#hasMaxAge = maxAgeMs > 0
+    ring.archive = new Archive((afterId) => this.#readStored(afterId))
+    ring.trim(lastId - events.length)
+    for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
+    this.#reader = {
+      maxAgeMs,
+      get earliestId() {
+        // What has only expired is left to `AgeLimits`, since a stored state may need it.
+        const hasEvicted = ring.earliestId > ring.trimmedId + 1
+        return hasEvicted ? ring.earliestId : ring.lastId + 1 - bus.ringSize
+      },
+      take: (event, time, isOwn) => {
+        if (isOwn === false) this.#received++
+        core.deliver(event, this.#retain(event, time))
+      },
+      trim: (toId) => ring.trim(toId),
+      takeEphemeral: (event) => core.deliverEphemeral(event),
+      end: () => super.end(),
+      report: (diagnostic) => core.report(diagnostic),
+    }
+    log.readers.add(this.#reader)
+    if (log.hasEnded) super.end()
+  }
+
+  /** The ID of the last stored event, or 0. Reading it first stores and delivers the events published in this event loop turn. */
+  override get lastEventId(): number {
+    this.#file.queue.settle()
+    return super.lastEventId
+  }
+
+  /** The oldest retained ID, or the next ID if nothing is retained. Reading it commits pending events, like `lastEventId`. */
+  override get earliestAvailableId(): number {
+    this.#file.queue.settle()
+    return super.earliestAvailableId
+  }
+
+  /**
+   * Stores an event and delivers it at the end of the current event loop turn. Never throws.
+   *
+   * Returns the event and its ID synchronously. Returns undefined in the same cases as `EventBus.publish`, if the data
+   * is not JSON-serializable, or if the write fails. A failed write reports `event_rejected` with the reason
+   * `not_stored` and the error.
+   *
+   * Publishes in one turn share a transaction. If it fails after they return, `backend_unavailable` is reported. The
+   * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first.
+   */
+  override publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
+    if (this.#isOver) return undefined
+    const draft = draftOf(input, true, this.#schemas)
+    // Getters and `toJSON` have run, and may have ended the bus.
+    if (this.#isOver) return undefined
+    if (draft.id === undefined) return this.#core.reject(draft)
+    draft.id = this.#log.lastId + 1
+    if (draft.id > Number.MAX_SAFE_INTEGER) return this.#core.reject(rejection('ids_exhausted', draft.type))
+    const event = Object.freeze(draft) as BusEvent
+    try {
+      const json = envelopeJson(event)
+      this.#file.queue.append({ log: this.#log, event, json, publisher: this.#reader, time: undefined })
+    } catch (error) {
+      return this.#refuse(event, error)
+    }
+    this.#published++
+    return event as EventOf<Events>
+  }
+
+  /** Like `EventBus.publishEphemeral`, and reaches the subscribers of every bus with this key. Nothing is stored. */
+  override publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
+    const event = super.publishEphemeral(input)
+    if (!event) return undefined
+    for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)
+    return event
+  }
+
+  /** The file does not take an event. */
+  #refuse({ type }: BusEvent, error: unknown): undefined {
+    const diagnostic = this.#core.reporting
+    const isAboutThat = diagnostic?.type === 'event_rejected' && diagnostic.reason === 'not_stored'
+    // An `onDiagnostic` that publishes what went wrong is refused as well, and would hear of that for ever.
+    if (isAboutThat) this.#core.counts.rejected++
+    else this.#core.reject({ ...rejection('not_stored', type), error })
+  }
+
+  /**
+   * Like `EventBus.trim`, but deletes the events from the file and from every bus with this key. It first stores pending events and
+   * the states of open projections, and waits for the disk. Stored states that lack a deleted event are deleted too.
+   *
+   * If it throws, nothing was deleted: with `code: 'projection_behind'` if a stored state still needs the events and `force` is not
+   * set, with `SqliteBusError` if the file cannot be written or `database` has a transaction open, and with `'backend_unsupported'` if
+   * an older copy of the package in this process opened the file or has the key open.
+   */
+  override trim(toId: number = this.#log.lastId, options: TrimOptions = {}): void {
+    const force = checkTrim(this, toId, options)
+    if (!this.#file.trim) throw olderCopy('trim', `has opened ${this.#file.name}`)
+    this.#file.trim(this.#log, toId, force)
+  }
+
+  /**
+   * Like `EventBus.stats`. `received` counts the events of other buses with this key. `backendAvailable` is false while published
+   * events wait for a file that does not take them.
+   */
+  override stats(): BusStats {
+    return {
+      ...super.stats(),
+      published: this.#published,
+      received: this.#received,
+      backendAvailable: !this.#file.queue.isFailing,
+    }
+  }
+
+  /**
+   * Like `EventBus.end`, but applies to every bus with this key and persists across restarts. `ended` is set once pending events and
+   * the end are stored, which a failing file or an open transaction on `database` delays. Later publishes return undefined.
+   */
+  override end(): void {
+    if (!this.#isOver) this.#file.queue.end(this.#log)
+  }
+
+  /**
+   * Stores pending events, then closes like `EventBus.close`. Other buses with this key stay open, and events stay in the file,
+   * which is closed with its last bus. Pending events that still cannot be written are lost.
+   */
+  override close(options: CloseOptions = {}): void {
+    checkCloseOptions(options)
+    this.#file.queue.settle()
+    super.close(options)
+    this.#file.closeLog(this.#log, this.#reader, this.#ttlMs)
+  }
+
+  /** It takes no more events. Those that it has taken may still wait for a file that takes nothing. */
+  get #isOver(): boolean {
+    return this.ended || this.#log.hasEnded
+  }
+
+  /** @internal Use `createProjection`, which calls this to continue a state of an earlier epoch. */
+  inheritedFrom(epoch: string): number {
+    return this.#log.earlierEpochs?.get(epoch) ?? 0
+  }
+
+  /** @internal Use `storeAs` of `createProjection`. */
+  keepState(name: string, read: () => StateText | undefined): ReturnType<StateKeeper['keepState']> {
+    const log = this.#log
+    const state = { name, read, storedId: undefined }
+    const stored = this.#file.keepState(log, state)
+    const store = () => {
+      try {
+        this.#file.queue.storeState(state, log)
+      } catch {
+        // The events after the stored state are still there. It is stored again before they go.
+      }
+    }
+    const forget = () => {
+      store()
+      log.states.delete(state)
+    }
+    return { stored, store, forget, reread: () => this.#file.readState?.(log, name) }
+  }
+
+  /** The reader gets a gap for events that cannot be read, and the owner gets the cause. */
+  #readStored(afterId: number): BusEvent[] {
+    try {
+      return this.#file.readAfter?.(this.#log, afterId) ?? []
+    } catch (error) {
+      this.#core.report({ type: 'callback_error', error })
+      return []
+    }
+  }
+
+  /** Returns the bytes of the event, or 0 where this bus does not measure. */
+  #retain(event: BusEvent, time: number | undefined): number {
+    const bytes = this.#isMeasured ? sizeOf(event) : 0
+    // Without a time, the event could share that of the last ones, which may be from the file and old.
+    this.#ring.append(event, bytes, this.#hasMaxAge ? (time ?? Date.now()) : undefined)
+    return bytes
+  }
+}

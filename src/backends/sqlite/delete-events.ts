@@ -1,0 +1,95 @@
+/* Deletes the oldest events of a log, for `trim` and `maxAgeMs`. Unlike eviction from the ring, it leaves nothing of them in any row. */
+
+import { needsEvents, type StatePosition, statesBehind } from '../../extensions/snapshot/states-behind.ts'
+import { createError } from '../../util/errors.ts'
+import { errorOf } from './errors.ts'
+import { dropEvents, idsOfRow, tombstoneRow } from './parse-events.ts'
+import type { Tables } from './tables.ts'
+import type { OpenLog, WriteQueue } from './write-queue.ts'
+
+/** `trim` for all buses of a log. If it throws, nothing was deleted. */
+export function trimLog(
+  { tables, queue, name }: { readonly tables: Tables; readonly queue: WriteQueue; readonly name: string },
+  log: OpenLog,
+  toId: number,
+  force: boolean,
+): void {
+  if ([...log.readers].some((reader) => !reader.trim)) throw olderCopy('trim', 'has this key open')
+  let refusal: Error | undefined
+  try {
+    queue.storeAll()
+    queue.storeStates(log)
+    const lastId = lastIdOf(tables, log.number)
+    const id = Math.min(toId, lastId)
+    // Not `log.firstId`: the first row may have older events, which a stored state can continue from.
+    const first = tables.rowAfter(log.number, 0, lastId)
+    if (first && !force)
+      refusal = statesBehind(tables.listStates(log.number), idsOfRow(first.json).firstId, id)
+    if (!refusal && id > 0) {
+      let deletedId = id
+      tables.connection.erase(() => {
+        deleteEvents(tables, log.number, id, lastId)
+        tables.deleteStatesBefore(log.number, id)
+        if (log.expiredId > id) deletedId = deleteExpired(tables, log.number, log.expiredId, lastId)
+      })
+      for (const state of log.states) if ((state.storedId ?? id) < id) state.storedId = undefined
+      dropFromMemory(log, deletedId)
+    }
+  } catch (error) {
+    throw errorOf(error, name)
+  }
+  if (refusal) throw refusal
+}
+
+/** The stored states that can continue only with some of the events up to `toId`. One that was never saved needs all events. */
+export function statesNeeding(tables: Tables, log: number, toId: number, lastId: number): StatePosition[] {
+  const states = tables.listStates(log)
+  const first = states.length > 0 && tables.rowAfter(log, 0, lastId)
+  if (!first) return []
+  const { firstId } = idsOfRow(first.json)
+  return states
+    .map(({ name, lastEventId }) => ({ name, lastEventId: Math.max(lastEventId, 0) }))
+    .filter((state) => needsEvents(state, firstId, toId))
+}
+
+/** Like `deleteEvents`, but keeps the events that a stored state needs. Returns the last ID that is gone. */
+export function deleteExpired(tables: Tables, log: number, expiredId: number, lastId: number): number {
+  const states = statesNeeding(tables, log, expiredId, lastId)
+  const toId = Math.min(expiredId, ...states.map(({ lastEventId }) => lastEventId))
+  if (toId > 0) deleteEvents(tables, log, toId, lastId)
+  return toId
+}
+
+/** Call it in a transaction. `lastId` is the last stored ID. Throws `SyntaxError` for a damaged row, before it writes. */
+function deleteEvents(tables: Tables, log: number, toId: number, lastId: number): void {
+  if (toId === lastId) {
+    tables.deleteRowsUpTo(log, toId - 1, lastId)
+    tables.writeTombstone(log, toId, tombstoneRow(toId))
+    return
+  }
+  const next = tables.rowAfter(log, toId, lastId)
+  if (next) {
+    const ids = idsOfRow(next.json)
+    if (ids.firstId <= toId) tables.rewriteRow(log, ids.lastId, dropEvents(next.json, toId + 1 - ids.firstId))
+  }
+  tables.deleteRowsUpTo(log, toId, lastId)
+}
+
+/** Call it once the deletion is committed. Expired events leave memory even if the file keeps them. */
+export function dropFromMemory(log: OpenLog, toId: number): void {
+  log.firstId = Math.max(log.firstId, toId + 1)
+  for (const reader of log.readers) reader.trim?.(Math.max(toId, log.expiredId))
+}
+
+/** The last stored ID, or 0. Throws `SyntaxError` for a damaged row. */
+export function lastIdOf(tables: Tables, log: number): number {
+  return Math.max(0, ...tables.lastRows(log).map((json) => idsOfRow(json).lastId))
+}
+
+/** The error for a deletion that another copy of the package in this process would ignore. */
+export function olderCopy(feature: string, does: string): Error {
+  return createError(
+    'backend_unsupported',
+    `${feature} is unavailable, because an older copy of resumable-bus in this process ${does}. Update that copy`,
+  )
+}

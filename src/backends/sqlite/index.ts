@@ -1,0 +1,39 @@
+/* A bus whose events are stored in a SQLite file, for one process. Clients resume across restarts. */
+
+import type { AnyEvents, EventMap } from '../../core/event.ts'
+import type { SchemaOptions } from '../../core/schemas.ts'
+import { SqliteBus } from './bus.ts'
+import { checkSqliteOptions, type SqliteBusOptions } from './options.ts'
+
+export type { SqliteBus } from './bus.ts'
+export type { SqliteDatabase, SqliteStatement } from './database.ts'
+export { SqliteBusError, type SqliteBusErrorCode } from './errors.ts'
+export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
+
+/**
+ * Opens the bus for a key and restores its epoch, IDs and events. All buses in a process share one connection per file,
+ * and buses with the same key share events. Only one process can have the file open.
+ *
+ * As on `EventBus`, `publish` returns the event and its ID synchronously. Subscribers receive it once it is stored, at
+ * the end of the current event loop turn. If the write fails, `publish` returns undefined and reports `event_rejected`
+ * with the reason `not_stored` and the error. Data must be JSON-serializable and is restored from JSON after a restart.
+ *
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and `SqliteBusError` if the file cannot
+ * be used (`code: 'file_in_use'` if another process has it open). A failed call holds no resources.
+ *
+ * @example
+ * ```ts
+ * import { serveSse } from 'resumable-bus/node'
+ * import { createSqliteBus } from 'resumable-bus/sqlite'
+ *
+ * const room = createSqliteBus({ file: 'events.db', key: 'room:42', onDiagnostic: console.warn })
+ * server.on('request', (req, res) => serveSse(room, req, res))
+ * room.publish({ type: 'progress', data: { step: 1 } })
+ * ```
+ */
+export function createSqliteBus<
+  Events extends EventMap<Events> = AnyEvents,
+  Inputs extends EventMap<Inputs> = Events,
+>(options: SqliteBusOptions & SchemaOptions<Events, Inputs>): SqliteBus<Events, Inputs> {
+  return new SqliteBus<Events, Inputs>(checkSqliteOptions(options))
+}

@@ -1,0 +1,79 @@
+/* The options of a SQLite bus, checked, with every default filled in. */
+
+import type { BackendDiagnostic, BackendDiagnosticCallback, Diagnostic } from '../../core/diagnostics.ts'
+import { checkStoredBusOptions, type EventBusOptions } from '../../core/options.ts'
+import { checkName, wrongType } from '../../util/check.ts'
+import { invalidArgument, outOfRange } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { checkDatabase, type SqliteDatabase } from './database.ts'
+import type { Durability } from './event-file.ts'
+
+/** What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` for failed commits. */
+export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
+
+/**
+ * The options of `createSqliteBus`. Pass either `file` or `database`. The limits are those of `EventBus`, and `ringSize`,
+ * `maxRingBytes` and `maxAgeMs` also apply on disk. A closed key keeps the `maxAgeMs` of the bus that opened it last. `epoch` and
+ * `startAfterId` come from the file.
+ */
+export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
+  /**
+   * Receives the diagnostics of `EventBus`, `backend_unavailable` when a commit fails after `publish` has returned, and
+   * `backend_available` when a retry succeeds. Exceptions are ignored.
+   */
+  onDiagnostic?: BackendDiagnosticCallback | undefined
+  /**
+   * Path (not a URL) of the database file, which is created if its directory exists. Opened with `node:sqlite` or `bun:sqlite`, so it
+   * requires Node 22.13 or later, Deno or Bun; otherwise opening throws with `code: 'sqlite_missing'`.
+   */
+  file?: string | undefined
+  /**
+   * Alternative to `file`: an open `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite` database. It is locked against other
+   * connections while a bus is open. Close it yourself after closing its last bus.
+   */
+  database?: SqliteDatabase | undefined
+  /** Identifies the bus within the file: a non-empty string of valid Unicode. Buses with the same key share events. */
+  key: string
+  /** Milliseconds after a key's last bus closes until its events and stored states are deleted. Default: 0, which means never. */
+  ttlMs?: number | undefined
+  /**
+   * What committed events survive. Default: `'process'`.
+   *
+   * - `'process'`: a process crash. After a machine crash, the latest events may be lost and the epoch changes.
+   * - `'machine'`: both, but every transaction waits for the disk, for all buses in the file.
+   */
+  durability?: Durability | undefined
+}
+
+const SQLITE_RULES = {
+  file: { type: 'string' },
+  database: {},
+  key: {},
+  ttlMs: { type: 'number', default: 0, min: 0 },
+  durability: { type: 'string', default: 'process', oneOf: ['process', 'machine'] },
+} as const satisfies OptionRules<Omit<SqliteBusOptions, keyof EventBusOptions>>
+
+export type CheckedSqliteOptions = ReturnType<typeof checkSqliteOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkSqliteOptions(options: SqliteBusOptions) {
+  const { file, database, key, ttlMs, durability } = readOptions(options, SQLITE_RULES)
+  checkName('key', key)
+  // Ignoring it would apply this bus's limits to the log, which can delete events.
+  if ((options as { readOnly?: unknown }).readOnly)
+    throw invalidArgument('readOnly requires a PostgreSQL or Redis bus')
+  if (database !== undefined) {
+    checkDatabase(database)
+    if (file !== undefined) throw wrongType('file', 'omitted when database is set', file)
+  } else if (!file) throw invalidArgument('file must be a file path, or database must be an open database')
+  else if (file.startsWith('file:')) {
+    throw outOfRange('file must be a path, not a URL: convert it with fileURLToPath from node:url')
+  }
+  return {
+    bus: checkStoredBusOptions(options),
+    source: (database ?? file) as SqliteDatabase | string,
+    key,
+    ttlMs: ttlMs > Number.MAX_SAFE_INTEGER / 2 ? 0 : ttlMs,
+    durability,
+  } as const
+}

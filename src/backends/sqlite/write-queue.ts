@@ -1,0 +1,408 @@
+/*
+ * Stores events, and gives them to the buses of their log only then.
+ *
+ * The first publish of a turn of the event loop is stored at once, so that its caller learns of a file that takes nothing. So is
+ * a large one, which may be too large for SQLite: after its return, it would hold up all others for good. What else follows in
+ * that turn waits for its end, and shares one transaction. Subscribers get all of it then, in order.
+ *
+ * So a transaction may fail when `publish` has returned its events already. The queue is then *failing*: those events keep
+ * their ids, nobody gets them, and they are tried again with each publish and each second. Meanwhile, an event that cannot be
+ * stored with them is refused, and a log that was ended ends after them.
+ */
+
+import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
+import type { BusEvent, EphemeralEvent } from '../../core/event.ts'
+import type { StateText } from '../../extensions/snapshot/state-keeper.ts'
+import { runSoon } from '../../util/run-soon.ts'
+import { after } from '../../util/timer.ts'
+import type { AgeLimits } from './age-limits.ts'
+import { deleteExpired, dropFromMemory, lastIdOf } from './delete-events.ts'
+import { errorOf, transactionError } from './errors.ts'
+import type { LastEvent } from './last-event.ts'
+import { PublishClock } from './publish-clock.ts'
+import type { Tables } from './tables.ts'
+
+const RETRY_MS = 1000
+/** Characters after which the next event begins a new row. A row is deleted when all its events have left the ring. */
+const MAX_ROW_LENGTH = 65_536
+/** The events of a row share the time of the first, so the others may expire this much too early. */
+const MAX_ROW_MS = 100
+/** Events that have left the ring are deleted when they are this share of those that it keeps. */
+const SPARE_SHARE = 1 / 8
+
+/** The log of a key, for all buses of this process that have it open. */
+export interface OpenLog {
+  readonly key: string
+  /** Its number in the tables. */
+  readonly number: number
+  readonly epoch: string
+  /** The last event that it has kept of each earlier epoch. Missing if an older copy of the package opened the file. */
+  readonly earlierEpochs?: ReadonlyMap<string, number>
+  /** The id of the last event that was taken, stored or not. */
+  lastId: number
+  /** The oldest event in the file. */
+  firstId: number
+  /** The events from `firstId` up to this ID have expired, and are held for a stored state. */
+  expiredId: number
+  /** Set once the warning about held events is scheduled. */
+  cancelWarning?: (() => void) | undefined
+  /** The limit in the file, or 0: the lowest of its readers' and `lastMaxAgeMs`. */
+  maxAgeMs: number
+  /** The limit of the bus that opened it last, or 0. */
+  lastMaxAgeMs: number
+  /** The time of its last row, if it has a limit. `Infinity` if no expiry may be scheduled, as for an empty log. */
+  newestTime: number
+  /** It takes no more events. */
+  hasEnded: boolean
+  readonly readers: Set<LogReader>
+  readonly states: Set<KeptState>
+}
+
+/** A bus that has a log open. */
+export interface LogReader {
+  /** Older events exceed its `ringSize` or `maxRingBytes`. */
+  readonly earliestId: number
+  /** Its limit, or 0. Missing on a reader from an earlier copy of the package. */
+  readonly maxAgeMs?: number
+  /** Retains an event that is stored now, and gives it to every subscriber. */
+  take(event: BusEvent, time?: number, isOwn?: boolean): void
+  /** Deletes the events up to an ID from its ring. Missing on a reader from an earlier copy of the package. */
+  trim?(toId: number): void
+  /** Missing on a reader from an earlier copy of the package. */
+  takeEphemeral?(event: EphemeralEvent): void
+  /** The log has ended. */
+  end(): void
+  report(diagnostic: Diagnostic | BackendDiagnostic): void
+}
+
+/** The state of a projection. It is stored before an event after the stored one is deleted. */
+export interface KeptState {
+  readonly name: string
+  /** The last event in the state that is stored. Undefined where none is. */
+  storedId: number | undefined
+  /** Returns the present state, or undefined where there is none yet. */
+  read(): { readonly json: string; readonly lastEventId: number } | undefined
+}
+
+interface Entry {
+  readonly log: OpenLog
+  readonly event: BusEvent
+  readonly json: string
+  /** Missing on an entry from an earlier copy of the package. */
+  readonly publisher?: LogReader
+  /** When it was published. The queue sets it if the log has a limit. */
+  time?: number | undefined
+}
+
+/** Events of one log that are stored together. */
+interface Row {
+  readonly log: OpenLog
+  readonly time: number | undefined
+  json: string
+  lastId: number
+}
+
+interface Delivery {
+  readonly reader: LogReader
+  readonly entry: Entry
+}
+
+export class WriteQueue {
+  readonly #tables: Tables
+  readonly #lastEvent: LastEvent | undefined
+  readonly #ages: AgeLimits
+  readonly #clock = new PublishClock()
+  readonly #fileName: string
+  #unstored: Entry[] = []
+  /** Stored events that no bus has yet. */
+  #deliveries: Delivery[] = []
+  #deliveredCount = 0
+  /** The file has taken an event in this turn, so that others may wait for its end. */
+  #isTurnOpen = false
+  #isFailing = false
+  /** Who was told that the file takes nothing, and is to be told when it does again. */
+  #waiting = new Set<LogReader>()
+  #cancelRetry = () => {}
+  /** Logs that were ended. The end is stored after what was published. */
+  readonly #ending = new Set<OpenLog>()
+  /** Logs with new events. Which ones those push out is known when the rings have them. */
+  readonly #grown = new Set<OpenLog>()
+
+  constructor(tables: Tables, lastEvent: LastEvent | undefined, ages: AgeLimits, fileName: string) {
+    this.#tables = tables
+    this.#lastEvent = lastEvent
+    this.#ages = ages
+    this.#fileName = fileName
+  }
+
+  /** Events or the end of a log wait for a file that does not take them. */
+  get isFailing(): boolean {
+    return this.#isFailing
+  }
+
+  /** Takes an event. Throws `SqliteBusError` where it cannot be stored. */
+  append(entry: Entry): void {
+    const { log, event, json } = entry
+    const lastId = log.lastId
+    // Storing it may call code of the user, which may publish the next event.
+    log.lastId = event.id
+    if (log.maxAgeMs > 0) entry.time = this.#clock.read()
+    this.#unstored.push(entry)
+    const mayWait = this.#isTurnOpen && json.length < MAX_ROW_LENGTH
+    // In a transaction of the user, which may be rolled back, it waits in any case.
+    if (!mayWait && !this.#tables.connection.isBusy) {
+      try {
+        this.#store()
+      } catch (error) {
+        this.#unstored.pop()
+        log.lastId = lastId
+        throw errorOf(error, this.#fileName)
+      }
+    }
+    this.#flushAfterTurn()
+  }
+
+  #flushAfterTurn(): void {
+    if (this.#isTurnOpen) return
+    this.#isTurnOpen = true
+    runSoon(() => {
+      this.#isTurnOpen = false
+      this.#clock.endTurn()
+      this.#flush()
+    })
+  }
+
+  /** Stores and delivers what was published in this turn, for somebody who is about to look. */
+  settle(): void {
+    const isStored = this.#unstored.length === 0 && this.#ending.size === 0
+    // Events that are not stored wait for the end of a transaction of the user.
+    if (!this.#isFailing && (isStored || !this.#tables.connection.isBusy)) this.#flush()
+  }
+
+  /** Stores and delivers what was published, and what has ended. Throws where the file does not take it, or could forget it again. */
+  storeAll(): void {
+    this.#checkTransaction()
+    if (this.#unstored.length > 0) this.#store()
+    this.#flush()
+    if (this.#ending.size > 0) this.#endLogs()
+  }
+
+  /** Records the end of a log and ends its buses, after the events that were published. */
+  end(log: OpenLog): void {
+    log.hasEnded = true
+    this.#ending.add(log)
+    this.settle()
+    // In a transaction of the user it waits, as an event does. A file that takes nothing is tried again later.
+    if (this.#ending.has(log) && !this.#isFailing) this.#flushAfterTurn()
+  }
+
+  /** Tries to store what the file has not taken, after its last bus has closed. */
+  storeRest(): void {
+    try {
+      // Also in a transaction of the user, who may close the database right after it.
+      if (this.#unstored.length > 0) this.#store()
+      this.#endLogs()
+    } catch {
+      // That they wait was reported.
+    }
+  }
+
+  /** Drops what is not stored. */
+  close(): void {
+    this.#unstored = []
+    this.#ending.clear()
+    this.#cancelRetry()
+  }
+
+  #flush(): void {
+    // The filters of those who get an event may publish.
+    do {
+      if (this.#unstored.length > 0) this.#try(() => this.#store())
+      this.#deliver()
+    } while (this.#unstored.length > 0 && !this.#isFailing)
+    for (const log of this.#grown) this.#trim(log)
+    if (this.#unstored.length === 0 && this.#ending.size > 0) this.#try(() => this.#endLogs())
+  }
+
+  #try(write: () => void): void {
+    try {
+      this.#checkTransaction()
+      write()
+    } catch (error) {
+      this.#fail(error)
+    }
+  }
+
+  #endLogs(): void {
+    for (const log of this.#ending) {
+      this.#tables.endLog(log.number)
+      this.#ending.delete(log)
+      for (const reader of log.readers) reader.end()
+    }
+    this.#recover()
+  }
+
+  #checkTransaction(): void {
+    if (this.#tables.connection.isBusy) throw transactionError(this.#fileName)
+  }
+
+  #store(): void {
+    const entries = this.#unstored
+    const rows = rowsOf(entries)
+    const insertAll = () => {
+      for (const row of rows) this.#insert(row)
+    }
+    try {
+      // A single statement is a transaction by itself.
+      if (rows.length === 1 && !needsSchedule(rows[0] as Row)) insertAll()
+      else this.#tables.connection.transaction(insertAll)
+    } catch (error) {
+      // What was scheduled is rolled back, too.
+      for (const { log } of rows) log.newestTime = Infinity
+      throw error
+    }
+    this.#unstored = []
+    const { log, lastId } = rows.at(-1) as Row
+    this.#lastEvent?.note(log.number, lastId)
+    for (const entry of entries) {
+      for (const reader of entry.log.readers) this.#deliveries.push({ reader, entry })
+    }
+    for (const row of rows) {
+      this.#grown.add(row.log)
+      this.#ages.saveSoon(row.log)
+    }
+    this.#recover()
+  }
+
+  #insert(row: Row): void {
+    const { log, lastId, json, time } = row
+    if (needsSchedule(row)) this.#ages.schedule(log, time as number)
+    this.#tables.insertEvents(log.number, lastId, `[${json}]`, time)
+    if (time !== undefined) log.newestTime = time
+  }
+
+  /** Deletes what has left every ring, once that is worth a statement. */
+  #trim(log: OpenLog): void {
+    // The last event stays in the file, so it must be there.
+    if (this.#unstored.length > 0) return
+    this.#grown.delete(log)
+    const { lastId } = log
+    let earliestId = lastId
+    for (const reader of log.readers) earliestId = Math.min(earliestId, reader.earliestId)
+    // Without a reader, as after the last `close`, nobody says what is needed.
+    if (log.readers.size === 0) return
+    if (earliestId - log.firstId <= (lastId - earliestId) * SPARE_SHARE) return
+    try {
+      this.#checkTransaction()
+      let firstId = earliestId
+      for (const state of log.states) firstId = Math.min(firstId, this.#firstAfter(state, log, earliestId))
+      if (firstId <= log.firstId) return
+      // There may be a tombstone before the first event.
+      this.#tables.deleteEvents(log.number, log.firstId - 1, firstId - 1)
+      log.firstId = firstId
+    } catch {
+      // Tried again with the next event.
+    }
+  }
+
+  /** The first event that a state needs when it is read again. It is stored first where that has left the ring. */
+  #firstAfter(state: KeptState, log: OpenLog, earliestId: number): number {
+    if (firstAfter(state) < earliestId && !this.storeState(state, log)) return earliestId
+    return firstAfter(state)
+  }
+
+  /** Stores the states of a log's open projections. Throws where the file does not take them. */
+  storeStates(log: OpenLog): void {
+    for (const state of log.states) if (state.storedId !== log.lastId) this.storeState(state, log)
+  }
+
+  /** Stores the present state. Returns false where there is none. Throws where the file does not take it. */
+  storeState(state: KeptState, log: OpenLog): boolean {
+    this.#checkTransaction()
+    const present = state.read()
+    if (present && present.lastEventId !== state.storedId) {
+      this.#writeState(log, state.name, present)
+      state.storedId = present.lastEventId
+    }
+    return present !== undefined
+  }
+
+  /** Also deletes the expired events that were held for the previous state. */
+  #writeState(log: OpenLog, name: string, state: StateText): void {
+    const tables = this.#tables
+    const { number, firstId, expiredId } = log
+    let deletedId = 0
+    tables.connection.transaction(() => {
+      tables.writeState(number, name, state)
+      if (firstId <= expiredId) deletedId = deleteExpired(tables, number, expiredId, lastIdOf(tables, number))
+    })
+    if (deletedId > 0) dropFromMemory(log, deletedId)
+  }
+
+  #fail(cause: unknown): void {
+    if (this.#isFailing) return
+    this.#isFailing = true
+    this.#retryLater()
+    const error = errorOf(cause, this.#fileName)
+    const logs = [...this.#unstored.map(({ log }) => log), ...this.#ending]
+    this.#waiting = new Set(logs.flatMap(({ readers }) => [...readers]))
+    for (const reader of this.#waiting) reader.report({ type: 'backend_unavailable', error })
+  }
+
+  #recover(): void {
+    if (!this.#isFailing) return
+    this.#isFailing = false
+    this.#cancelRetry()
+    for (const reader of this.#waiting) reader.report({ type: 'backend_available' })
+    this.#waiting.clear()
+  }
+
+  #retryLater(): void {
+    this.#cancelRetry = after(RETRY_MS, () => {
+      this.#retryLater()
+      this.#flush()
+    })
+  }
+
+  /** A call within a delivery goes on where that one stands, so that every bus gets its events in order. */
+  #deliver(): void {
+    while (this.#deliveredCount < this.#deliveries.length) {
+      const { reader, entry } = this.#deliveries[this.#deliveredCount++] as Delivery
+      reader.take(entry.event, entry.time, entry.publisher === reader)
+    }
+    this.#deliveries = []
+    this.#deliveredCount = 0
+  }
+}
+
+/** The first event that is not in the stored state. */
+function firstAfter({ storedId = 0 }: KeptState): number {
+  return storedId + 1
+}
+
+function needsSchedule({ log, time }: Row): boolean {
+  return time !== undefined && time < log.newestTime
+}
+
+function sharesTime({ time: first }: Row, time: number | undefined): boolean {
+  if (first === undefined || time === undefined) return first === time
+  return time >= first && time < first + MAX_ROW_MS
+}
+
+/** As few rows as possible, since each takes longer than its events. */
+function rowsOf(entries: readonly Entry[]): Row[] {
+  const rows: Row[] = []
+  const lastRows = new Map<OpenLog, Row>()
+  for (const { log, event, json, time } of entries) {
+    const row = lastRows.get(log)
+    if (row && row.json.length < MAX_ROW_LENGTH && sharesTime(row, time)) {
+      row.json += `,${json}`
+      row.lastId = event.id
+    } else {
+      const next = { log, time, json, lastId: event.id }
+      lastRows.set(log, next)
+      rows.push(next)
+    }
+  }
+  return rows
+}

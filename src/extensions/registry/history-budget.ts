@@ -1,0 +1,109 @@
+/*
+ * One memory limit for the rings of many buses. When it is exceeded, the oldest event of all is dropped.
+ *
+ * A queue has one entry for each event, in the order of arrival, that names the event's ring. A ring also drops events by its own
+ * limits, always its oldest. So its first entries in the queue may be stale, and counting tells how many. They are skipped at the
+ * head, and filtered out when they outnumber the others. An event therefore costs amortized O(1), however many rings there are.
+ */
+
+import type { EventRing, RingBudget } from '../../core/ring.ts'
+
+/** An event is retained as its object and as one encoding, each about as large as its JSON. */
+const COPIES_PER_EVENT = 2
+/** The envelope, the encoding cache and the buffer objects of an event that was sent over SSE, in V8. */
+const EVENT_OVERHEAD_BYTES = 640
+/** A queue with no more stale entries than this is not worth filtering. */
+const MIN_STALE_ENTRIES = 1024
+
+/** What one ring is charged for. */
+interface Account {
+  /** Weak, so that a bus that its registry has released can be collected with its events. */
+  readonly ring: Pick<WeakRef<EventRing>, 'deref'>
+  events: number
+  bytes: number
+  /** Its entries in the queue. Those beyond `events` are stale. */
+  entries: number
+}
+
+export class HistoryBudget implements RingBudget {
+  /** The estimated memory of all retained events. */
+  bytes = 0
+  readonly #maxBytes: number
+  /** The accounts that have events. */
+  readonly #accounts = new Set<Account>()
+  #events = 0
+  #queue: Account[] = []
+  #head = 0
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes
+  }
+
+  /** Charges for a ring from now on. The events that it has count as new. The returned function ends that. */
+  add(ring: EventRing): () => void {
+    const account: Account = { ring: weakly(ring), events: 0, bytes: 0, entries: 0 }
+    const stopWatching = ring.watch((appendedBytes) => {
+      if (appendedBytes === undefined) return this.#charge(account, ring)
+      // It cannot be retained, and must not cost the other rings their events.
+      if (memoryOf(1, appendedBytes) > this.#maxBytes) while (ring.size > 0) ring.dropOldest()
+      this.#update(account, ring, Math.min(ring.size, 1))
+    })
+    this.#update(account, ring, ring.size)
+    return () => {
+      stopWatching()
+      this.#charge(account, undefined)
+    }
+  }
+
+  /** Stops charging for rings that were garbage collected. */
+  sweep(): void {
+    for (const account of this.#accounts) if (!account.ring.deref()) this.#charge(account, undefined)
+  }
+
+  #update(account: Account, ring: EventRing, newEvents: number): void {
+    this.#charge(account, ring)
+    account.entries += newEvents
+    for (let count = 0; count < newEvents; count++) this.#queue.push(account)
+    while (this.bytes > this.#maxBytes) this.#dropOldest()
+    if (this.#queue.length > 2 * this.#events + MIN_STALE_ENTRIES) this.#compact()
+  }
+
+  /** Makes an account agree with its ring, or with none. */
+  #charge(account: Account, ring: EventRing | undefined): void {
+    const events = ring?.size ?? 0
+    const bytes = memoryOf(events, ring?.bytes ?? 0)
+    if (events === 0) this.#accounts.delete(account)
+    else if (account.events === 0) this.#accounts.add(account)
+    this.#events += events - account.events
+    this.bytes += bytes - account.bytes
+    account.events = events
+    account.bytes = bytes
+  }
+
+  #dropOldest(): void {
+    const account = this.#queue[this.#head++] as Account
+    if (account.entries-- > account.events) return
+    const ring = account.ring.deref()
+    ring?.dropOldest()
+    this.#charge(account, ring)
+  }
+
+  #compact(): void {
+    const live: Account[] = []
+    for (const account of this.#queue.slice(this.#head)) {
+      if (account.entries > account.events) account.entries--
+      else live.push(account)
+    }
+    this.#queue = live
+    this.#head = 0
+  }
+}
+
+function memoryOf(events: number, jsonBytes: number): number {
+  return events * EVENT_OVERHEAD_BYTES + jsonBytes * COPIES_PER_EVENT
+}
+
+/** Without `WeakRef`, a registry closes idle buses, which empties their rings. */
+function weakly(ring: EventRing): Account['ring'] {
+  return typeof WeakRef === 'function' ? new WeakRef(ring) : { deref: () => ring }
+}

@@ -1,0 +1,335 @@
+/*
+ * Buses by name, for rooms, jobs and chats. Each is made when it is first asked for, and goes when nobody has used it for a
+ * while.
+ *
+ * Somebody may still hold a bus when it goes: a job that has been quiet for long, or a request that is being authorized. If
+ * the next `get` made another bus of that name, the job would publish to one and the page listen to the other. So a bus has
+ * three states here:
+ *
+ * - *Active*: it has subscribers, or its last use was less than `idleMs` ago.
+ * - *Released*: an `EventBus` that became idle. It stays open, but the registry no longer keeps it alive. As long as a job or
+ *   a request does, `get` finds it. Its next event or subscriber makes it active again.
+ * - *Gone*: released and held by nobody, or closed.
+ */
+
+import { EventBus } from '../../core/bus.ts'
+import { hooksOf } from '../../core/bus-hooks.ts'
+import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
+import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
+import { checkCloseOptions } from '../../core/options.ts'
+import { bindContext } from '../../util/async-context.ts'
+import { check, checkBus } from '../../util/check.ts'
+import { asyncDispose, dispose } from '../../util/dispose.ts'
+import { createError, invalidArgument } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { after, now } from '../../util/timer.ts'
+import { HistoryBudget } from './history-budget.ts'
+import { type BusRegistryStats, StatsCollector } from './stats.ts'
+
+/** How a `BusRegistry` creates buses, when it releases them, and how many it allows. */
+export interface BusRegistryOptions<Made> {
+  /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
+  create?: ((name: string) => Made) | undefined
+  /**
+   * Milliseconds without subscribers or new events after which a bus is released. An `EventBus` then loses its events,
+   * unless your code still references it. Default: 300,000. 0 means never, as does `Infinity`.
+   */
+  idleMs?: number | undefined
+  /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
+  maxBuses?: number | undefined
+  /**
+   * Limits the memory of retained events across all buses, released ones included. Default: no limit.
+   *
+   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes, an estimate of its object and one encoding. Beyond the
+   * limit, the oldest events of all buses are dropped, and a subscriber that needs one gets `state_resync_required`. An event
+   * that exceeds the limit by itself is delivered live and clears only its own bus's history. A persistent bus loses no events:
+   * it reads those that were dropped from its backend.
+   *
+   * With a limit, `publish` rejects data that is not JSON-serializable, and `create` must return a bus of this package, not a
+   * wrapper.
+   */
+  maxTotalBytes?: number | undefined
+  /**
+   * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. It starts when `create` has
+   * returned or resolved: a warning before that is printed, unless the bus has a handler. Wrappers of buses are not covered.
+   */
+  onDiagnostic?: ((diagnostic: Diagnostic | BackendDiagnostic, name: string) => void) | undefined
+}
+
+const REGISTRY_RULES = {
+  create: { type: 'function' },
+  idleMs: { type: 'number', default: 300_000, min: 0 },
+  maxBuses: { type: 'number', default: 10_000 },
+  maxTotalBytes: { type: 'number', default: Infinity },
+  onDiagnostic: { type: 'function' },
+} as const satisfies OptionRules<BusRegistryOptions<unknown>>
+
+/** The listeners that the registry adds to a bus hold this, so it lives exactly as long as its bus. */
+interface NamedBus<Made> {
+  readonly name: string
+  /** The bus, or the promise of one, that `create` returned. */
+  readonly made: Made
+  /** Undefined while it is being made. */
+  bus: BusLike | undefined
+  /** `Infinity` while the bus has subscribers, or is being made. */
+  lastUsedAt: number
+}
+
+/** Idle buses are looked for at most so many times per `idleMs`. */
+const SWEEPS_PER_IDLE_TIME = 1000
+
+/**
+ * Manages buses by name. `get` returns the result of `create`: a bus or a promise of one.
+ *
+ * A bus with no subscribers or events for `idleMs` is released with its retained events, and a client that reconnects
+ * later receives `epoch_reset`. A released `EventBus` is not closed: while your code references it, it stays usable and
+ * `get` returns the same instance, so no event is lost. Other bus classes may hold connections or files, so they are
+ * closed and `get` creates a new one. Call `get` again instead of holding such a bus for longer than `idleMs`.
+ *
+ * Closing a bus removes it from the registry immediately.
+ *
+ * @example
+ * ```ts
+ * import { BusRegistry } from 'resumable-bus'
+ *
+ * const rooms = new BusRegistry({ maxTotalBytes: 256 * 2 ** 20 })
+ * const subscription = rooms.get('kitchen').subscribe()
+ * rooms.get('kitchen').publish({ type: 'joined', data: 'Ada' })
+ * console.log((await subscription.next()).value)
+ * ```
+ */
+export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus> {
+  readonly #create: (name: string) => Made
+  readonly #idleMs: number
+  readonly #maxBuses: number
+  readonly #budget: HistoryBudget | undefined
+  readonly #onDiagnostic: BusRegistryOptions<Made>['onDiagnostic']
+  readonly #stats = new StatsCollector()
+  readonly #active = new Map<string, NamedBus<Made>>()
+  readonly #released = new Map<string, WeakRef<NamedBus<Made>>>()
+  #cancelSweep: (() => void) | undefined
+  #isClosed = false
+
+  /**
+   * Creates an empty registry, which creates each named bus on first use and releases it after `idleMs`.
+   *
+   * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
+   */
+  constructor(options: BusRegistryOptions<Made> = {}) {
+    const { create, idleMs, maxBuses, maxTotalBytes, onDiagnostic } = readOptions(options, REGISTRY_RULES)
+    this.#create = create ?? (() => new EventBus() as BusLike as Made)
+    this.#idleMs = idleMs || Infinity
+    this.#maxBuses = maxBuses
+    this.#onDiagnostic = bindContext(onDiagnostic)
+    this.#budget = maxTotalBytes < Infinity ? new HistoryBudget(maxTotalBytes) : undefined
+  }
+
+  /** Number of buses, including those being created and excluding released ones. `maxBuses` limits it. */
+  get size(): number {
+    return this.#active.size
+  }
+
+  /**
+   * Returns the named bus, creating it if needed. If `create` is asynchronous, concurrent calls share one promise.
+   * Rejections are not cached, so the next call retries.
+   *
+   * Throws synchronously with `code: 'bus_limit_exceeded'` if `maxBuses` are in use, and rethrows errors from `create`.
+   * Throws or rejects with a `TypeError` if `maxTotalBytes` cannot limit the bus. A closed registry returns a closed bus.
+   */
+  get(name: string): Made {
+    const active = this.#active.get(check('name', name, 'string'))
+    if (active) {
+      // It will be closed when it is idle, so it must not be idle for somebody who is about to use it.
+      if (active.bus && !canBeReleased(active.bus)) active.lastUsedAt = Math.max(active.lastUsedAt, now())
+      return active.made
+    }
+    this.#checkLimit()
+    const released = this.#released.get(name)?.deref()
+    if (released) this.#use(released, false)
+    return released ? released.made : this.#make(name)
+  }
+
+  /**
+   * Returns the named bus, or undefined if it does not exist or was released. Unlike `get`, it never creates one and
+   * does not count as activity.
+   */
+  peek(name: string): Made | undefined {
+    return this.#active.get(name)?.made
+  }
+
+  /**
+   * Returns the open buses with their names, as an array that later changes leave alone. It omits those that are still being
+   * created or were released, and does not count as activity.
+   */
+  entries(): [name: string, bus: Awaited<Made>][] {
+    return [...this.#active.values()].flatMap(({ name, bus }) => (bus ? [[name, bus as Awaited<Made>]] : []))
+  }
+
+  /**
+   * Closes the named bus and removes it. Its subscribers can still read queued frames. Returns false if there is no
+   * such bus. It also closes a released bus, but returns false for it.
+   */
+  delete(name: string): boolean {
+    const named = this.#active.get(name) ?? this.#released.get(name)?.deref()
+    const wasActive = this.#active.delete(name)
+    this.#released.delete(name)
+    if (named) void closeBus(named)
+    return wasActive
+  }
+
+  /** Returns the totals of all buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
+  stats(): BusRegistryStats {
+    const sums = this.#stats.sum(this.#all().map(({ bus }) => bus))
+    this.#budget?.sweep()
+    return { buses: this.size, ...sums, totalBytes: this.#budget?.bytes ?? 0 }
+  }
+
+  /**
+   * Closes every bus, including released ones; use `delete` to close one. In-memory buses close synchronously; the
+   * promise resolves when all are closed and never rejects. Invalid options throw a `TypeError` before anything is
+   * closed.
+   */
+  close(options: CloseOptions = {}): Promise<void> {
+    checkCloseOptions(options)
+    this.#isClosed = true
+    this.#cancelSweep?.()
+    const closing = this.#all().map((named) => closeBus(named, options))
+    this.#active.clear()
+    this.#released.clear()
+    return Promise.all(closing).then(() => {})
+  }
+
+  /** Calls `close({ drain: false })`, which discards unread frames, without waiting for asynchronous buses. */
+  [dispose](): void {
+    void this.close({ drain: false })
+  }
+
+  /** Calls `close({ drain: false })`, which discards unread frames, and resolves when every bus is closed. */
+  [asyncDispose](): Promise<void> {
+    return this.close({ drain: false })
+  }
+
+  /** The active buses, and the released ones that somebody still holds. */
+  #all(): NamedBus<Made>[] {
+    const released = Array.from(this.#released.values(), (reference) => reference.deref() ?? [])
+    return [...this.#active.values(), ...released.flat()]
+  }
+
+  #checkLimit(): void {
+    const limit = this.#maxBuses
+    // The timer that releases idle ones may be late.
+    if (this.size >= limit) this.#releaseIdle()
+    if (this.size < limit) return
+    this.#stats.countRefusal()
+    throw createError('bus_limit_exceeded', `maxBuses reached: ${limit} are in use`)
+  }
+
+  #make(name: string): Made {
+    const created = this.#create(name)
+    const made = this.#budget ? withBudget(created, this.#budget) : created
+    const bus = 'then' in made ? undefined : checkBus(made as BusLike)
+    const named: NamedBus<Made> = { name, made, bus, lastUsedAt: Infinity }
+    if (this.#isClosed) void closeBus(named)
+    else {
+      this.#active.set(name, named)
+      if (bus) this.#watch(named, bus)
+      else this.#awaitBus(named, made as PromiseLike<BusLike>)
+    }
+    return made
+  }
+
+  #awaitBus(named: NamedBus<Made>, made: PromiseLike<BusLike>): void {
+    const forget = () => this.#forget(named)
+    made.then((bus) => this.#watch(named, bus)).then(undefined, forget)
+  }
+
+  #watch(named: NamedBus<Made>, bus: BusLike): void {
+    named.bus = bus
+    const hooks = hooksOf(bus)
+    const onDiagnostic = this.#onDiagnostic
+    hooks.register?.(named.name, onDiagnostic && ((diagnostic) => onDiagnostic(diagnostic, named.name)))
+    hooks.onClose(() => this.#forget(named))
+    hooks.onUse((isSubscribed) => this.#use(named, isSubscribed))
+    if (bus.closed) this.#forget(named)
+  }
+
+  /** The bus is in use, or was until now. */
+  #use(named: NamedBus<Made>, isSubscribed: boolean): void {
+    named.lastUsedAt = isSubscribed ? Infinity : now()
+    if (this.#released.get(named.name)?.deref() === named) {
+      this.#released.delete(named.name)
+      this.#active.set(named.name, named)
+    }
+    if (!isSubscribed) this.#sweepIn(this.#idleMs)
+  }
+
+  #forget(named: NamedBus<Made>): void {
+    if (this.#active.get(named.name) === named) this.#active.delete(named.name)
+    if (this.#released.get(named.name)?.deref() === named) this.#released.delete(named.name)
+    this.#stats.collect(named.bus)
+  }
+
+  /** One timer serves all buses. It is due no later than the first of them can be idle. */
+  #sweepIn(ms: number): void {
+    if (this.#isClosed) return
+    this.#cancelSweep ??= after(ms, () => {
+      this.#cancelSweep = undefined
+      this.#releaseIdle()
+    })
+  }
+
+  #releaseIdle(): void {
+    let idleSince = Infinity
+    for (const named of this.#active.values()) {
+      // A timer may fire a fraction of a millisecond early.
+      if (now() - named.lastUsedAt > this.#idleMs - 1) this.#release(named)
+      else idleSince = Math.min(idleSince, named.lastUsedAt)
+    }
+    for (const [name, released] of this.#released) {
+      if (released.deref()) idleSince = Math.min(idleSince, now())
+      else this.#released.delete(name)
+    }
+    this.#budget?.sweep()
+    const left = idleSince + this.#idleMs - now()
+    if (left < Infinity) this.#sweepIn(Math.max(left, this.#idleMs / SWEEPS_PER_IDLE_TIME))
+  }
+
+  #release(named: NamedBus<Made>): void {
+    this.#active.delete(named.name)
+    if (canBeReleased(named.bus as BusLike)) {
+      this.#released.set(named.name, new WeakRef(named))
+      this.#stats.collect(named.bus)
+    } else void closeBus(named)
+  }
+}
+
+/** Adds a bus to the budget, now or when it is made. A bus that cannot be limited is closed, and that is a `TypeError`. */
+function withBudget<Made extends BusLike | PromiseLike<BusLike>>(made: Made, budget: HistoryBudget): Made {
+  const join = (bus: BusLike) => {
+    const hooks = hooksOf(checkBus(bus))
+    if (hooks.joinBudget) {
+      hooks.joinBudget(budget)
+      return bus
+    }
+    void closeBus({ bus, made })
+    throw invalidArgument('maxTotalBytes requires create to return a bus of this package, not a wrapper')
+  }
+  return ('then' in made ? made.then(join) : join(made)) as Made
+}
+
+/** An `EventBus` is memory and nothing else. Of any other class, subclasses included, this is not known. */
+function canBeReleased(bus: BusLike): boolean {
+  return bus.constructor === EventBus && typeof WeakRef === 'function'
+}
+
+/** Closes a bus, also one that is still being made. Never rejects. */
+async function closeBus(
+  { bus, made }: Pick<NamedBus<BusLike | PromiseLike<BusLike>>, 'bus' | 'made'>,
+  options?: CloseOptions,
+): Promise<void> {
+  try {
+    await (bus ?? (await made)).close(options)
+  } catch {
+    // It could not be made, or its backend is away. Nobody holds on to it any more.
+  }
+}

@@ -1,0 +1,89 @@
+/* The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
+
+import type { BusEvent } from '../../core/event.ts'
+
+/** A subscriber, as far as its calls and its group need it. */
+export interface GroupMember {
+  readonly signal: AbortSignal
+  close(caller?: HandlerCall): Promise<void>
+  end(): void
+}
+
+/** The second argument of a handler, with which it can observe or request its own shutdown. */
+export interface HandlerContext {
+  /**
+   * Aborts when the handler is stopped, for any reason. A call that has read it and is still running then counts as
+   * aborted, so `position` stays before its event.
+   */
+  readonly signal: AbortSignal
+  /**
+   * Stops the handler, and resolves when its other calls have finished. Use this inside a handler: after the first
+   * `await`, awaiting the outer `close()`, `remove()` or `stop()` deadlocks.
+   */
+  readonly close: () => Promise<void>
+}
+
+/**
+ * The ticket of a call that begins to wait before its handler has returned. It comes before all others, since no other call
+ * can be waiting for this one yet.
+ */
+export const FIRST_TICKET = 0
+
+/** One call of a handler, for one event. */
+export class HandlerCall implements HandlerContext {
+  readonly subscriber: GroupMember
+  readonly event: BusEvent
+  // Most calls are over when the handler returns. With these three from the start, they would be half again as large.
+  /** Resolves when the call has finished. There once the handler has returned a promise. */
+  declare finished?: Promise<void>
+  /** Its place among the calls that wait for others. */
+  declare ticket?: number
+  declare hasTakenSignal?: boolean
+
+  constructor(subscriber: GroupMember, event: BusEvent) {
+    this.subscriber = subscriber
+    this.event = event
+  }
+
+  beganToWaitBefore(other: HandlerCall): boolean {
+    return (this.ticket ?? Infinity) < (other.ticket ?? Infinity)
+  }
+
+  get signal(): AbortSignal {
+    this.hasTakenSignal = true
+    return this.subscriber.signal
+  }
+
+  get close(): () => Promise<void> {
+    return () => this.subscriber.close(this)
+  }
+}
+
+/** The handlers of a router, or a single one. */
+export class HandlerGroup {
+  /** Subscribers that have not been closed. */
+  readonly subscribers = new Set<GroupMember>()
+  /** Calls whose handler has returned a promise that is pending, also of subscribers that were closed. */
+  readonly calls = new Set<HandlerCall>()
+  /** The handler that has not returned yet waits for the other calls of its subscriber. */
+  isCurrentWaiting = false
+  #lastTicket = 0
+
+  /**
+   * Resolves when these calls have finished. A `caller` among them does not wait for itself, nor for a call that began to
+   * wait before it did and so waits for it.
+   *
+   * Example: two calls run at the same time, and both `await close()`. The first to ask waits for the second, and the second
+   * does not wait for the first.
+   */
+  async waitFor(calls: ReadonlySet<HandlerCall>, caller?: HandlerCall): Promise<void> {
+    if (caller) caller.ticket ??= calls.has(caller) ? ++this.#lastTicket : FIRST_TICKET
+    // One after the other: all at once would take a promise for each pair of calls that close their subscriber.
+    for (const call of [...calls]) {
+      if (call === caller || !calls.has(call)) continue
+      // No call waits for a caller that has finished, so the caller can wait for all of them.
+      const isCallerRunning = caller !== undefined && calls.has(caller)
+      if (!isCallerRunning || !call.beganToWaitBefore(caller)) await call.finished
+    }
+  }
+}

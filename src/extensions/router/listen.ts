@@ -1,0 +1,28 @@
+import type { BusLike, Subscription } from '../../core/bus-like.ts'
+import type { BusEvent } from '../../core/event.ts'
+import { patternFilter } from './match-events.ts'
+import type { PatternSegment } from './pattern.ts'
+
+/**
+ * Calls back within `publish` with each event that matches. It takes one slot of the bus and queues nothing, so it cannot
+ * fall behind. The subscription that it returns brings no events, only the end.
+ */
+export function listen(
+  bus: BusLike,
+  pattern: readonly PatternSegment[],
+  onEvent: (event: BusEvent) => void,
+  label?: string,
+): Subscription {
+  const filter = patternFilter(pattern, (event) => {
+    onEvent(event)
+    return false
+  })
+  return bus.subscribe({ filter, label, warnings: false })
+}
+
+/** Calls back when such a subscription has ended, with the error if it failed. That may be at once. */
+export function onEnd(subscription: Subscription, callback: (error?: unknown) => void): void {
+  // Control frames may come, too. They do not end the subscription.
+  const wait = () => subscription.receive(({ done }) => (done ? callback() : wait()), callback)
+  wait()
+}

@@ -1,0 +1,185 @@
+/* Several handlers that are added, removed and stopped together. */
+
+import type { BusLike } from '../../core/bus-like.ts'
+import { bindContext } from '../../util/async-context.ts'
+import { check, checkBus, wrongType } from '../../util/check.ts'
+import { asyncDispose } from '../../util/dispose.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { stoppedError } from './errors.ts'
+import { type ErrorSource, Subscriber } from './handle-events.ts'
+import { type HandlerContext, HandlerGroup } from './handler-group.ts'
+import type { EventPattern } from './match-events.ts'
+import type { EventIn, Matched } from './matched.ts'
+
+/** A pattern for the type, or one for each of system, type and path. */
+export type RoutePattern = string | EventPattern
+
+/** The type that a pattern asks for. */
+type TypeOf<Pattern> = Pattern extends { readonly type?: infer Type } ? Type : Pattern
+
+/** One handler of a router. The object is its identity for `add` and `remove`. */
+export interface RouteHandler<Event = never, Pattern extends RoutePattern = RoutePattern> {
+  /** Selects the events: a pattern for the type, or `{ system, type, path }`. */
+  readonly pattern: Pattern
+  /** Maximum concurrent calls of this handler. Default: the router's `concurrency`. */
+  readonly concurrency?: number | undefined
+  /**
+   * Processes one event, with this object as `this`. A returned promise counts toward `concurrency` until it settles.
+   * Errors go to the router's `onError`, and the event is not retried.
+   */
+  handle(event: Event, context: HandlerContext): unknown
+}
+
+/** Only the optional ones: a handler is often an object with state of its own, such as `handled`. */
+const HANDLER_RULES = {
+  concurrency: { type: 'number' },
+} as const satisfies OptionRules<Omit<RouteHandler, 'pattern' | 'handle'>>
+
+/**
+ * The type of a standalone handler, whose event is narrowed by the pattern:
+ * `HandlerFor<EventBus<Events>, 'job.start'>`.
+ */
+export type HandlerFor<Bus extends BusLike, Pattern extends RoutePattern> = RouteHandler<
+  Matched<EventIn<Bus>, TypeOf<Pattern>>,
+  Pattern
+>
+
+/** The initial handlers of `startRouter`, and settings that apply to every handler, including those added later. */
+export interface RouterOptions<Bus extends BusLike, Patterns extends readonly RoutePattern[]> {
+  /** The handlers to start with; may be empty. Each takes one subscriber slot of the bus. */
+  readonly handlers: { readonly [Index in keyof Patterns]: HandlerFor<Bus, Patterns[Index]> }
+  /**
+   * Maximum concurrent calls per handler, started in order. Default: 1; `Infinity` for no limit.
+   *
+   * Use more than 1 if a handler waits for an event that it must also handle, such as a job that awaits subjobs. With
+   * 1, that event is not handled until the waiting call finishes.
+   */
+  readonly concurrency?: number | undefined
+  /** Names the handlers' subscribers in the bus's `stats()` and diagnostics. */
+  readonly label?: string | undefined
+  /** Aborting stops the router like `stop()`, and discards queued events. */
+  readonly signal?: AbortSignal | undefined
+  /**
+   * Receives what a handler throws or rejects with, and an error with `code: 'gap'` for events that a handler missed.
+   * Processing continues. Default: the bus's `onDiagnostic` receives a `callback_error`.
+   */
+  readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
+}
+
+const ROUTER_RULES = {
+  handlers: {},
+  concurrency: { type: 'number' },
+  label: { type: 'string' },
+  signal: { type: 'AbortSignal' },
+  onError: { type: 'function' },
+} as const satisfies OptionRules<RouterOptions<BusLike, []>>
+
+/** The options that apply to every handler of a router. */
+type SharedOptions = Omit<RouterOptions<BusLike, []>, 'handlers'>
+
+/** A set of independent handlers that can be changed while it runs and stopped together. Create one with `startRouter`. */
+export class EventRouter<Bus extends BusLike = BusLike> {
+  readonly #bus: Bus
+  readonly #options: SharedOptions
+  /** The last subscriber of each handler, also if it was closed: a call may still be under way. */
+  readonly #subscribers = new WeakMap<object, Subscriber>()
+  readonly #group = new HandlerGroup()
+  #isStopped = false
+
+  /** @internal Use `startRouter`, which validates the options. */
+  constructor(bus: Bus, options: SharedOptions) {
+    this.#bus = bus
+    this.#options = options
+  }
+
+  /** True after `stop`, or once the bus has ended and every handler has received the last event. */
+  get closed(): boolean {
+    const { aborted = false } = this.#options.signal ?? {}
+    return this.#isStopped || aborted || (this.#bus.ended && this.#group.subscribers.size === 0)
+  }
+
+  /**
+   * Subscribes a handler to live events. Does nothing if it is already subscribed.
+   *
+   * A removed handler may be added again while one of its calls is still running. Both may then run concurrently:
+   * `remove` waits only for the newer one, and `stop()` for both.
+   *
+   * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid handler, `'subscriber_limit_exceeded'`
+   * at the bus's `maxSubscribers`, and `'stopped'` after `stop()`.
+   */
+  add<const Pattern extends RoutePattern>(handler: HandlerFor<Bus, Pattern>): void {
+    if (this.#isStopped || this.#options.signal?.aborted) throw stoppedError('the router')
+    const subscriber = this.#subscribers.get(check('handler', handler, 'object'))
+    if (subscriber && this.#group.subscribers.has(subscriber)) return
+    const { concurrency = this.#options.concurrency } = readOptions(handler, HANDLER_RULES)
+    const { pattern, handle } = handler
+    check('handle', handle, 'function')
+    const options = { ...this.#options, concurrency }
+    const call = (event: never, context: HandlerContext) => handler.handle(event, context)
+    this.#subscribers.set(handler, new Subscriber(this.#bus, pattern, options, call, this.#group))
+  }
+
+  /**
+   * Removes a handler and discards its queued events. Resolves when its running calls finish, even if it was already
+   * removed. A handler may await its own removal only before its first `await`; later, that deadlocks, so use
+   * `context.close()`.
+   */
+  async remove(handler: object): Promise<void> {
+    await this.#subscribers.get(handler)?.close()
+  }
+
+  /**
+   * Stops all handlers permanently and discards queued events. Every call resolves when running handlers finish. A
+   * handler may await this only before its first `await`; later, that deadlocks.
+   */
+  stop(): Promise<void> {
+    this.#isStopped = true
+    for (const subscriber of this.#group.subscribers) subscriber.end()
+    // If a handler calls this. Otherwise it has no effect.
+    this.#group.isCurrentWaiting = true
+    return this.#group.waitFor(this.#group.calls)
+  }
+
+  /** Calls `stop()` and waits for running handlers. */
+  [asyncDispose](): Promise<void> {
+    return this.stop()
+  }
+}
+
+/**
+ * Subscribes several handlers to live events. Each receives its events in order, as with `handleEvents`, and none waits
+ * for another. With an aborted signal, the router is already stopped.
+ *
+ * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid option or handler, and
+ * `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`. No handler is subscribed if it throws.
+ *
+ * @example
+ * ```ts
+ * import { startRouter } from 'resumable-bus/router'
+ *
+ * startRouter(bus, {
+ *   handlers: [
+ *     { pattern: 'job.*', handle: (event) => console.log(event.type) },
+ *     { pattern: { system: 'billing' }, handle: (event) => console.log(event.data) },
+ *   ],
+ *   onError: console.error,
+ *   signal,
+ * })
+ * ```
+ */
+export function startRouter<Bus extends BusLike, const Patterns extends readonly RoutePattern[]>(
+  bus: Bus,
+  options: RouterOptions<Bus, Patterns>,
+): EventRouter<Bus> {
+  checkBus(bus)
+  const { handlers, concurrency, label, signal, onError } = readOptions(options, ROUTER_RULES)
+  if (!Array.isArray(handlers)) throw wrongType('handlers', 'an array', handlers)
+  const router = new EventRouter(bus, { concurrency, label, signal, onError: bindContext(onError) })
+  try {
+    if (!signal?.aborted) for (const handler of handlers) router.add(handler)
+  } catch (error) {
+    void router.stop()
+    throw error
+  }
+  return router
+}

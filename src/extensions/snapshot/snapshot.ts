@@ -1,0 +1,61 @@
+/* A state together with the last event in it: what a client needs to resume from there. */
+
+import { cursorText, readCursor } from '../../protocol/cursor.ts'
+import { createError, invalidArgument } from '../../util/errors.ts'
+
+/**
+ * A state with the cursor of its last event. Read both in one step, such as one transaction: otherwise events are applied twice or
+ * skipped.
+ */
+export interface Snapshot<State = unknown> {
+  /** The state, as a JSON value. It must not be `undefined`. */
+  readonly data: State
+  /** The ID of the last event that is in `data`, or 0 if there is none. */
+  readonly lastEventId: number
+  /** The epoch of that ID. Default: the bus's epoch when the snapshot was requested. */
+  readonly epoch?: string | undefined
+}
+
+/** A snapshot whose epoch is known. */
+export interface PlacedSnapshot<State = unknown> extends Snapshot<State> {
+  /** The epoch of `lastEventId`. Store it with the state, so that a replaced log is detected. */
+  readonly epoch: string
+}
+
+/** A state that follows a bus, as `createProjection` of `./state` returns it. */
+export interface ProjectedState<State = unknown> {
+  /**
+   * The state after event `lastEventId`. Do not mutate it. It is `initial` or an outdated state until `ready` resolves, and
+   * includes each event by the time `publish` returns (or resolves, on a shared log).
+   */
+  readonly value: State
+  /** The ID of the last event that is in `value`, or 0 if there is none. */
+  readonly lastEventId: number
+  /** The epoch of `lastEventId`. It changes if the bus's log is replaced or loses events. */
+  readonly epoch: string
+  /**
+   * Resolves when `value` has caught up with the bus. Rejects with the error of `load`, `reduce` or the backend, or with
+   * `code: 'snapshot_too_old'`, `'snapshot_timed_out'`, `'no_state'` or `'closed'`. It is replaced after a failure or a gap, so read
+   * it again each time. Never causes an unhandled rejection.
+   */
+  readonly ready: Promise<void>
+}
+
+/** Checks what a user's function returned. Throws `TypeError`. */
+export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: string): PlacedSnapshot<State> {
+  const { data, lastEventId, epoch } = given ?? {}
+  const cursor = readCursor(cursorText(lastEventId, epoch ?? defaultEpoch))
+  // Without `data`, the state is most likely there under another name.
+  if (data === undefined || cursor?.epoch === undefined) {
+    throw invalidArgument('a snapshot must be { data, lastEventId, epoch? }')
+  }
+  return { data, lastEventId: cursor.id, epoch: cursor.epoch }
+}
+
+/** The ring no longer has every event after a snapshot. */
+export function snapshotTooOld(lastEventId: number): Error {
+  const message =
+    `the bus no longer has all events after ${lastEventId}, the last one in the state: pass storeAs or load to createProjection (both, with maxAgeMs), ` +
+    'increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
+  return createError('snapshot_too_old', message)
+}

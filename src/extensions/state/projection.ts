@@ -1,0 +1,387 @@
+/*
+ * A state that follows a bus on the server. Each event is reduced as it is published, before any subscriber has it.
+ *
+ * - *Starting*: `load` is running, or the events after the state are read out of the ring. On an `EventBus` without `load`,
+ *   that is over when `createProjection` returns.
+ * - *Following*: the state has every event that was published.
+ * - *Waiting*: `load` or the replay failed, or the ring did not reach back to the state. It starts again after a delay.
+ * - *Over*: closed, or failed for good. The state stays as it was.
+ *
+ * On Redis, a gap or another epoch leads from *following* back to *starting*. The state is saved while the projection is following, and
+ * when that ends for good.
+ */
+
+import { backoff } from '../../client/internal.ts'
+import { type BusHooks, hooksOf, isDurable, reportOnce } from '../../core/bus-hooks.ts'
+import type { BusLike } from '../../core/bus-like.ts'
+import { envelopeJson } from '../../core/encoding-cache.ts'
+import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
+import { lossOf } from '../../core/lost-event.ts'
+import { SubscriptionReader } from '../../core/subscription-reader.ts'
+import type { WithJsonEvent } from '../../core/typed-bus.ts'
+import { checkBus } from '../../util/check.ts'
+import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
+import { runSoon } from '../../util/run-soon.ts'
+import { after } from '../../util/timer.ts'
+import {
+  checkSnapshot,
+  type PlacedSnapshot,
+  type ProjectedState,
+  snapshotTooOld,
+} from '../snapshot/snapshot.ts'
+import type { RemoteStateKeeper, StoredState } from '../snapshot/state-keeper.ts'
+import { whenSettled } from '../snapshot/when-settled.ts'
+import { eventSkipped, notStored } from './errors.ts'
+import { freezeState } from './freeze.ts'
+import { nextState } from './next-state.ts'
+import { checkProjectionOptions, type LoadedSnapshot, type ProjectionOptions } from './projection-options.ts'
+import { carriedOver, inheritedFrom, openStorage, type StateStorage } from './storage.ts'
+
+/** How long it takes until `load` is called again: about a second at first, then longer. */
+const MIN_RETRY_MS = 1000
+const MAX_RETRY_MS = 30_000
+
+/** State derived from a bus, as `createProjection` returns it. `value` and `lastEventId` are always consistent with each other. */
+export interface Projection<State> extends ProjectedState<State> {
+  /**
+   * Stops applying events, starts to store unsaved changes and releases the `storeAs` name. `value` stays readable, and a
+   * pending `ready` rejects with `code: 'closed'`. Closing the bus does the same. Idempotent.
+   */
+  close(): void
+}
+
+/**
+ * Derives state from a bus. Pass the result to `serveSse` or `sseResponse` as `snapshot`. Create one per bus, not per
+ * request.
+ *
+ * Starts from the retained events. If the earliest events were dropped, as eventually happens on a persistent bus, it
+ * requires `storeAs` or `load`. Otherwise `ready` rejects with `code: 'snapshot_too_old'` and clients receive
+ * `stream_error`. If `reduce` throws or returns no state, the projection stops at the previous state and `ready` rejects with the
+ * error. Each failure is reported to the bus's `onDiagnostic` as `callback_error`, or printed if it has none.
+ *
+ * A projection lives as long as its bus. It does not count as a subscriber on an `EventBus`, and does not stop a
+ * `BusRegistry` from releasing an idle bus. The state is then lost, unless you use `save` or `storeAs`.
+ *
+ * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and `SqliteBusError` if a state stored
+ * in SQLite cannot be read.
+ *
+ * @example
+ * ```ts
+ * import type { BusEvent } from 'resumable-bus'
+ * import { serveSse } from 'resumable-bus/node'
+ * import { createProjection } from 'resumable-bus/state'
+ *
+ * const total = createProjection(bus, {
+ *   initial: 0,
+ *   reduce: (sum, event: BusEvent<'paid', number>) => (event.type === 'paid' ? sum + event.data : sum),
+ * })
+ * server.on('request', (req, res) => serveSse(bus, req, res, { snapshot: total }))
+ * ```
+ */
+export function createProjection<State, Event = BusEvent>(
+  bus: WithJsonEvent<BusLike, Event>,
+  options: ProjectionOptions<State, Event>,
+): Projection<State> {
+  checkBus(bus)
+  const checked = checkProjectionOptions(options as ProjectionOptions<State>)
+  if (checked.storeAs !== undefined && !('keepState' in bus || 'loadState' in bus)) {
+    throw invalidArgument('storeAs requires a SQLite, PostgreSQL or Redis bus')
+  }
+  // The events of such a bus outlive the process. One day the first are gone, and then it is too late to save the state.
+  if (isDurable(bus) && !checked.load && checked.storeAs === undefined) reportOnce(bus, notStored())
+  return new BusProjection(bus, checked)
+}
+
+class BusProjection<State> implements Projection<State> {
+  epoch: string
+  ready!: Promise<void>
+  #settleReady: { resolve(next?: Promise<void>): void; reject(error: unknown): void } | undefined
+  #value: State
+  #lastEventId = 0
+  readonly #bus: BusLike
+  readonly #hooks: BusHooks
+  readonly #options: ProjectionOptions<State>
+  readonly #storage: StateStorage<State>
+  /** Run once, when the projection ends. */
+  readonly #cleanups: (() => void)[]
+  /** Withdraws the call of `load` that is under way, or the next one. */
+  #cancelLoad: (() => void) | undefined
+  /** Reads the events after the state, while the projection is starting. */
+  #reader: SubscriptionReader | undefined
+  #isFollowing = false
+  /** The epoch of the bus when the projection was last starting. */
+  #startEpoch = ''
+  #failures = 0
+
+  constructor(bus: BusLike, options: ProjectionOptions<State>) {
+    this.#value = freezeState(options.initial)
+    this.epoch = bus.epoch
+    this.#bus = bus
+    this.#hooks = hooksOf(bus)
+    this.#options = options
+    // Not `restored`, whose events must not stay in memory.
+    const { restored, ...storage } = openStorage(bus, options, () => this.#storable())
+    this.#storage = storage
+    this.#cleanups = [
+      () => this.#storage.close?.(),
+      this.#hooks.onClose(() => this.#end(closedError('the bus was closed'))),
+      this.#hooks.onEvent((frame) => this.#onFrame(frame)),
+    ]
+    const leaveTrim =
+      storage.saveNow && (bus as BusLike & RemoteStateKeeper).beforeTrim?.(() => this.#saveNow())
+    if (leaveTrim) this.#cleanups.push(leaveTrim)
+    this.#renewReady()
+    if (bus.closed) this.#end(closedError('the bus was closed'))
+    else if (restored) this.#restore(restored)
+    else this.#start()
+  }
+
+  get value(): State {
+    this.#hooks.flush()
+    return this.#value
+  }
+
+  get lastEventId(): number {
+    this.#hooks.flush()
+    return this.#lastEventId
+  }
+
+  close(): void {
+    this.#hooks.flush()
+    this.#end(closedError('the projection was closed'))
+  }
+
+  /** A projection that cannot start has nothing to store, and is not waited for. Its stored state decides whether a trim may go ahead. */
+  async #saveNow(): Promise<void> {
+    if (this.#failures === 0) await this.ready.catch(() => {})
+    await this.#storage.saveNow?.()
+  }
+
+  #restore({ data, lastEventId, events }: StoredState): void {
+    this.#value = data === undefined ? this.#options.initial : freezeState(data as State)
+    this.epoch = this.#bus.epoch
+    this.#lastEventId = lastEventId
+    this.#isFollowing = true
+    for (const event of events) this.#onFrame(event)
+    // Unless the reducer has failed, which must reject `ready`.
+    if (this.#isFollowing) this.#follow()
+  }
+
+  /** Undefined while the state is outdated, and for `initial`, which the next version may have changed. */
+  #storable(): PlacedSnapshot<State> | undefined {
+    const isInitial = this.#lastEventId === 0 && this.#value === this.#options.initial
+    return this.#isFollowing && !isInitial ? this.#last() : undefined
+  }
+
+  #last(): PlacedSnapshot<State> {
+    return { data: this.#value, lastEventId: this.#lastEventId, epoch: this.epoch }
+  }
+
+  #start(): void {
+    // Otherwise `load` would see an old `lastEventId`, and `ready` would resolve with an old state.
+    if (this.#hooks.isStale?.() && this.#bus.catchUp) {
+      this.#cancelLoad = whenSettled(
+        this.#bus.catchUp(),
+        () => this.#start(),
+        (error) => this.#retryAfter(error),
+      )
+      return
+    }
+    const { epoch } = this.#bus
+    this.#startEpoch = epoch
+    const { load } = this.#storage
+    if (!load) {
+      this.#goOnFrom(this.#last())
+      return
+    }
+    this.#cancelLoad = whenSettled(
+      new Promise<LoadedSnapshot<State>>((resolve) => resolve(load())),
+      (loaded) => {
+        const stored = loaded ? undefined : this.#storage.fallback?.()
+        if (stored) return this.#restore(stored)
+        const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
+        this.#pause()
+        const isOfLastProcess = !isDurable(this.#bus) && snapshot.epoch !== epoch
+        this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot)
+      },
+      (error) => this.#retryAfter(error),
+    )
+  }
+
+  /** Takes a state, and the events after it that are in the ring. */
+  #goOnFrom({ data, lastEventId, epoch }: PlacedSnapshot<State>): void {
+    this.#value = data
+    this.#lastEventId = lastEventId
+    this.epoch = epoch
+    if (lastEventId === this.#bus.lastEventId && epoch === this.#bus.epoch) {
+      this.#follow()
+      return
+    }
+    try {
+      const subscription = this.#bus.subscribe({ lastEventId, epoch, warnings: false, onEvicted: 'resume' })
+      const reader = new SubscriptionReader(subscription, () => runSoon(() => this.#readOn(reader)))
+      this.#reader = reader
+      this.#readOn(reader)
+    } catch (error) {
+      // The bus has as many subscribers as it may have.
+      this.#retryAfter(error)
+    }
+  }
+
+  /** Reads what is there. After the last event, the projection needs no subscription any more. */
+  #readOn(reader: SubscriptionReader): void {
+    while (reader === this.#reader) {
+      const frame = reader.next()
+      if (frame?.type === 'state_resync_required') this.#onResync(frame as StateResyncRequired)
+      else if (frame?.id !== undefined) this.#reduce(frame)
+      else if (frame) continue
+      // The rest of the replay is missing, so live events must not be applied.
+      else if (reader.error !== undefined) this.#retryAfter(reader.error)
+      else if (reader.subscription.isReplaying) return
+      else this.#follow()
+    }
+  }
+
+  #onResync({ data }: StateResyncRequired): void {
+    if (data.reason === 'not_serialisable') this.#skip(data.earliestAvailableId - 1)
+    else this.#onGap()
+  }
+
+  /** One unusable event must not cost everybody the state. Clients do not get it either. */
+  #skip(id: number): void {
+    this.#lastEventId = id
+    if (this.#isFollowing) this.#storage.onChange?.()
+    reportOnce(this.#bus, eventSkipped(id))
+  }
+
+  /** The ring does not have every event after the state, or the state is of another epoch. */
+  #onGap(): void {
+    const { epoch } = this.#bus
+    if (this.epoch === epoch) {
+      const error = snapshotTooOld(this.#lastEventId)
+      if (this.#storage.load) this.#retryAfter(error)
+      else this.#fail(error)
+    } else if (this.#startEpoch === epoch) {
+      this.#pause()
+      this.#goOnFrom(this.#inherited())
+    }
+    // The stream was replaced meanwhile.
+    else this.#restart()
+  }
+
+  /**
+   * The state to go on from, after one of an earlier epoch on Redis or in a file.
+   *
+   * It goes on after the events that the bus has taken over, as in a failover. If the bus still has every event, they make the state
+   * anew; but not one of `load` whose events were all taken over, since that may be more than the events make.
+   */
+  #inherited(): PlacedSnapshot<State> {
+    const { epoch, earliestAvailableId } = this.#bus
+    const inheritedId = inheritedFrom(this.#bus, this.epoch)
+    const isKept = this.#options.load !== undefined && this.#lastEventId <= inheritedId
+    if (inheritedId === 0 || (earliestAvailableId === 1 && !isKept)) {
+      return { data: this.#options.initial, lastEventId: 0, epoch }
+    }
+    return { data: this.#value, lastEventId: Math.min(this.#lastEventId, inheritedId), epoch }
+  }
+
+  #follow(): void {
+    this.#pause()
+    this.#failures = 0
+    this.#isFollowing = true
+    this.#settleReady?.resolve()
+    this.#storage.onCaughtUp?.()
+  }
+
+  #onFrame(frame: BusEvent | StateResyncRequired): void {
+    if (!this.#isFollowing) return
+    if (frame.id === undefined) this.#restart()
+    // The state may already have an event that is still being published.
+    else if (frame.id > this.#lastEventId) this.#reduce(frame)
+  }
+
+  #reduce(event: BusEvent): void {
+    const sent = asSent(event)
+    if (!sent) {
+      this.#skip(event.id)
+      return
+    }
+    try {
+      const value = nextState(this.#options, this.#value, sent)
+      this.#value = value
+      this.#lastEventId = event.id
+      if (this.#isFollowing) this.#storage.onChange?.()
+    } catch (error) {
+      this.#fail(error)
+    }
+  }
+
+  /** On Redis: this node has missed events, or the stream was replaced. */
+  #restart(): void {
+    this.#pause()
+    this.#renewReady()
+    this.#start()
+  }
+
+  #retryAfter(error: unknown): void {
+    this.#pause()
+    reportOnce(this.#bus, error)
+    this.#settleReady?.reject(error)
+    this.#renewReady()
+    const delay = backoff(MIN_RETRY_MS, MAX_RETRY_MS, this.#failures++)
+    this.#cancelLoad = after(delay, () => this.#start())
+  }
+
+  /** Ends for good. Clients that ask for the state from now on are told, too. */
+  #fail(error: unknown): void {
+    reportOnce(this.#bus, error)
+    this.#end(error)
+    this.#renewReady()
+    this.#settleReady?.reject(error)
+  }
+
+  #end(error: unknown): void {
+    // Only once: another projection may have the name by the time of a second `close`.
+    for (const cleanUp of this.#cleanups.splice(0)) cleanUp()
+    this.#pause()
+    this.#settleReady?.reject(error)
+  }
+
+  /** Stops loading, reading and following. The value stays. */
+  #pause(): void {
+    this.#cancelLoad?.()
+    this.#isFollowing = false
+    const reader = this.#reader
+    this.#reader = undefined
+    reader?.close()
+  }
+
+  /** The last promise then settles with the new one. */
+  #renewReady(): void {
+    const last = this.#settleReady
+    this.ready = new Promise((resolve, reject) => {
+      this.#settleReady = { resolve, reject }
+    })
+    last?.resolve(this.ready)
+    // Not everybody waits for it.
+    this.ready.catch(() => {})
+  }
+}
+
+/**
+ * The event as pages get it. The publisher's own may have keys that JSON leaves out, and may be changed by the publisher
+ * later. Then the state would differ from that of the pages. An event that JSON cannot carry stays as it is.
+ * Undefined for one that is lost, or so deeply nested that a state containing it could not be sent.
+ */
+function asSent(event: BusEvent): BusEvent | undefined {
+  if (lossOf(event)) return undefined
+  try {
+    return JSON.parse(envelopeJson(event))
+  } catch (error) {
+    return hasCode(error, 'too_deep') ? undefined : event
+  }
+}
+
+function closedError(message: string): Error {
+  return createError('closed', message)
+}

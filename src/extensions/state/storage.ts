@@ -1,0 +1,207 @@
+/*
+ * Where a projection's state comes from and where it is stored. A projection sees one `StateStorage`, behind which there are two
+ * schedules:
+ *
+ * - A SQLite bus restores the state synchronously, and stores it itself before it deletes events that the stored one lacks.
+ * - Anywhere else, the state is loaded asynchronously, and a `StateSaver` saves it after each change.
+ */
+
+import type { EventBus } from '../../core/bus.ts'
+import { hooksOf, reportOnce } from '../../core/bus-hooks.ts'
+import type { BusLike } from '../../core/bus-like.ts'
+import { invalidArgument } from '../../util/errors.ts'
+import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
+import { findJsonLoss } from '../../util/json-loss.ts'
+import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
+import type { RemoteStateKeeper, StateKeeper, StoredState } from '../snapshot/state-keeper.ts'
+import { mayExpire } from './errors.ts'
+import type { ProjectionOptions } from './projection-options.ts'
+import { StateSaver } from './state-saver.ts'
+
+type Load<State> = ProjectionOptions<State>['load']
+type Save<State> = (snapshot: PlacedSnapshot<State>) => unknown
+
+export interface StateStorage<State> {
+  /** A state to start from synchronously, with all events after it. */
+  readonly restored?: StoredState | undefined
+  /** Provides the state if none was restored, and after a gap. */
+  readonly load: Load<State>
+  /** What to start from if `load` has no state. Unlike a replay, it includes the expired events that were held for this projection. */
+  readonly fallback?: (() => StoredState | undefined) | undefined
+  /** The projection has caught up with the bus. */
+  onCaughtUp?(): void
+  /** It has applied a live event. */
+  onChange?(): void
+  /** Stores the state now, on a shared log that is about to be trimmed. */
+  saveNow?(): Promise<void>
+  /** Stores the state for the last time. */
+  close?(): void
+}
+
+/** Returns the state to be stored, or undefined if there is none. */
+type ReadState<State> = () => PlacedSnapshot<State> | undefined
+
+/** Throws a `TypeError` if `storeAs` is in use, and `SqliteBusError` if the stored state cannot be read. */
+export function openStorage<State>(
+  bus: BusLike,
+  options: ProjectionOptions<State>,
+  readState: ReadState<State>,
+): StateStorage<State> {
+  const { initial, storeAs, load, save } = options
+  if (storeAs === undefined && !save) return { load }
+  const reportJsonLoss = jsonLossReporter(bus)
+  reportJsonLoss(initial)
+  if (bus.closed) return { load }
+  const read = () => {
+    const snapshot = readState()
+    if (snapshot) reportJsonLoss(snapshot.data)
+    return snapshot
+  }
+  if (storeAs === undefined) return withSaver(bus, load, guardedSave(bus, save as Save<State>), read)
+
+  const releaseName = takeName(bus, storeAs)
+  try {
+    const storage =
+      'keepState' in bus
+        ? inFile(bus as BusLike & StateKeeper, storeAs, load, read)
+        : inSharedLog(bus as BusLike & RemoteStateKeeper, storeAs, load, read)
+    return {
+      ...storage,
+      close() {
+        releaseName()
+        storage.close?.()
+      },
+    }
+  } catch (error) {
+    releaseName()
+    throw error
+  }
+}
+
+function inFile<State>(
+  bus: BusLike & StateKeeper,
+  name: string,
+  load: Load<State>,
+  read: ReadState<State>,
+): StateStorage<State> {
+  const { stored, store, forget, reread } = bus.keepState(name, () => {
+    const snapshot = read()
+    try {
+      return snapshot && { json: toJson(snapshot.data, MAX_STATE_DEPTH), lastEventId: snapshot.lastEventId }
+    } catch (error) {
+      reportOnce(bus, error)
+      return undefined
+    }
+  })
+  if (!load) return { restored: stored, load, close: forget }
+  // A loaded state may hold more than the events do, so it is preferred to `initial`, and stored at once.
+  return {
+    restored: stored?.data === undefined ? undefined : stored,
+    load,
+    fallback: reread,
+    onCaughtUp: store,
+    close: forget,
+  }
+}
+
+function inSharedLog<State>(
+  bus: BusLike & RemoteStateKeeper,
+  name: string,
+  load: Load<State>,
+  read: ReadState<State>,
+): StateStorage<State> {
+  const loadStored = async () => {
+    const stored = (await bus.loadState(name)) as PlacedSnapshot<State> | null
+    return stored && (!load || hasEventsAfter(bus, stored)) ? stored : load?.()
+  }
+  if (bus.readOnly) return { load: loadStored }
+  if (!load && Number.isFinite(hooksOf(bus).maxAgeMs)) reportOnce(bus, mayExpire())
+  const save = (snapshot: PlacedSnapshot<State>) => bus.saveState(name, snapshot)
+  // It may overlap with a call of the saver. The log keeps the newer state.
+  const saveNow = async () => {
+    const snapshot = read()
+    if (snapshot) await save(snapshot)
+  }
+  return { ...withSaver(bus, loadStored, save, read), saveNow }
+}
+
+function withSaver<State>(
+  bus: BusLike,
+  load: Load<State>,
+  save: Save<State>,
+  read: ReadState<State>,
+): StateStorage<State> {
+  const saver = new StateSaver(bus, { read, save })
+  const onChange = () => saver.noteChange()
+  return { load, onCaughtUp: onChange, onChange, close: () => saver.end() }
+}
+
+/** On a shared log, a failover may take back events that are already in the state. Such a state must not be saved. */
+function guardedSave<State>(bus: BusLike & Partial<RemoteStateKeeper>, save: Save<State>): Save<State> {
+  if (!bus.catchUp) return save
+  const checkAndSave = async (snapshot: PlacedSnapshot<State>) => {
+    await bus.catchUp?.()
+    // If events of this state are gone, the bus has noticed that now, and the projection restarts.
+    if (snapshot.epoch === bus.epoch) await save(snapshot)
+  }
+  return (snapshot) => {
+    const saving = checkAndSave(snapshot)
+    bus.stayOpenFor?.(saving)
+    return saving
+  }
+}
+
+/** The names of the projections that each bus stores. */
+const namesOf = /* @__PURE__ */ new WeakMap<BusLike, Set<string>>()
+
+/** Two projections under one name would each begin with the state of the other one. The returned function gives the name back. */
+function takeName(bus: BusLike, name: string): () => void {
+  const names = namesOf.get(bus) ?? new Set()
+  if (names.has(name)) {
+    throw invalidArgument(
+      `storeAs must be unique: this bus already has a projection ${JSON.stringify(name)}. Reuse it, or close it first`,
+    )
+  }
+  namesOf.set(bus, names.add(name))
+  return () => void names.delete(name)
+}
+
+/** Whether the retained events continue the state. */
+function hasEventsAfter(
+  { epoch, earliestAvailableId, inheritedId = 0 }: BusLike,
+  state: PlacedSnapshot,
+): boolean {
+  if (state.epoch === epoch) return state.lastEventId + 1 >= earliestAvailableId
+  return inheritedId > 0 && Math.min(state.lastEventId, inheritedId) + 1 >= earliestAvailableId
+}
+
+/** The last event that a bus has in common with a state of another epoch. */
+export function inheritedFrom(bus: BusLike & Partial<StateKeeper>, epoch: string): number {
+  return bus.inheritedFrom?.(epoch) ?? bus.inheritedId ?? 0
+}
+
+/**
+ * Places a state of an earlier process before the first event of an in-memory bus. A state older than `startAfterId` keeps its
+ * id, so that the missing events are noticed.
+ */
+export function carriedOver<State>(
+  bus: BusLike & Partial<Pick<EventBus, 'stats'>>,
+  { data, lastEventId }: PlacedSnapshot<State>,
+): PlacedSnapshot<State> {
+  const startAfterId = bus.stats ? bus.lastEventId - bus.stats().published : 0
+  return { data, lastEventId: Math.min(lastEventId, startAfterId), epoch: bus.epoch }
+}
+
+/** Returns a function that reports the first state that would not survive being stored as JSON. It never throws. */
+function jsonLossReporter(bus: BusLike): (state: unknown) => void {
+  let loss: unknown
+  return (state) => {
+    if (loss) return
+    try {
+      loss = findJsonLoss(state)
+    } catch (error) {
+      loss = error
+    }
+    if (loss) reportOnce(bus, loss)
+  }
+}

@@ -1,0 +1,178 @@
+/*
+ * The pending requests of an agent to its clients: permissions, files, terminals and others.
+ *
+ * A request goes to all clients in its session, or to all clients if it names none. The first result settles it. An error means only
+ * that this client cannot handle it, so the agent gets the error once no other client could respond. The remaining clients receive
+ * `$/cancel_request`, and their responses are dropped.
+ *
+ * Streams omit settled requests from their replay, so that no user is asked twice.
+ */
+
+import { after } from '../../../util/timer.ts'
+import { cancelledResponse, keyOf, type Message, notification, sessionOf } from '../messages.ts'
+import { isExtension, ruleOf } from '../protocol.ts'
+import type { ClientConnection } from './client-connection.ts'
+
+export interface AgentRequestsHost {
+  readonly permissionTimeoutMs: number
+  /** Sends the agent a response on behalf of its clients. */
+  respond(response: Message): void
+  /** Every client that could respond to a request about the session, or about none. */
+  clientsIn(sessionId: string | undefined): ClientConnection[]
+  /** No client responded to a permission request within `permissionTimeoutMs`, and it was canceled. */
+  onTimeout(sessionId: string | undefined): void
+}
+
+interface PendingRequest {
+  readonly message: Message
+  /** The top-level session that it belongs to, if any. */
+  readonly sessionId: string | undefined
+  /** The only client that may respond, if there is one. */
+  readonly addressee: ClientConnection | undefined
+  /** It acts on one client, which only takes over from another that is disconnected. Any response settles it. */
+  readonly isForActiveClient: boolean
+  readonly recipients: Set<ClientConnection>
+  readonly errors: Map<ClientConnection, Message>
+  readonly stopTimer: () => void
+}
+
+export class AgentRequests {
+  readonly #host: AgentRequestsHost
+  readonly #pending = new Map<string, PendingRequest>()
+
+  constructor(host: AgentRequestsHost) {
+    this.#host = host
+  }
+
+  get size(): number {
+    return this.#pending.size
+  }
+
+  /** Whether this very request is pending, rather than a later one with the same ID. */
+  isPending(request: Message): boolean {
+    return this.#pending.get(keyOf(request.id))?.message === request
+  }
+
+  find(id: unknown): Pick<PendingRequest, 'message' | 'sessionId'> | undefined {
+    return this.#pending.get(keyOf(id))
+  }
+
+  /**
+   * The session or subagent of each request that waits for a client in this session, or in none. Extensions do not count: agents
+   * give up on those without canceling them.
+   */
+  blockedIn(sessionId: string | undefined): unknown[] {
+    return this.#about(sessionId).flatMap(({ message }) => (isExtension(message) ? [] : [sessionOf(message)]))
+  }
+
+  /** Replaces a pending request with the same ID. No client receives it before `deliver`. */
+  add(message: Message, sessionId: string | undefined, addressee?: ClientConnection): void {
+    this.#remove(message.id)
+    const isPermission = message.method === 'session/request_permission'
+    const timeoutMs = isPermission ? this.#host.permissionTimeoutMs : Infinity
+    this.#pending.set(keyOf(message.id), {
+      message,
+      sessionId,
+      addressee,
+      isForActiveClient: ruleOf(message).recipient === 'active-client',
+      recipients: new Set(),
+      errors: new Map(),
+      stopTimer: after(timeoutMs, () => {
+        this.cancel(message.id)
+        this.#host.onTimeout(sessionId)
+      }),
+    })
+  }
+
+  /** Sends the requests about a session, or about none, to the clients that lack them. The most recently active client comes last. */
+  deliver(clients: Iterable<ClientConnection>, sessionId: string | undefined): void {
+    for (const request of this.#about(sessionId)) {
+      const { message, recipients } = request
+      for (const client of chooseRecipients(request, [...clients])) {
+        if (!recipients.has(client) && client.send(message, sessionId)) recipients.add(client)
+      }
+    }
+  }
+
+  /** The IDs of the pending requests that the client was sent. */
+  idsSentTo(client: ClientConnection): unknown[] {
+    const requests = [...this.#pending.values()].filter(({ recipients }) => recipients.has(client))
+    return requests.map(({ message }) => message.id)
+  }
+
+  wasDelivered({ id }: Message): boolean {
+    return (this.#pending.get(keyOf(id))?.recipients.size ?? 0) > 0
+  }
+
+  /** Takes a client's response. True if it settles the request, and is to be forwarded to the agent. */
+  settle(client: ClientConnection, response: Message): boolean {
+    const request = this.#pending.get(keyOf(response.id))
+    if (!request || (request.addressee ?? client) !== client) return false
+    if (!('result' in response) && !request.isForActiveClient) {
+      request.errors.set(client, response)
+      if (!this.#hasFailedEverywhere(request)) return false
+    }
+    this.#close(request, client)
+    return true
+  }
+
+  /** To be called when a client has left a session, since the remaining clients may all have responded with errors. */
+  clientLeft(client: ClientConnection, sessionId: string | undefined): void {
+    for (const request of this.#about(sessionId)) {
+      request.recipients.delete(client)
+      if (request.addressee === client) this.cancel(request.message.id)
+      const error = [...request.errors.values()].at(-1)
+      if (!error || !this.#hasFailedEverywhere(request)) continue
+      this.#close(request)
+      this.#host.respond(error)
+    }
+  }
+
+  /** Responds on behalf of the clients, and notifies them. */
+  cancel(id: unknown): void {
+    const request = this.#pending.get(keyOf(id))
+    if (!request) return
+    this.#host.respond(cancelledResponse(request.message))
+    this.#close(request)
+  }
+
+  /** Cancels the requests about a session, or all requests. */
+  cancelAll(sessionId?: string): void {
+    const requests = sessionId === undefined ? [...this.#pending.values()] : this.#about(sessionId)
+    for (const { message } of requests) this.cancel(message.id)
+  }
+
+  #about(sessionId: string | undefined): PendingRequest[] {
+    return [...this.#pending.values()].filter((request) => request.sessionId === sessionId)
+  }
+
+  #hasFailedEverywhere({ errors, sessionId, addressee }: PendingRequest): boolean {
+    const clients = addressee ? [addressee] : this.#host.clientsIn(sessionId)
+    return clients.every((client) => errors.has(client))
+  }
+
+  #close({ message, sessionId, recipients, errors }: PendingRequest, responder?: ClientConnection): void {
+    this.#remove(message.id)
+    const cancellation = notification('$/cancel_request', { requestId: message.id })
+    for (const client of recipients) {
+      if (client !== responder && !errors.has(client)) client.send(cancellation, sessionId)
+    }
+  }
+
+  #remove(id: unknown): void {
+    const key = keyOf(id)
+    this.#pending.get(key)?.stopTimer()
+    this.#pending.delete(key)
+  }
+}
+
+function chooseRecipients(
+  { addressee, isForActiveClient, recipients }: PendingRequest,
+  clients: ClientConnection[],
+): ClientConnection[] {
+  if (addressee) return clients.filter((client) => client === addressee)
+  if (!isForActiveClient) return clients
+  if ([...recipients].some(({ isAttached }) => isAttached)) return []
+  const connected = clients.filter(({ isAttached }) => isAttached)
+  return (connected.length > 0 || recipients.size > 0 ? connected : clients).slice(-1)
+}

@@ -1,0 +1,50 @@
+import type { ErrorCode } from '../../../util/error-code.ts'
+import { errorResponse, type Message } from '../messages.ts'
+import type { ClientConnection } from './client-connection.ts'
+
+export const AGENT_GONE = 'the agent is no longer running'
+export const SESSION_IN_USE = 'the session is in use by another agent: close it there first'
+export const SESSION_CLOSED = 'the session is closed'
+
+/** A client's request, until it has a response. */
+export class ClientRequest {
+  /** The connection that gets the response. A prompt follows its client to a new connection. */
+  client: ClientConnection
+  readonly message: Message
+  /** The client has opened the session again since, so its view no longer shows this prompt. */
+  predatesView = false
+  readonly #sessionId: string | undefined
+
+  /** `sessionId` names the stream that the client expects the response on. */
+  constructor(client: ClientConnection, message: Message, sessionId: string | undefined) {
+    this.client = client
+    this.message = message
+    this.#sessionId = sessionId
+  }
+
+  get isPrompt(): boolean {
+    return this.message.method === 'session/prompt'
+  }
+
+  /** Over HTTP, a client may open a session's stream only after the response to `session/load`. */
+  get precedesSessionStream(): boolean {
+    const sessionId = this.#sessionId
+    return (
+      this.message.method === 'session/load' && sessionId !== undefined && !this.client.hasOpened(sessionId)
+    )
+  }
+
+  /** Sends a response under this request's ID. False if the client does not get it. */
+  respond(response: Message): boolean {
+    const sessionId = this.precedesSessionStream ? undefined : this.#sessionId
+    return this.client.respond({ ...response, id: this.message.id }, sessionId)
+  }
+
+  succeed(result: unknown): void {
+    this.respond({ jsonrpc: '2.0', id: null, result })
+  }
+
+  fail(code: ErrorCode, reason: string, rpcCode?: number): void {
+    this.respond(errorResponse(null, reason, { code }, rpcCode))
+  }
+}

@@ -1,0 +1,99 @@
+import { SessionRegistry } from '../../../server/session/index.ts'
+import { Agents } from '../agent/agents.ts'
+import type { AcpDiagnostic } from '../diagnostics.ts'
+import type { Message } from '../messages.ts'
+import { BRIDGE_CLOSED } from '../wire.ts'
+import type { Caller } from './authorize.ts'
+import type { BridgeContext, Connection, ConnectionOptions } from './connection.ts'
+import { checkHostAndOrigin } from './host-checks.ts'
+import { textResponse, unavailable } from './http.ts'
+import type { BridgeSettings } from './options.ts'
+import { report } from './report.ts'
+
+export const TOO_MANY_CONNECTIONS = 'Too many connections'
+export const TOO_MANY_AGENTS = 'Too many agents'
+
+/** The connections of a bridge, over both transports, and their agents. */
+export class Connections implements BridgeContext {
+  readonly settings: BridgeSettings
+  readonly registry: SessionRegistry
+  readonly #connections = new Map<string, Connection>()
+  readonly #agents: Agents
+  readonly #closing = new AbortController()
+
+  constructor(settings: BridgeSettings) {
+    this.settings = settings
+    this.registry = new SessionRegistry({
+      maxReplyBytes: settings.limits.maxTotalReplyBytes,
+      closeLargest: true,
+    })
+    this.#agents = new Agents({ settings, report: (diagnostic) => this.report(diagnostic) })
+  }
+
+  /** Aborts when the bridge is closed. */
+  get signal(): AbortSignal {
+    return this.#closing.signal
+  }
+
+  get isFull(): boolean {
+    return this.#connections.size >= this.settings.limits.maxConnections
+  }
+
+  /** Returns the error response if the request may not open a connection. */
+  checkRequest(request: Request): Response | undefined {
+    const forbidden = checkHostAndOrigin(request, this.settings)
+    if (forbidden !== undefined) return textResponse(403, forbidden)
+    // No agent is started for a client that has already disconnected.
+    if (this.signal.aborted || this.isFull || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
+    return undefined
+  }
+
+  /** Creates a connection. Returns undefined if it needs a new agent and the limits allow none. */
+  open<Opened extends Connection>(
+    Transport: new (options: ConnectionOptions) => Opened,
+    id: string,
+    { request, owner }: Caller,
+    initialize: Message,
+  ): Opened | undefined {
+    const agent = this.#agents.agentFor(initialize, { connectionId: id, request, owner })
+    if (!agent) return undefined
+    const onClose = () => this.#connections.delete(id)
+    const connection = new Transport({ id, owner, agent, context: this, onClose })
+    this.report({ type: 'connection_opened', connectionId: id })
+    this.#connections.set(id, connection)
+    return connection
+  }
+
+  /** Another owner's connection is indistinguishable from one that does not exist. */
+  find(id: string, { owner }: Caller): Connection | undefined {
+    const connection = this.#connections.get(id)
+    return connection?.owner === owner ? connection : undefined
+  }
+
+  close(): void {
+    this.#closing.abort()
+    for (const connection of [...this.#connections.values()]) connection.close(BRIDGE_CLOSED)
+    this.#agents.closeAll()
+  }
+
+  stats() {
+    const { pendingRequests } = this.#agents
+    const total = { connections: this.#connections.size, sessions: 0, streams: 0, pending: pendingRequests }
+    for (const { stats } of this.#connections.values()) {
+      total.sessions += stats.sessions
+      total.streams += stats.streams
+      total.pending += stats.pending
+    }
+    return total
+  }
+
+  report(diagnostic: AcpDiagnostic): void {
+    report(this.settings, diagnostic)
+  }
+}
+
+/** 128 random bits in hexadecimal. Not `crypto.randomUUID`, which is missing in insecure contexts. */
+export function newConnectionId(): string {
+  const words = crypto.getRandomValues(new Uint32Array(4))
+  return Array.from(words, (word) => word.toString(16).padStart(8, '0')).join('')
+}

@@ -1,0 +1,59 @@
+/* Reads the bodies of HTTP requests, and creates responses. */
+
+import { isTooDeep } from '../../../util/json-depth.ts'
+import { tooDeepResponse } from '../depth-limit.ts'
+import { JSON_TYPE } from '../wire.ts'
+
+export function textResponse(status: number, text: string, headers: Record<string, string> = {}): Response {
+  return new Response(text, { status, headers })
+}
+
+export function jsonResponse(status: number, value: unknown, headers: Record<string, string> = {}): Response {
+  return textResponse(status, JSON.stringify(value), { 'content-type': JSON_TYPE, ...headers })
+}
+
+/** The HTTP response to an accepted message. The agent's JSON-RPC response arrives on a stream. */
+export function accepted(): Response {
+  return new Response(null, { status: 202 })
+}
+
+export function unavailable(reason: string): Response {
+  return textResponse(503, reason, { 'retry-after': '15' })
+}
+
+export function unknownConnection(): Response {
+  return textResponse(404, 'Unknown Acp-Connection-Id')
+}
+
+/**
+ * Returns the JSON value of a request body, or an error response: 413 above `maxBytes`, which is checked before anything is
+ * parsed, and 400 for any other failure, including a truncated body.
+ */
+export async function readJson(request: Request, maxBytes: number): Promise<{ value: unknown } | Response> {
+  const tooLarge = () => textResponse(413, 'Content Too Large')
+  if (Number(request.headers.get('content-length')) > maxBytes) return tooLarge()
+  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined
+  // JSON must be valid UTF-8 (RFC 8259, § 8.1).
+  const decoder = new TextDecoder('utf-8', { fatal: true })
+  let text = ''
+  let size = 0
+  try {
+    // Throws if `authorize` reads the body.
+    reader = request.body?.getReader()
+    while (reader) {
+      const { done, value } = await reader.read()
+      if (done) break
+      size += value.length
+      if (size > maxBytes) {
+        reader.cancel().catch(() => {})
+        return tooLarge()
+      }
+      text += decoder.decode(value, { stream: true })
+    }
+    if (isTooDeep(text)) return jsonResponse(400, tooDeepResponse(null))
+    return { value: JSON.parse(text + decoder.decode()) }
+  } catch {
+    reader?.cancel().catch(() => {})
+    return textResponse(400, 'Invalid JSON')
+  }
+}

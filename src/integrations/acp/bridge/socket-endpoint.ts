@@ -1,0 +1,91 @@
+/* Accepts WebSockets. The first message of a socket either initializes a new connection or resumes an existing one. */
+
+import { bindContext } from '../../../util/async-context.ts'
+import { onAbort } from '../../../util/on-abort.ts'
+import { after } from '../../../util/timer.ts'
+import { limitDepth } from '../depth-limit.ts'
+import { isRequest, type Message } from '../messages.ts'
+import { RESUME_METHOD } from '../socket-wire.ts'
+import { CONNECTION_HEADER } from '../wire.ts'
+import { authorize, type Caller } from './authorize.ts'
+import { type Connections, newConnectionId, TOO_MANY_AGENTS, TOO_MANY_CONNECTIONS } from './connections.ts'
+import { bridgeError, initializeFailed } from './errors.ts'
+import { CLOSE, ServerSocket, type ServerWebSocket } from './socket.ts'
+import { SocketConnection } from './socket-connection.ts'
+
+/** Completes an upgrade that `handleUpgrade` has accepted. */
+export interface AcceptWebSocket {
+  /** Serves ACP on the socket. */
+  (socket: ServerWebSocket): void
+  /**
+   * The headers for the 101 response, which `toNodeUpgradeHandler` sends for you. `Acp-Connection-Id` is the ID of the
+   * connection that this socket initializes. If the socket resumes a connection instead, that one keeps its ID, and
+   * the new ID is never used. Optional only so that your own wrapper may return a plain function.
+   */
+  readonly headers?: Readonly<Record<string, string>>
+}
+
+const NO_INITIALIZE = 'First message must be initialize'
+
+export async function handleUpgrade(
+  request: Request,
+  connections: Connections,
+): Promise<Response | AcceptWebSocket> {
+  const caller = await authorize(request, connections)
+  if (!('owner' in caller)) return caller
+  const rejection = connections.checkRequest(request)
+  if (rejection) return rejection
+  let nextId = newConnectionId()
+  // `connectAgent` runs in the context of this request, wherever the server completes the upgrade.
+  const accept = bindContext((socket: ServerWebSocket) => {
+    const id = nextId
+    // If this is called again, the two connections must not share an ID.
+    nextId = newConnectionId()
+    serveSocket(socket, id, caller, connections).catch(() => socket.close(CLOSE.protocolError))
+  })
+  return Object.assign(accept, { headers: { [CONNECTION_HEADER]: nextId } })
+}
+
+/** Rejects if the first message has unusable values, such as an object that cannot be converted to a string. */
+async function serveSocket(
+  webSocket: ServerWebSocket,
+  id: string,
+  caller: Caller,
+  connections: Connections,
+): Promise<void> {
+  const socket = new ServerSocket(webSocket, connections.settings.limits)
+  const first = await firstMessage(socket, connections)
+  if (!first || connections.signal.aborted) return
+  if (!limitDepth(first, (error) => socket.send(error))) return socket.close(CLOSE.tooLarge, 'too_deep')
+  if (first.method === RESUME_METHOD) return resume(first, socket, caller, connections)
+  if (first.method !== 'initialize' || !isRequest(first) || first.id === null) {
+    return socket.close(CLOSE.protocolError, NO_INITIALIZE)
+  }
+  // Other connections may have opened since the upgrade.
+  if (connections.isFull) return socket.close(CLOSE.tryLater, TOO_MANY_CONNECTIONS)
+  const connection = connections.open(SocketConnection, id, caller, first)
+  if (!connection) return socket.close(CLOSE.tryLater, TOO_MANY_AGENTS)
+  try {
+    await connection.initialize(first, socket)
+  } catch {
+    socket.fail(initializeFailed(first.id))
+    connection.close('not_initialized')
+  }
+}
+
+/** Closes the socket if it sends nothing within `connectionGraceMs`, or if the bridge closes first. */
+async function firstMessage(socket: ServerSocket, { settings, signal }: Connections) {
+  const stopTimer = after(settings.connectionGraceMs, () => socket.close(CLOSE.protocolError, NO_INITIALIZE))
+  const removeListener = onAbort(signal, () => socket.close(CLOSE.interrupted))
+  const message = await socket.next()
+  stopTimer()
+  removeListener()
+  return message
+}
+
+function resume(request: Message, socket: ServerSocket, caller: Caller, connections: Connections): void {
+  const { resume: id } = (request.params ?? {}) as { resume?: unknown }
+  const connection = connections.find(`${id}`, caller)
+  if (connection instanceof SocketConnection && connection.resume(request, socket)) return
+  socket.fail(bridgeError(request.id, 'connection_lost', 'Unknown connection'))
+}

@@ -1,0 +1,131 @@
+/* Parses the text frames of a client's WebSocket, and queues the messages while there is no listener. */
+
+import { utf8 } from '../../../core/encoding-cache.ts'
+import type { WebSocketLike } from '../../../server/session/index.ts'
+import { isMessage, type Message } from '../messages.ts'
+import { batchError, type ErrorResponse, invalidMessage, parseError } from './errors.ts'
+import type { BridgeSettings } from './options.ts'
+
+/** A server-side WebSocket, native or from the `ws` package. */
+export interface ServerWebSocket extends Omit<WebSocketLike, 'addEventListener'> {
+  /** Registers a listener. The bridge reads `data` of a `message` event and `code` of a `close` event. */
+  // biome-ignore lint/suspicious/noExplicitAny: the events of the platforms and of `ws` share no type.
+  addEventListener(type: 'open' | 'message' | 'close' | 'error', listener: (event?: any) => void): void
+}
+
+/** The close codes of RFC 6455, § 7.4.1, and of the IANA registry. */
+export const CLOSE = {
+  done: 1000,
+  protocolError: 1002,
+  /** There was no close frame. */
+  broken: 1006,
+  tooLarge: 1009,
+  failed: 1011,
+  /** The client should reconnect. */
+  interrupted: 1012,
+  tryLater: 1013,
+}
+
+/** `readyState` of an open socket. Higher: it is closing or closed. */
+const OPEN = 1
+
+export class ServerSocket {
+  readonly webSocket: ServerWebSocket
+  /** Resolves with the code of the close frame. */
+  readonly closed: Promise<number>
+  readonly #limits: BridgeSettings['limits']
+  readonly #queue: Message[] = []
+  /** Errors that were sent since the send buffer was last empty. */
+  #unreadErrors = 0
+  #listener: ((message: Message) => void) | undefined
+
+  constructor(webSocket: ServerWebSocket, limits: BridgeSettings['limits']) {
+    this.webSocket = webSocket
+    this.#limits = limits
+    this.closed = new Promise((resolve) => {
+      webSocket.addEventListener('close', (event) => resolve(event?.code))
+    })
+    // `close` follows. Without a listener for errors, `ws` would throw.
+    webSocket.addEventListener('error', () => {})
+    webSocket.addEventListener('message', ({ data }) => this.#receive(data))
+  }
+
+  /** Calls back with each message, starting with the queued ones. Without a listener, messages are queued. */
+  listen(listener: ((message: Message) => void) | undefined): void {
+    this.#listener = listener
+    while (this.#listener && this.#queue.length > 0) this.#listener(this.#queue.shift() as Message)
+  }
+
+  /** Resolves with the next message, or with undefined if the socket closes first. */
+  next(): Promise<Message | undefined> {
+    return new Promise((resolve) => {
+      void this.closed.then(() => resolve(undefined))
+      this.listen((message) => {
+        this.listen(undefined)
+        resolve(message)
+      })
+    })
+  }
+
+  send(message: Message): void {
+    if (this.webSocket.readyState === OPEN) this.webSocket.send(JSON.stringify(message))
+  }
+
+  close(code: number, reason?: string): void {
+    this.webSocket.close(code, reason)
+  }
+
+  /** Sends the error response to the first message, and closes the socket with the error's message. */
+  fail(response: ErrorResponse): void {
+    this.send(response)
+    this.close(CLOSE.failed, response.error.message)
+  }
+
+  /** These errors bypass the stream and its limits, so they would pile up for a client that never reads. */
+  #sendError(error: Message): void {
+    if (!this.webSocket.bufferedAmount) this.#unreadErrors = 0
+    if (++this.#unreadErrors > this.#limits.maxPendingRequests)
+      this.close(CLOSE.tryLater, 'maxPendingRequests')
+    else this.send(error)
+  }
+
+  #receive(data: unknown): void {
+    // The client resends what arrives after the bridge has started to close the socket.
+    if (this.webSocket.readyState > OPEN) return
+    const { maxBodyBytes, maxPendingRequests } = this.#limits
+    if (isLargerThan(maxBodyBytes, data)) {
+      this.close(CLOSE.tooLarge, 'maxBodyBytes')
+      return
+    }
+    // ACP's transport specification says to ignore binary frames.
+    if (typeof data !== 'string') return
+    const message = parseClientFrame(data)
+    if ('error' in message) this.#sendError(message.error)
+    else if (this.#listener) this.#listener(message.value)
+    else if (this.#queue.push(message.value) > maxPendingRequests) {
+      this.close(CLOSE.tryLater, 'maxPendingRequests')
+    }
+  }
+}
+
+/** A binary frame is a `Buffer`, an `ArrayBuffer` or a `Blob`, depending on the runtime. */
+function isLargerThan(maxBytes: number, data: unknown): boolean {
+  if (typeof data !== 'string') {
+    const { byteLength, size } = (data ?? {}) as { byteLength?: number; size?: number }
+    return (byteLength ?? size ?? 0) > maxBytes
+  }
+  // A UTF-16 code unit takes one to three bytes, so most frames need no encoding.
+  return data.length > maxBytes || (data.length * 3 > maxBytes && utf8(data).length > maxBytes)
+}
+
+/** Returns the message in a frame, or the error response to the frame. */
+function parseClientFrame(text: string): { value: Message } | { error: Message } {
+  let value: unknown
+  try {
+    value = JSON.parse(text)
+  } catch {
+    return { error: parseError() }
+  }
+  if (Array.isArray(value)) return { error: batchError() }
+  return isMessage(value) ? { value } : { error: invalidMessage() }
+}

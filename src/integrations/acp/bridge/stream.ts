@@ -1,0 +1,235 @@
+/*
+ * A stream of messages to one client: the connection's own, or that of a session. It outlives its transports, and each one resumes
+ * where the previous one stopped.
+ *
+ * Notifications and agent requests are events on a bus, whose ring retains them for replay. Responses are replies of a
+ * `ResumableSession`: they have no event ID, and are resent until the client acknowledges them.
+ *
+ * States:
+ *
+ * - *Waiting* for the first transport, for the grace period.
+ * - *Attached*: a client reads the stream.
+ * - *Detached*: the client has disconnected, and has the grace period to reconnect.
+ * - *Closed*: by `close`, at the end of the grace period, or because unacknowledged responses exceeded the limits.
+ */
+
+import { EventBus } from '../../../core/bus.ts'
+import { sizeOf } from '../../../core/encoding-cache.ts'
+import type { Frame } from '../../../core/event.ts'
+import type { ResumableSession, SessionRegistry } from '../../../server/session/index.ts'
+import type { TransportStream } from '../../../server/stream/transport.ts'
+import { after } from '../../../util/timer.ts'
+import type { Cursor } from '../../../wire/last-event-id/index.ts'
+import { isRequest, type Message, ownNotification } from '../messages.ts'
+import { undeliverable } from './errors.ts'
+import { EssentialMessages } from './essential-messages.ts'
+import type { BridgeSettings } from './options.ts'
+import { ReaderProgress } from './reader-progress.ts'
+import { reportOfBus } from './report.ts'
+
+export interface AcpStreamOptions {
+  readonly registry: SessionRegistry
+  /** Names the stream in the registry. */
+  readonly id: string
+  /** Undefined for a connection's own stream. */
+  readonly sessionId: string | undefined
+  readonly graceMs: number
+  /** How long sending one message may take; 0 means no limit. */
+  readonly stallTimeoutMs: number
+  readonly settings: BridgeSettings
+  readonly onChange: (change: StreamChange) => void
+  readonly onClose: (reason: string | undefined) => void
+  /** Whether an agent request still awaits its response. Other requests are left out of the stream. */
+  readonly isPending: (request: Message) => boolean
+}
+
+/** The client has disconnected, reconnected, opened the stream a second time, or missed the grace period. */
+export type StreamChange = 'stream_detached' | 'stream_reclaimed' | 'stream_replaced' | 'session_expired'
+
+/** Sent to a transport in place of a message, to mark the end of a replay. */
+export const REPLAY_COMPLETE = 'replay_complete'
+
+/** The type of every event on the bus. Clients do not see it. */
+const EVENT_TYPE = 'acp'
+
+/**
+ * The data of an event. If the ring has a byte limit, the bus serializes it on publishing and caches the JSON. The message is then
+ * released, since it takes twice the memory of its JSON and the limit does not count it.
+ */
+class PublishedMessage {
+  message: Message | undefined
+  /** The bytes of all messages up to and including this one, if the ring has a byte limit. */
+  totalBytes = 0
+
+  constructor(message: Message) {
+    this.message = message
+  }
+
+  toJSON(): Message | undefined {
+    return this.message
+  }
+}
+
+export class AcpStream {
+  readonly #options: AcpStreamOptions
+  readonly #bus: EventBus
+  /** Delivers events and replies across transports. */
+  readonly #delivery: ResumableSession
+  readonly #progress: ReaderProgress
+  readonly #stopWaiting: () => void
+  readonly #essentials: EssentialMessages
+  /** The last event that the client has, or was sent since it attached. */
+  #position = 0
+  #wasOpened = false
+  #gapCount = 0
+  /** The last transport, if it was attached with a cursor. */
+  #resumed: TransportStream | undefined
+
+  constructor(options: AcpStreamOptions) {
+    const { registry, id, graceMs, settings, onChange } = options
+    const { ringSize, limits, connectionGraceMs } = settings
+    this.#options = options
+    this.#bus = new EventBus({
+      ringSize,
+      maxRingBytes: limits.maxRingBytes,
+      onDiagnostic: (diagnostic) => reportOfBus(settings, diagnostic),
+    })
+    this.#progress = new ReaderProgress(settings, () => this.isAttached)
+    this.#essentials = new EssentialMessages(options.isPending)
+    this.#delivery = registry.create({
+      id,
+      bus: this.#bus,
+      graceMs,
+      stallTimeoutMs: options.stallTimeoutMs,
+      limits: { maxReplies: limits.maxReplies, maxReplyBytes: limits.maxReplyBytes },
+      translate: (frame) => this.#translate(frame),
+      onDetach: () => {
+        this.#progress.update()
+        onChange('stream_detached')
+      },
+      onReclaim: () => onChange('stream_reclaimed'),
+      onReplace: () => onChange('stream_replaced'),
+      onExpire: () => onChange('session_expired'),
+      onClose: (reason) => this.#onClosed(reason),
+    })
+    // Even without a grace period, the first transport needs time to attach.
+    this.#stopWaiting = after(graceMs || connectionGraceMs, () => {
+      onChange('session_expired')
+      this.close('expired')
+    })
+  }
+
+  get isAttached(): boolean {
+    return this.#delivery.state === 'attached'
+  }
+
+  /** A client has attached at least once. */
+  get wasOpened(): boolean {
+    return this.#wasOpened
+  }
+
+  get gapCount(): number {
+    return this.#gapCount
+  }
+
+  /** Identifies this stream in cursors. */
+  get epoch(): string {
+    return this.#bus.epoch
+  }
+
+  /** Publishes a notification or an agent request. Returns false if it cannot be serialized or the stream has ended. */
+  publish(message: Message): boolean {
+    const data = new PublishedMessage(message)
+    const event = this.#bus.publish({ type: EVENT_TYPE, data })
+    if (!event) return false
+    const hasByteLimit = this.#options.settings.limits.maxRingBytes < Infinity
+    data.totalBytes = this.#progress.published(event.id, hasByteLimit ? sizeOf(event) : 0)
+    this.#essentials.track(message, event.id)
+    // A request is retained, to check later whether it is still pending.
+    if (hasByteLimit && !isRequest(message)) data.message = undefined
+    return true
+  }
+
+  /** Sends a response after everything published so far. An error replaces one that cannot be serialized. */
+  reply(response: Message): void {
+    try {
+      this.#delivery.reply(response)
+    } catch {
+      this.#delivery.reply(undeliverable(response.id, 'invalid_message'))
+    }
+  }
+
+  /** Switches to this transport. Without a cursor, it starts after the last message that the previous one accepted. */
+  attach(transport: TransportStream, cursor: Cursor | undefined): void {
+    this.#stopWaiting()
+    if (cursor) this.#position = (cursor.epoch ?? this.epoch) === this.epoch ? cursor.id : 0
+    // A connection has one client, and the newer request may be a delayed one. Without a reason, that client reconnects.
+    if (cursor && this.#resumed?.isClosed === false) this.#resumed.close()
+    this.#resumed = cursor && transport
+    this.#delivery.attach(transport, cursor && { lastEventId: cursor.id, epoch: cursor.epoch })
+    this.#wasOpened = true
+    this.#progress.update()
+  }
+
+  /** Tells a client that its `Last-Event-ID` was ignored. */
+  invalidCursorNotification(): Message {
+    const { epoch, earliestAvailableId } = this.#bus
+    return this.#notification('state_resync_required', {
+      reason: 'invalid_cursor',
+      earliestAvailableId,
+      epoch,
+    })
+  }
+
+  whenReady(): Promise<void> | undefined {
+    return this.#delivery.state === 'closed' ? undefined : this.#progress.whenReady()
+  }
+
+  whenCaughtUp(): Promise<void> | undefined {
+    return this.#progress.whenCaughtUp()
+  }
+
+  /** Ends the stream after its last message. The client can still fetch the rest within the grace period. */
+  end(): void {
+    this.#bus.end()
+  }
+
+  /** Ends the stream immediately. An attached client receives the reason. */
+  close(reason: string): void {
+    this.#delivery.close(reason)
+  }
+
+  /** Returns what the transport should send for a frame: an event, a message, or undefined for nothing. */
+  #translate(frame: Frame): unknown {
+    if (frame.id === undefined) {
+      if (frame.type === 'replay_complete') return REPLAY_COMPLETE
+      // Backpressure makes the warning unnecessary.
+      if (frame.type === 'slow_client_warning') return undefined
+      if (frame.type === 'state_resync_required') this.#onGap(frame.data.earliestAvailableId)
+      return this.#notification(frame.type, frame.data as object)
+    }
+    const { message, totalBytes } = frame.data as PublishedMessage
+    this.#position = frame.id
+    this.#progress.sent(frame.id, totalBytes)
+    return message && isRequest(message) && !this.#options.isPending(message) ? undefined : frame
+  }
+
+  #onGap(earliestAvailableId: number): void {
+    this.#gapCount++
+    for (const message of this.#essentials.lostBetween(this.#position, earliestAvailableId))
+      this.publish(message)
+  }
+
+  #notification(type: string, data: object): Message {
+    const { sessionId } = this.#options
+    return ownNotification(type, { ...(sessionId !== undefined && { sessionId }), ...data })
+  }
+
+  #onClosed(reason: string | undefined): void {
+    this.#stopWaiting()
+    // Releases the ring.
+    this.#bus.close({ drain: false })
+    this.#progress.update()
+    this.#options.onClose(reason)
+  }
+}

@@ -1,0 +1,103 @@
+/* The options of the ACP clients, and the settings derived from them. */
+
+import {
+  checkRequestHeaders,
+  checkStreamOptions,
+  missingApiError,
+  type SseOptions,
+} from '../../../client/internal.ts'
+import { bindContext } from '../../../util/async-context.ts'
+import { checkOptions, type OptionRules } from '../../../util/read-options.ts'
+import { CookieJar } from './cookies.ts'
+import type { PageStorage } from './saved-state.ts'
+
+/** The options of `createAcpHttpStream`. Those shared with `connectSse` have the same meaning. */
+export interface AcpHttpStreamOptions
+  extends Pick<
+    SseOptions,
+    | 'fetch'
+    | 'credentials'
+    | 'signal'
+    | 'maxRetryMs'
+    | 'maxRetries'
+    | 'connectTimeoutMs'
+    | 'idleTimeoutMs'
+    | 'notFoundGraceMs'
+    | 'onRetry'
+  > {
+  /** Request headers, or a sync or async function called before each request. */
+  headers?: SseOptions['headers']
+  /**
+   * The base retry delay of a stream or a POST in milliseconds, which doubles with each consecutive failure; 0 retries
+   * immediately. Default: 1000.
+   */
+  retryMs?: number | undefined
+  /**
+   * Maximum characters per message. Default: 33,554,432. A larger message is skipped and reported by
+   * `_resumable_bus/state_resync_required` with the reason `too_large`. If it was a response, its request fails.
+   */
+  maxBufferSize?: number | undefined
+  /**
+   * Called for each unreadable message, which is skipped. Fatal errors fail the stream instead. Default: a line is printed.
+   */
+  onError?: ((error: Error) => void) | undefined
+  /**
+   * Storage for the connection and session IDs, such as `sessionStorage`. After a reload, the page reconnects to the
+   * same agent and finds its sessions in `stream.sessions`. Default: nothing is restored.
+   */
+  state?: PageStorage | undefined
+}
+
+/** The options of both transports. `clientSettings` checks those without a type, by the rules of `connectSse`. */
+export const SHARED_RULES = {
+  headers: {},
+  signal: {},
+  retryMs: { default: 1000 },
+  maxRetryMs: {},
+  maxRetries: {},
+  connectTimeoutMs: {},
+  idleTimeoutMs: {},
+  notFoundGraceMs: {},
+  onRetry: {},
+  onError: { type: 'function' },
+  state: { type: 'object' },
+} as const satisfies Partial<OptionRules<AcpHttpStreamOptions>>
+
+const STORAGE_RULES = {
+  getItem: { type: 'function' },
+  setItem: { type: 'function' },
+} as const satisfies OptionRules<PageStorage>
+
+export type ClientSettings = ReturnType<typeof clientSettings>
+
+/** Takes the result of `readOptions`. Throws `TypeError` or `RangeError` naming the option. */
+export function clientSettings(url: string, options: AcpHttpStreamOptions) {
+  const { fetch, credentials, state, onError } = options
+  const streamOptions = checkStreamOptions(options)
+  const given = checkRequestHeaders(options)
+  if (state) checkOptions(state, STORAGE_RULES)
+  const { ReadableStream, WritableStream } = globalThis
+  // Without these, there is no stream that could report the error.
+  const platformError = missingApiError({ ReadableStream, WritableStream })
+  if (platformError) throw platformError
+  const cookies = new CookieJar(url)
+  return {
+    ...streamOptions,
+    url,
+    fetch,
+    credentials,
+    state,
+    onError: bindContext(onError),
+    /** To be called with each response. */
+    storeCookies(response: Pick<Response, 'url' | 'headers'>): void {
+      if (credentials !== 'omit') cookies.store(response)
+    },
+    /** The headers of the next request: the user's and the cookies. `own` replaces those of the same name. */
+    async headersWith(own: Record<string, string>): Promise<Headers> {
+      const headers = new Headers(typeof given === 'function' ? await given() : given)
+      for (const [name, value] of Object.entries(own)) headers.set(name, value)
+      cookies.addTo(headers)
+      return headers
+    },
+  }
+}

@@ -1,0 +1,30 @@
+import { evictOldest } from '../../util/evict-oldest.ts'
+import { type Message, sessionOf } from './messages.ts'
+import { updateIn } from './protocol.ts'
+
+/** Beyond this, the child that has gone longest without a `subagent_update` is forgotten. */
+const MAX_CHILDREN = 10_000
+
+/**
+ * The child sessions that an agent has announced. Clients never open them, so a child's traffic shares the stream, the clients and
+ * the history of its top-level session.
+ */
+export class Subagents {
+  readonly #roots = new Map<string, string>()
+
+  /** To be called with each call from the agent. */
+  observe(call: Message): void {
+    const update = updateIn(call)
+    if (update?.sessionUpdate !== 'subagent_update') return
+    const [parent, child] = [sessionOf(call), update.sessionId]
+    if (parent === undefined || typeof child !== 'string') return
+    this.#roots.delete(child)
+    this.#roots.set(child, this.rootOf(parent))
+    evictOldest(this.#roots, MAX_CHILDREN)
+  }
+
+  /** The top-level session of a child, or the session itself. */
+  rootOf(sessionId: string): string {
+    return this.#roots.get(sessionId) ?? sessionId
+  }
+}

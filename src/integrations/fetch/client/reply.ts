@@ -1,0 +1,54 @@
+/* Interprets response headers. See `../wire.ts` for the format. */
+
+import type { Exchange } from '../../../client/exchange.ts'
+import { retryAfterMsOf } from '../../../client/refusal.ts'
+import type { FailedAttempt } from '../../../client/retry-policy.ts'
+import type { ErrorCode } from '../../../util/error-code.ts'
+import { createError } from '../../../util/errors.ts'
+import { RUN_HEADER } from '../wire.ts'
+
+export const CONTENT_TYPE_TAG = /; resumable=(\w+)/
+
+/** The outcome of one request: a response with an unread body, or a network error. `error` is what to throw if it is unwanted. */
+export interface Reply extends FailedAttempt {
+  readonly exchange: Exchange
+  readonly response?: Response
+  /** 0 if there is no response. */
+  readonly status: number
+  /** The response comes from `resumable`. */
+  readonly isOurs?: boolean
+  /** Set if the body is that of a run. */
+  readonly runId?: string | undefined
+  /** The code with which `resumable` refused the request. */
+  readonly refusal?: string | undefined
+}
+
+export function replyOf(exchange: Exchange, response: Response): Reply {
+  const { headers, ok, status } = response
+  const tag = headers.get(RUN_HEADER) || CONTENT_TYPE_TAG.exec(headers.get('content-type') ?? '')?.[1]
+  const refusal = ok ? undefined : tag
+  return {
+    exchange,
+    response,
+    status,
+    isOurs: tag !== undefined,
+    // `none` marks a response without a body.
+    runId: ok && tag !== 'none' && response.body !== null ? tag : undefined,
+    refusal,
+    retryAfterMs: retryAfterMsOf(headers),
+    get error() {
+      return responseError(refusal ?? 'http_error', status)
+    },
+  }
+}
+
+/** `unavailable` is the only refusal that a retry can fix. */
+export function isFinalRefusal({ refusal }: Reply): boolean {
+  return refusal !== undefined && refusal !== 'unavailable'
+}
+
+export function responseError(code: string, status: number): Error {
+  const message = `resumable request failed: ${code} (status ${status})`
+  // Like `fetch`, report a failure on the way to the server as a TypeError.
+  return createError(code as ErrorCode, message, { type: code === 'http_error' ? TypeError : Error, status })
+}

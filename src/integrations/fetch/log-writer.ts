@@ -1,0 +1,140 @@
+/*
+ * Copies a response from its run into the shared log, for other processes.
+ *
+ * A working log applies backpressure to the handler. One that stalls does not: readers in this process continue, and the log catches
+ * up from the retained bytes when it is back.
+ */
+
+import { joinBytes } from '../../server/stream/join-bytes.ts'
+import { after, settlesWithin } from '../../util/timer.ts'
+import { toBase64 } from './base64.ts'
+import { Changes } from './changes.ts'
+import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd } from './run.ts'
+
+/** The most bytes in one event, so that no backend is given huge values. */
+const MAX_PIECE = 65_536
+/** After so many events, the log gets all retained bytes again. A bus retains 8,000 events by default. */
+const REPEAT_EVERY = 3000
+/** It gets the head alone after so many bytes, since it may have a limit for those, too. */
+const REPEAT_HEAD_EVERY = 4_194_304
+
+export class LogWriter {
+  readonly #run: Run
+  readonly #progress = new Changes()
+  #flushing: Promise<void> | undefined
+  /** The event that has to precede further bytes. */
+  #preamble: 'head' | 'repeat' | undefined = 'head'
+  /** The next byte to store. It moves back for a repeat. */
+  #offset = 0
+  /** The highest `#offset` so far. */
+  #stored = 0
+  #eventsSinceRepeat = 0
+  #repeatedHeadAt = 0
+  #retriesLeft = LOG_RETRIES
+  /** The backend has lost events since the last repeat began. */
+  #isReset = false
+
+  constructor(run: Run) {
+    this.#run = run
+    run.pinnedFrom = 0
+    run.onLogReset = () => {
+      if (run.end) return
+      this.#isReset = true
+      this.flush()
+    }
+    this.flush()
+  }
+
+  /** The handler should wait for `catchUp`. */
+  get isBehind(): boolean {
+    return this.#run.written - this.#run.pinnedFrom >= MAX_PIECE
+  }
+
+  /** Stores new bytes. Those that arrive while an event is in flight are batched. */
+  flush(): void {
+    if (this.#hasWork) this.#flushing ??= this.#storeAll()
+  }
+
+  /** Resolves when the log has every byte, or has stalled. */
+  async catchUp(): Promise<void> {
+    const run = this.#run
+    while (this.#flushing && run.pinnedFrom !== Infinity) {
+      if (!(await settlesWithin(LOG_STALL_MS, this.#progress.next()))) run.pinnedFrom = Infinity
+    }
+  }
+
+  /** Stores the rest, and then the end. Readers here wait for that only while the log works. */
+  async end(how: RunEnd): Promise<void> {
+    await this.catchUp()
+    if (this.#flushing) this.#run.endWith(how)
+    await this.#flushing
+    await this.#run.finish(this.#hasWork && how === 'complete' ? 'bytes_gone' : how)
+  }
+
+  get #hasWork(): boolean {
+    return this.#isReset || this.#preamble !== undefined || this.#offset < this.#run.written
+  }
+
+  async #storeAll(): Promise<void> {
+    const run = this.#run
+    const release = run.log.hold()
+    do {
+      try {
+        await this.#storeNext()
+        run.pinnedFrom = this.#offset
+        this.#progress.tell()
+      } catch {
+        run.pinnedFrom = Infinity
+        this.#progress.tell()
+        // The backend may come back without its data.
+        this.#rewind()
+        if (run.end) this.#retriesLeft--
+        await new Promise<void>((resolve) => after(LOG_RETRY_MS, resolve))
+      }
+    } while (this.#hasWork && this.#retriesLeft > 0 && !run.isClosed)
+    release()
+    this.#flushing = undefined
+    this.#progress.tell()
+  }
+
+  async #storeNext(): Promise<void> {
+    const run = this.#run
+    const writer = run.claim?.processId
+    if (this.#isReset) this.#rewind()
+    if (this.#preamble) {
+      const { claim, head } = run
+      await run.log.publish(this.#preamble, this.#preamble === 'head' ? { ...head } : { claim, head, writer })
+      this.#preamble = undefined
+      this.#repeatedHeadAt = this.#stored
+      return
+    }
+    // The oldest bytes may have been dropped during an outage.
+    const at = Math.max(this.#offset, run.recent.start)
+    const piece = this.#pieceAt(at)
+    await run.log.publish('bytes', { at, bytes: toBase64(piece), writer })
+    this.#offset = at + piece.length
+    if (this.#offset <= this.#stored) return
+    this.#stored = this.#offset
+    if (++this.#eventsSinceRepeat >= REPEAT_EVERY) this.#rewind()
+    else if (this.#stored - this.#repeatedHeadAt >= REPEAT_HEAD_EVERY) this.#preamble = 'repeat'
+  }
+
+  #rewind(): void {
+    this.#isReset = false
+    this.#preamble = 'repeat'
+    this.#offset = this.#run.recent.start
+    this.#eventsSinceRepeat = 0
+  }
+
+  #pieceAt(at: number): Uint8Array {
+    const parts: Uint8Array<ArrayBuffer>[] = []
+    let size = 0
+    while (size < MAX_PIECE) {
+      const part = this.#run.recent.from(at + size)?.subarray(0, MAX_PIECE - size)
+      if (!part) break
+      parts.push(part)
+      size += part.length
+    }
+    return joinBytes(parts, size)
+  }
+}

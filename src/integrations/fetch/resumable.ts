@@ -1,0 +1,185 @@
+/* The server side: routes each request to the run that it starts, reads or stops. */
+
+import { forwardable } from '../../server/stream/forwarding.ts'
+import { check } from '../../util/check.ts'
+import { Caller, commonListOf, logIdIn, mayAccess } from './access.ts'
+import { type Command, parseCommand } from './command.ts'
+import { Names } from './names.ts'
+import { checkResumableOptions, type ResumableOptions } from './options.ts'
+import { errorResponse, noContent, runResponse, unavailableOrThrow } from './response.ts'
+import type { Run } from './run.ts'
+import { Runs } from './runs.ts'
+import { type Handler, Starter, textFrom } from './starter.ts'
+import { KEY_HEADER } from './wire.ts'
+
+export type { ResumableOptions }
+
+/**
+ * The result of `resumable`: a function with the handler's signature, and methods that find runs by name or wait for
+ * them.
+ */
+export interface Resumable<Rest extends unknown[], Req extends Request = Request> {
+  /**
+   * Starts, resumes or stops a run, as the request's headers say. A refused request gets an error status with `{ code
+   * }` as JSON. Rejects with what the handler throws, which frees the key.
+   */
+  (request: Req, ...rest: Rest): Promise<Response>
+  /**
+   * Returns the newest in-progress response that `nameOf` gave this name, from its start: the route that `useChat({
+   * resume: true })` requests after a reload. The status is 204 if there is none, and 404 if it belongs to another
+   * caller. Rejects with a `TypeError` if `name` is not a string.
+   */
+  replay(request: Req, name: string): Promise<Response>
+  /**
+   * Stops the newest in-progress run that `nameOf` gave this name. Its `request.signal` aborts, and its readers fail
+   * with `run_stopped`. The status is 204, also if there is none, or 404 if it belongs to another caller.
+   */
+  stop(request: Req, name: string): Promise<Response>
+  /**
+   * For graceful shutdown: resolves when every response in progress is complete and was read, or after `ms`
+   * milliseconds. Incomplete responses then fail with `writer_lost`, and their `request.signal` aborts. Default:
+   * 10,000.
+   *
+   * Later requests are still served. Takes up to a second longer if the shared log is unavailable. Rejects with a
+   * `TypeError` or `RangeError` for an invalid `ms`.
+   */
+  drain(ms?: number): Promise<void>
+}
+
+/**
+ * Wraps a fetch handler so that its responses survive disconnects, for clients that use `resumingFetch`.
+ *
+ * A request with an `Idempotency-Key` starts a run, once, when its body has arrived. The run continues without its
+ * client: `request.signal` aborts when the run is stopped, not on a disconnect. A request without a key passes through.
+ * So does a response that is not 2xx, which frees its key, and one that the handler has compressed.
+ *
+ * Call it once per route, not per request: the result holds the runs, which a restart loses unless `open` stores them.
+ * Throws a `TypeError` or `RangeError` for an invalid argument.
+ *
+ * @example
+ * ```ts
+ * import { resumable } from 'resumable-bus/fetch'
+ *
+ * declare function generate(prompt: string, signal: AbortSignal): ReadableStream<Uint8Array>
+ * declare function userOf(request: Request): Promise<string | undefined>
+ *
+ * export const POST = resumable(
+ *   async (request) => new Response(generate(await request.text(), request.signal)),
+ *   { ownerOf: userOf },
+ * )
+ * ```
+ */
+export function resumable<Rest extends unknown[], Req extends Request = Request>(
+  handler: (request: Req, ...rest: Rest) => Response | Promise<Response>,
+  options: ResumableOptions<Req, Rest> = {},
+): Resumable<Rest, Req> {
+  const route = new ResumableRoute(handler, options)
+  return Object.assign((request: Req, ...rest: Rest) => route.handle(request, rest), {
+    replay: (request: Req, name: string) => route.handleNamed(request, name, parseCommand(request.headers)),
+    stop: (request: Req, name: string) => route.handleNamed(request, name, STOP_NEWEST),
+    drain: (ms?: number) => route.drain(ms),
+  })
+}
+
+const STOP_NEWEST: Command = { verb: 'stop', mark: undefined, token: undefined, offset: undefined }
+const MALFORMED_COMMAND = 'the Resumable-Run header is malformed'
+
+class ResumableRoute<Req extends Request, Rest extends unknown[]> {
+  readonly #handler: Handler<Req, Rest>
+  readonly #ownerOf: ResumableOptions<Req>['ownerOf']
+  readonly #runs: Runs
+  readonly #names: Names
+  readonly #starter: Starter<Req, Rest>
+
+  constructor(handler: Handler<Req, Rest>, given: ResumableOptions<Req, Rest>) {
+    this.#handler = check('handler', handler, 'function')
+    const options = checkResumableOptions(given)
+    this.#ownerOf = options.ownerOf
+    this.#runs = new Runs(options, options.open)
+    this.#names = new Names(options.open)
+    this.#starter = new Starter(handler, options, this.#runs, this.#names)
+  }
+
+  async handle(request: Req, rest: Rest): Promise<Response> {
+    if (!request.headers.get(KEY_HEADER)) return forwardable(await this.#handler(request, ...rest))
+    const command = parseCommand(request.headers)
+    if (!command) return errorResponse('invalid_request', MALFORMED_COMMAND)
+    const caller = await this.#callerOf(request, command)
+    if (command.verb !== 'start' || command.token) return this.#followKey(caller).catch(unavailableOrThrow)
+    // Nothing would tell this caller from the next one with the same key.
+    if (caller.isAnonymous && !command.mark) return forwardable(await this.#handler(request, ...rest))
+    return this.#starter.start(request, rest, caller)
+  }
+
+  async handleNamed(request: Req, name: string, command: Command | undefined): Promise<Response> {
+    check('name', name, 'string')
+    if (!command) return errorResponse('invalid_request', MALFORMED_COMMAND)
+    // An offset is meaningless without a run id: the newest run may not be the one that the client has read.
+    const isFromStart = !command.token && command.verb === 'resume'
+    const caller = await this.#callerOf(request, isFromStart ? { ...command, verb: 'start' } : command)
+    const response = command.token ? this.#followNamed(caller, name) : this.#followNewest(caller, name)
+    return response.catch(unavailableOrThrow)
+  }
+
+  async drain(ms = 10_000): Promise<void> {
+    check('ms', ms, 'number', 0)
+    await this.#runs.drain(ms)
+  }
+
+  async #callerOf(request: Req, command: Command): Promise<Caller> {
+    const owner = this.#ownerOf && (textFrom('ownerOf', await this.#ownerOf(request)) ?? '')
+    return new Caller(request, command, owner)
+  }
+
+  #followKey(caller: Caller): Promise<Response> {
+    return this.#runs.withRunOf(caller, (run) => {
+      const route = run?.claim?.route
+      return route && route !== caller.route ? errorResponse('run_unknown') : this.#follow(run, caller)
+    })
+  }
+
+  /** Resumes or stops a run that the caller has joined by name. */
+  async #followNamed(caller: Caller, name: string): Promise<Response> {
+    const { token } = caller.command
+    const id =
+      logIdIn(token) ??
+      (await this.#names.get(caller.unscopedListOf(name))).find((entry) => entry.token === token)?.id
+    if (!id) return errorResponse('run_unknown')
+    return this.#runs.with(id, (run) => {
+      const hasOtherName = run && logIdIn(token) && run.claim?.name !== commonListOf(name)
+      return hasOtherName ? errorResponse('run_unknown') : this.#follow(run, caller)
+    })
+  }
+
+  async #followNewest(caller: Caller, name: string): Promise<Response> {
+    const ownLists = caller.isAnonymous ? [] : [caller.listOf(name), caller.unscopedListOf(name)]
+    for (const list of new Set([...ownLists, commonListOf(name)])) {
+      for (const { id, token } of await this.#names.get(list)) {
+        const response = await this.#runs.with(id, (run) =>
+          run?.claim?.token === token && !run.end ? this.#follow(run, caller) : undefined,
+        )
+        if (response) return response
+      }
+    }
+    return noContent()
+  }
+
+  /** Reads or stops a run that an earlier request has started. */
+  async #follow(run: Run | undefined, { command, proven }: Caller): Promise<Response> {
+    if (!run) return errorResponse('bytes_gone')
+    const { claim } = run
+    if (!claim) {
+      if (run.end) return errorResponse(run.end === 'complete' ? 'bytes_gone' : run.end)
+      // A stop may overtake its request.
+      if (command.verb === 'stop' && !command.token) await run.log.publish('cancel', proven)
+      return errorResponse('run_unknown')
+    }
+    const isOtherRun = command.token !== undefined && command.token !== claim.token
+    if (isOtherRun || !mayAccess(claim, proven)) return errorResponse('run_unknown')
+    if (command.verb === 'stop') {
+      await run.stop()
+      return noContent()
+    }
+    return (await run.responds()) ? runResponse(this.#runs, run, command) : errorResponse('run_unknown')
+  }
+}

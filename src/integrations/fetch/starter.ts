@@ -1,0 +1,203 @@
+/* Starts runs: buffers the request, claims its key, and calls the handler once. */
+
+import { forwardable } from '../../server/stream/forwarding.ts'
+import { bindContext } from '../../util/async-context.ts'
+import { check } from '../../util/check.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
+import { type Caller, commonListOf, isSameCall, mayAccess, newToken } from './access.ts'
+import { Changes } from './changes.ts'
+import { copyRequest } from './copy-request.ts'
+import type { Names } from './names.ts'
+import type { Limits, ResumableOptions } from './options.ts'
+import { errorResponse, fromHandler, runResponse, unavailableOrThrow } from './response.ts'
+import type { Claim, Run } from './run.ts'
+import type { Runs } from './runs.ts'
+import { type RequestBody, Uploads } from './uploads.ts'
+import { type RunErrorCode, VIA_HEADER } from './wire.ts'
+import { writeResponse } from './writing.ts'
+
+export type Handler<Req, Rest extends unknown[]> = (
+  request: Req,
+  ...rest: Rest
+) => Response | Promise<Response>
+
+/** Bytes that all pending requests share. A low `maxRequestBytes` must not limit how many can be pending. */
+const MIN_UPLOAD_HEADROOM = 32 * 2 ** 20
+
+/** A request to start a run, whose body has arrived. */
+interface Start<Req, Rest> {
+  readonly request: Req
+  readonly rest: Rest
+  readonly caller: Caller
+  readonly body: RequestBody
+  name?: string | undefined
+  /** From here on, an error is the application's and not the log's. */
+  hasCalledHandler?: boolean
+}
+
+export class Starter<Req extends Request, Rest extends unknown[]> {
+  readonly #handler: Handler<Req, Rest>
+  readonly #options: ResumableOptions<Req, Rest> & Limits
+  readonly #runs: Runs
+  readonly #names: Names
+  readonly #uploads: Uploads
+  /**
+   * Keeps the request of a handler while it can be stopped: in Node, the signal of a request that was collected no longer aborts.
+   * Not by the signal of the controller, which Node keeps as long as the request, so that neither would ever go.
+   */
+  readonly #requests = new WeakMap<AbortController, Request>()
+
+  constructor(
+    handler: Handler<Req, Rest>,
+    options: ResumableOptions<Req, Rest> & Limits,
+    runs: Runs,
+    names: Names,
+  ) {
+    this.#handler = handler
+    this.#options = options
+    this.#runs = runs
+    this.#names = names
+    // Retained responses normally fill the whole total, and are evicted only for a request that the handler has accepted.
+    const headroom = Math.min(Math.max(options.maxRequestBytes, MIN_UPLOAD_HEADROOM), options.maxTotalBytes)
+    this.#uploads = new Uploads(options.maxRequestBytes, () => runs.freeBytes + headroom)
+  }
+
+  async start(request: Req, rest: Rest, caller: Caller): Promise<Response> {
+    const result = await this.#uploads.with(request, (body) => this.#start({ request, rest, caller, body }))
+    if (result === 'unavailable') return errorResponse(result, 'request bodies exceed maxTotalBytes')
+    if (result !== 'request_too_large') return result
+    return errorResponse(result, `the request body exceeds ${this.#options.maxRequestBytes} bytes`)
+  }
+
+  async #start(start: Start<Req, Rest>): Promise<Response> {
+    const { request, caller, body } = start
+    try {
+      const name = textFrom('nameOf', await this.#options.nameOf?.(copyRequest(request, body)))
+      if (!caller.isAnonymous) start.name = name
+    } catch (error) {
+      if (!/^(Syntax|Type)Error$/.test((error as Error)?.name)) throw error
+      return errorResponse('invalid_request', 'nameOf could not read a name from the request')
+    }
+    try {
+      return await this.#runs.withRunOf(caller, (run) =>
+        run ? this.#claimOrJoin(run, start) : errorResponse('bytes_gone'),
+      )
+    } catch (error) {
+      if (start.hasCalledHandler) throw error
+      if (!this.#options.failOpen) return unavailableOrThrow(error)
+      printUnhandled('the log of resumable failed, so a response cannot be resumed', error)
+      const stopped = new AbortController()
+      abortWith(request, stopped)
+      return this.#callHandler(start, stopped)
+    }
+  }
+
+  /** Several requests with one key may arrive at once, also at several processes. The first claim in the log wins. */
+  async #claimOrJoin(run: Run, start: Start<Req, Rest>): Promise<Response> {
+    const { caller, body, name } = start
+    for (;;) {
+      const { claim } = run
+      if (claim) {
+        const isRetry = isSameCall(claim, caller.identity)
+        const isSameBody = (claim.body ?? body.digest) === body.digest
+        if (!mayAccess(claim, caller.proven) || !isSameBody) {
+          return errorResponse('key_reused', 'the Idempotency-Key was already used for a different request')
+        }
+        if (await run.responds()) return runResponse(this.#runs, run, caller.command, isRetry)
+        continue
+      }
+      if (run.end) return errorResponse(run.end === 'complete' ? 'bytes_gone' : run.end)
+      if (run.isCancelledFor(caller.identity)) return errorResponse('run_stopped')
+      const own: Claim = {
+        ...caller.identity,
+        processId: this.#runs.processId,
+        token: newToken(run.id),
+        route: caller.route,
+        body: body.digest,
+        name: name === undefined ? undefined : commonListOf(name),
+      }
+      if (await run.tryClaim(own)) return this.#execute(run, own, start)
+    }
+  }
+
+  /** Runs the handler of a run that this request has claimed. */
+  async #execute(run: Run, claim: Claim, start: Start<Req, Rest>): Promise<Response> {
+    const { request, rest, caller, body } = start
+    const stopped = new AbortController()
+    const finished = new Changes()
+    let writing: Promise<void> | undefined
+    run.onEnd = bindContext(() => stopped.abort())
+    try {
+      await this.#name(run, start, finished.next())
+      if (run.end) return errorResponse(run.end as RunErrorCode)
+      start.hasCalledHandler = true
+      // Not awaited, since it may wait for the run. Its failure must not end the process.
+      Promise.resolve(this.#options.waitUntil?.(finished.next(), request, ...rest)).catch((error) =>
+        printUnhandled('waitUntil failed', error),
+      )
+      const response = await this.#callHandler(start, stopped, run.id)
+      if (run.end) {
+        void response?.body?.cancel().catch(() => {})
+        return errorResponse(run.end as RunErrorCode)
+      }
+      run.onEnd = undefined
+      if (!isReadable(response)) await run.release(claim)
+      else if (response.headers.has('content-encoding') || !this.#runs.admits(body.bytes.length)) {
+        void run.finish('bytes_gone')
+      } else {
+        writing = writeResponse(this.#runs, run, response, stopped, body.bytes.length)
+        return runResponse(this.#runs, run, caller.command, true)
+      }
+      // This response cannot be resumed, so a disconnect ends it.
+      abortWith(request, stopped)
+      return response
+    } catch (error) {
+      // A handler that fails because its run was stopped is no error.
+      if (run.end) return errorResponse(run.end as RunErrorCode)
+      run.onEnd = undefined
+      await run.release(claim)
+      throw error
+    } finally {
+      if (writing) void writing.then(() => finished.tell())
+      else finished.tell()
+    }
+  }
+
+  async #name(run: Run, { name, caller }: Start<Req, Rest>, finished: Promise<void>): Promise<void> {
+    if (name === undefined) return
+    const lists = [caller.listOf(name), commonListOf(name)]
+    await Promise.all(lists.map((list) => this.#names.add(list, run, finished)))
+  }
+
+  async #callHandler(
+    { request, rest, body }: Start<Req, Rest>,
+    stopped: AbortController,
+    logId?: string,
+  ): Promise<Response> {
+    const copy = copyRequest(request, body, stopped.signal)
+    if (logId && this.#options.open) copy.headers.set(VIA_HEADER, logId)
+    this.#requests.set(stopped, copy)
+    return fromHandler(forwardable(await this.#handler(copy, ...rest)))
+  }
+}
+
+/**
+ * Checks the result of `nameOf` or `ownerOf`. Accepts numbers: an id is often a number in the JSON of the request, and text in the URL
+ * that `replay` is called for. An object is refused, since those of different users could have the same text.
+ */
+export function textFrom(source: string, value: unknown): string | undefined {
+  if (value === undefined || value === null || Number.isNaN(value)) return undefined
+  if (typeof value === 'number') return `${value}`
+  check(`the result of ${source}`, value, 'string')
+  return value as string
+}
+
+function abortWith({ signal }: Request, controller: AbortController): void {
+  onAbort(signal, () => controller.abort())
+}
+
+/** False for an error status, and if the handler returned nothing, or a body that was read before. */
+function isReadable(response: Response | undefined): boolean {
+  return !!response?.ok && !response.bodyUsed && !response.body?.locked
+}

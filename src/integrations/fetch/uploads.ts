@@ -1,0 +1,100 @@
+/*
+ * Buffers request bodies, so that a request that is interrupted starts no run.
+ *
+ * The handler has not accepted these requests yet, so they never evict a retained response. If memory is short, the largest
+ * unfinished upload is refused: a few stalled ones cannot lock out everybody else.
+ */
+
+import { joinBytes } from '../../server/stream/join-bytes.ts'
+import { asBytes } from './as-bytes.ts'
+import { BodyDigest } from './digest.ts'
+
+export interface RequestBody {
+  readonly bytes: Uint8Array<ArrayBuffer>
+  readonly digest: string
+  /** The application read the body first, so `bytes` is empty. */
+  readonly wasUsed: boolean
+}
+
+type UploadRefusal = 'request_too_large' | 'unavailable'
+
+interface Upload {
+  readonly reader: ReadableStreamDefaultReader<Uint8Array> | undefined
+  cost: number
+  refusal?: UploadRefusal
+}
+
+/** Memory of a chunk beside its bytes. */
+const CHUNK_COST = 256
+
+export class Uploads {
+  readonly #maxRequestBytes: number
+  readonly #budget: () => number
+  readonly #unfinished = new Set<Upload>()
+  #cost = 0
+
+  /** `budget` returns how many bytes all bodies together may take at the moment. */
+  constructor(maxRequestBytes: number, budget: () => number) {
+    this.#maxRequestBytes = maxRequestBytes
+    this.#budget = budget
+  }
+
+  /** Calls back with the whole body, which is counted until the callback settles. Rejects if the upload fails. */
+  async with<T>(request: Request, callback: (body: RequestBody) => Promise<T>): Promise<T | UploadRefusal> {
+    if (Number(request.headers.get('content-length')) > this.#maxRequestBytes) return 'request_too_large'
+    const wasUsed = request.bodyUsed
+    const upload: Upload = { reader: wasUsed ? undefined : request.body?.getReader(), cost: 0 }
+    this.#unfinished.add(upload)
+    try {
+      const body = await this.#read(upload, new BodyDigest(request.headers.get('content-type')))
+      return typeof body === 'string' ? body : await callback({ ...body, wasUsed })
+    } finally {
+      this.#forget(upload)
+    }
+  }
+
+  async #read(upload: Upload, digest: BodyDigest): Promise<Omit<RequestBody, 'wasUsed'> | UploadRefusal> {
+    const chunks: Uint8Array<ArrayBuffer>[] = []
+    let length = 0
+    while (upload.reader && !upload.refusal) {
+      const { done, value } = await upload.reader.read()
+      if (done || upload.refusal) break
+      const bytes = asBytes(value)
+      length += bytes.length
+      if (length > this.#maxRequestBytes) {
+        this.#refuse(upload, 'request_too_large')
+        break
+      }
+      // A copy, since the source may reuse its buffer.
+      const chunk = new Uint8Array(bytes)
+      chunks.push(chunk)
+      digest.update(chunk)
+      this.#charge(upload, chunk.length + CHUNK_COST)
+    }
+    this.#unfinished.delete(upload)
+    return upload.refusal ?? { bytes: joinBytes(chunks, length), digest: digest.finish() }
+  }
+
+  #charge(upload: Upload, cost: number): void {
+    upload.cost += cost
+    this.#cost += cost
+    // A single body of the permitted size always fits.
+    const budget = Math.max(this.#budget(), this.#cost === upload.cost ? 2 * this.#maxRequestBytes : 0)
+    if (this.#cost <= budget) return
+    let largest = upload
+    for (const other of this.#unfinished) if (other.cost > largest.cost) largest = other
+    this.#refuse(largest, 'unavailable')
+  }
+
+  #refuse(upload: Upload, refusal: UploadRefusal): void {
+    upload.refusal = refusal
+    upload.reader?.cancel().catch(() => {})
+    this.#forget(upload)
+  }
+
+  #forget(upload: Upload): void {
+    this.#unfinished.delete(upload)
+    this.#cost -= upload.cost
+    upload.cost = 0
+  }
+}

@@ -1,0 +1,157 @@
+/* Requests and responses of `node:http` and `node:http2`: the care that both need, and the differences between them. */
+
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
+import type { Socket } from 'node:net'
+import { afterTurn } from '../../util/after-turn.ts'
+
+/** NGHTTP2_INTERNAL_ERROR */
+const HTTP2_INTERNAL_ERROR = 2
+
+/** How long a client may hold up an event stream that has ended: `server.close()` waits for it. */
+export const CLOSE_TIMEOUT_MS = 500
+
+/** A request of `node:http` or `node:http2`: `req` in Express, `ctx.req` in Koa, `request.raw` in Fastify. */
+export type NodeRequest = IncomingMessage | Http2ServerRequest
+/** A response of `node:http` or `node:http2`: `res` in Express, `ctx.res` in Koa, `reply.raw` in Fastify. */
+export type NodeResponse = ServerResponse | Http2ServerResponse
+
+/** The response is over, or its client has gone. No event will say so again. */
+export function isGone(req: NodeRequest, res: NodeResponse): boolean {
+  const { destroyed, writableEnded } = res as ServerResponse
+  return Boolean(destroyed || writableEnded || req.socket?.destroyed)
+}
+
+/**
+ * The response has no socket yet. A client may send its next requests before it has an answer (pipelining). Node hands them
+ * over at once, but sends one response at a time.
+ */
+export function isPipelined(req: NodeRequest, res: NodeResponse): boolean {
+  const served = (req.socket as (Socket & { _httpMessage?: ServerResponse }) | undefined)?._httpMessage
+  return res.socket === null && !!served && served !== res
+}
+
+/** Settles when a response gets its socket, or will not get it any more; undefined if it has one. */
+export function untilItsTurn(req: NodeRequest, res: NodeResponse): Promise<void> | undefined {
+  if (!isPipelined(req, res)) return undefined
+  return new Promise((resolve) => {
+    const settle = () => {
+      res.removeListener('socket', settle)
+      forgetSocket()
+      resolve()
+    }
+    res.on('socket', settle)
+    const forgetSocket = onSocketClose(req.socket, settle)
+  })
+}
+
+const closeCallbacks = /* @__PURE__ */ new WeakMap<Socket, Set<() => void>>()
+
+/**
+ * Only the socket tells a pipelined response that its client has gone: the request closes as soon as its body was read. All
+ * callbacks share one listener, since Node warns of a leak at the eleventh. The returned function withdraws the callback.
+ */
+function onSocketClose(socket: Socket, callback: () => void): () => void {
+  const callbacks = closeCallbacks.get(socket) ?? new Set()
+  closeCallbacks.set(socket, callbacks)
+  if (callbacks.size === 0) socket.on('close', callCloseCallbacks)
+  callbacks.add(callback)
+  return () => {
+    callbacks.delete(callback)
+    if (callbacks.size === 0) socket.removeListener('close', callCloseCallbacks)
+  }
+}
+
+function callCloseCallbacks(this: Socket): void {
+  for (const callback of closeCallbacks.get(this) ?? []) callback()
+}
+
+/** Calls back when the client has gone, perhaps more than once. The returned function removes every listener. */
+export function onDisconnect(req: NodeRequest, res: NodeResponse, callback: () => void): () => void {
+  // A request that was read to its end closes while its response lives on.
+  const onRequestClose = () => {
+    if (!(req as IncomingMessage).complete || req.socket?.destroyed) callback()
+  }
+  // Half-closed: HTTP/2 ends each request that way, HTTP/1.1 only when a client has left.
+  const socket = req.httpVersionMajor < 2 ? res.socket : undefined
+  res.on('close', callback)
+  res.on('error', callback)
+  req.on('error', callback)
+  // HTTP/2: a stream that its client has reset does not close while there is something left to write.
+  req.on('aborted', callback)
+  req.on('close', onRequestClose)
+  socket?.on('end', callback)
+  const forgetSocket = isPipelined(req, res) ? onSocketClose(req.socket, callback) : undefined
+  return () => {
+    forgetSocket?.()
+    res.removeListener('close', callback)
+    res.removeListener('error', callback)
+    req.removeListener('error', callback)
+    req.removeListener('aborted', callback)
+    req.removeListener('close', onRequestClose)
+    socket?.removeListener('end', callback)
+  }
+}
+
+const discarded = /* @__PURE__ */ new WeakSet<NodeRequest>()
+
+/**
+ * Drops the request's body, unless somebody begins to read it within this turn of the event loop. Node stops reading a
+ * connection whose body nobody takes, and would not notice that the client leaves.
+ */
+export function discardUnreadBody(req: NodeRequest): void {
+  const hasBody = 'content-length' in req.headers || 'transfer-encoding' in req.headers
+  if (!hasBody || req.httpVersionMajor > 1) return
+  afterTurn(() => {
+    if (req.readableFlowing !== null) return
+    discarded.add(req)
+    req.resume()
+  })
+}
+
+export function isDiscarded(req: NodeRequest): boolean {
+  return discarded.has(req)
+}
+
+/** `flush` of the response, if middleware added it. Node's own method of that name is deprecated and does nothing. */
+export function addedFlush(res: NodeResponse): (() => void) | undefined {
+  const { flush } = res as { flush?: () => void }
+  return Object.hasOwn(res, 'flush') && typeof flush === 'function' ? () => flush.call(res) : undefined
+}
+
+/** Ends a response at once. One that is only destroyed would look complete over HTTP/2. */
+export function tear(res: NodeResponse): void {
+  ;(res as Http2ServerResponse).stream?.close(HTTP2_INTERNAL_ERROR)
+  res.destroy()
+}
+
+export function isEventStream(headers: Headers): boolean {
+  return /^text\/event-stream/.test(headers.get('content-type') ?? '')
+}
+
+/**
+ * Lets a response of HTTP/1.1 end where its connection does, as that of an event stream does anyway. Without the chunked
+ * coding, a write takes a fifth less.
+ */
+export function endWithConnection(res: NodeResponse): void {
+  if ('useChunkedEncodingByDefault' in res) res.useChunkedEncodingByDefault = false
+}
+
+/** Lists to which CORS middleware and the handler both contribute. */
+const MERGED_HEADERS = ['access-control-expose-headers', 'vary']
+
+/** Writes status and headers. Headers that were set before stay, unless `headers` names them. Cookies and lists are merged. */
+export function writeHead(res: NodeResponse, status: number, headers: Headers): void {
+  if (res.headersSent) return
+  const response = res as ServerResponse
+  const given: OutgoingHttpHeaders = Object.fromEntries(headers)
+  const cookies = headers.getSetCookie()
+  if (cookies.length > 0)
+    given['set-cookie'] = [response.getHeader('set-cookie') ?? [], cookies].flat() as string[]
+  for (const name of MERGED_HEADERS) {
+    const earlier = given[name] && response.getHeader(name)
+    if (earlier) given[name] = [...new Set(`${earlier},${given[name]}`.match(/[^\s,]+/g))].join(', ')
+  }
+  // Not `setHeader`: the response would keep each header, 400 bytes for a stream.
+  response.writeHead(status, given)
+}

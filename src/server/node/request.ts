@@ -1,0 +1,126 @@
+/* Converts a request of `node:http` or `node:http2` to a fetch `Request`. */
+
+import { Buffer } from 'node:buffer'
+import type { IncomingMessage } from 'node:http'
+import { createError } from '../../util/errors.ts'
+import { isDiscarded, type NodeRequest } from './exchange.ts'
+
+/** Anything that would end the authority of a URL, or hide part of it. */
+const INVALID_HOST = /[/\\?#@\s]/
+/** URL parsing resolves dot segments, so the handler would see another path than middleware has checked. */
+const DOT_SEGMENT = /^[^?#]*\/(\.|%2e){1,2}([/?#]|$)/i
+const FORM_TYPE = 'application/x-www-form-urlencoded'
+
+/** Undefined if the host, the path, a header or a parsed body is invalid. */
+export function requestOf(req: NodeRequest, signal?: AbortSignal): Request | undefined {
+  const { method = 'GET' } = req
+  // URL parsing would take a backslash for a slash.
+  const url = (req.url ?? '/').replace(/^[^?]*/, (path) => path.replaceAll('\\', '%5C'))
+  const scheme = (req.socket as { encrypted?: boolean } | undefined)?.encrypted ? 'https' : 'http'
+  const host = `${req.headers[':authority'] || req.headers.host || 'localhost'}`
+  if (INVALID_HOST.test(host) || DOT_SEGMENT.test(url)) return undefined
+  try {
+    const hasBody = method !== 'GET' && method !== 'HEAD'
+    const parsed = hasBody ? parsedBody(req as IncomingMessage) : undefined
+    const body = hasBody ? (parsed?.bytes ?? unreadBody(req as IncomingMessage)) : null
+    // Not `new URL(url, base)`: for that, `//other/path` names another host. Here it is a path.
+    const absolute = url.startsWith('/') ? `${scheme}://${host}${url}` : url
+    const request = new Request(absolute, {
+      method,
+      headers: requestHeaders(req),
+      body,
+      duplex: 'half',
+      signal,
+    } as RequestInit)
+    if (parsed) describeBody(request.headers, parsed)
+    // The bytes are gone. Reading must fail, and not yield an empty body.
+    else if (hasBody && wasConsumed(req as IncomingMessage)) request.body?.cancel().catch(() => {})
+    return request
+  } catch {
+    return undefined
+  }
+}
+
+interface ParsedBody {
+  readonly bytes: Uint8Array
+  readonly type: string | undefined
+}
+
+function wasConsumed({ headers, readableDidRead, readableEnded }: IncomingMessage): boolean {
+  // In HTTP/2, a body needs neither header.
+  const wasEmpty = !readableDidRead && !headers['transfer-encoding'] && !Number(headers['content-length'])
+  return readableEnded && !wasEmpty
+}
+
+/** After a body parser such as `express.json()`, the stream has ended, and the body has to be serialized again. */
+function parsedBody(req: IncomingMessage & { body?: unknown; rawBody?: unknown }): ParsedBody | undefined {
+  const { body, rawBody, headers } = req
+  if (!wasConsumed(req) || body === undefined) return undefined
+  const bytes = [body, rawBody].find((value) => value instanceof Uint8Array)
+  if (bytes) return { bytes, type: undefined }
+  const type = headers['content-type']?.replace(/charset=[^;]*/i, 'charset=utf-8')
+  if (typeof body === 'string' && !isJsonString(body, headers)) return { bytes: Buffer.from(body), type }
+  if (type?.toLowerCase().startsWith(FORM_TYPE)) {
+    const fields = Object.entries(body as object).flatMap(([name, value]) => formFields(name, value))
+    return { bytes: Buffer.from(`${new URLSearchParams(fields)}`), type }
+  }
+  return {
+    bytes: Buffer.from(JSON.stringify(body)),
+    type: /json/i.test(type ?? '') ? type : 'application/json',
+  }
+}
+
+/** A string comes from a text parser, or from a JSON parser that has removed its quotes. Only the length tells which. */
+function isJsonString(body: string, headers: IncomingMessage['headers']): boolean {
+  if (headers['content-encoding'] || !/json/i.test(headers['content-type'] ?? '')) return false
+  return Number(headers['content-length']) === Buffer.byteLength(JSON.stringify(body))
+}
+
+/** Reverses the parsing of repeated fields (`tag=a&tag=b`), lists (`tag[]=a`) and nested fields (`user[name]=Ann`). */
+function formFields(name: string, value: unknown): [string, string][] {
+  if (typeof value !== 'object' || value === null) return [[name, `${value ?? ''}`]]
+  if (Array.isArray(value) && value.every((item) => typeof item !== 'object')) {
+    return value.map((item) => [value.length > 1 ? name : `${name}[]`, `${item}`])
+  }
+  return Object.entries(value).flatMap(([key, item]) => formFields(`${name}[${key}]`, item))
+}
+
+/** The original headers describe the bytes on the wire, which the parser has decompressed and decoded. */
+function describeBody(headers: Headers, { bytes, type }: ParsedBody): void {
+  headers.delete('content-encoding')
+  headers.delete('transfer-encoding')
+  headers.set('content-length', `${bytes.length}`)
+  if (type) headers.set('content-type', type)
+}
+
+/** Read as the handler asks for it. A body that it leaves unread does not cost the connection. */
+function unreadBody(req: IncomingMessage): ReadableStream {
+  const chunks = req.iterator({ destroyOnReturn: false })
+  return new ReadableStream(
+    {
+      async pull(controller) {
+        if (isDiscarded(req))
+          throw createError('body_discarded', 'the request body was not read before the response began')
+        const { done, value } = await chunks.next()
+        if (done) controller.close()
+        else controller.enqueue(new Uint8Array(value))
+      },
+      async cancel() {
+        await chunks.return?.()
+      },
+    },
+    { highWaterMark: 0 },
+  )
+}
+
+function requestHeaders({ rawHeaders, headers: { host, ':authority': authority } }: NodeRequest) {
+  const headers: [string, string][] = []
+  // Handlers that look at the host need not know of HTTP/2 (RFC 9113, § 8.3.1).
+  if (host === undefined && typeof authority === 'string') headers.push(['host', authority])
+  for (let at = 0; at < rawHeaders.length; at += 2) {
+    const name = rawHeaders[at] as string
+    // HTTP/2 carries method and path as headers of such names.
+    if (!name.startsWith(':')) headers.push([name, rawHeaders[at + 1] as string])
+  }
+  return headers
+}

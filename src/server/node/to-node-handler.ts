@@ -1,0 +1,281 @@
+/* A fetch handler as a Node handler, which takes the same care of slow and lost clients as a stream of a bus. */
+
+import { Buffer } from 'node:buffer'
+import type { Server, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import { bindContext } from '../../util/async-context.ts'
+import { check } from '../../util/check.ts'
+import { hasCode, invalidArgument } from '../../util/errors.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
+import { runSoon } from '../../util/run-soon.ts'
+import { after } from '../../util/timer.ts'
+import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
+import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
+import { hasEndedByShutdown } from '../stream/shutdown.ts'
+import { atEndOfTick } from './end-of-tick.ts'
+import {
+  addedFlush,
+  CLOSE_TIMEOUT_MS,
+  discardUnreadBody,
+  isEventStream,
+  isGone,
+  type NodeRequest,
+  type NodeResponse,
+  onDisconnect,
+  tear,
+  untilItsTurn,
+  writeHead,
+} from './exchange.ts'
+import { requestOf } from './request.ts'
+import { ResponseWriter } from './response-writer.ts'
+
+export type FetchHandler = (request: Request) => Response | Promise<Response>
+
+/**
+ * Adapts a fetch handler to the `(req, res)` of `node:http`, `node:http2` and Express. Throws a `TypeError` if
+ * `handler` is not a function.
+ *
+ * The body is streamed with backpressure. When the client disconnects, `request.signal` aborts and the body is
+ * canceled. A malformed `Host`, or a `.` or `..` path segment, gets a 400 without a call of the handler.
+ *
+ * If the handler throws, rejects or returns no `Response`, the client gets a 500. If the body fails midway, the client
+ * receives the bytes written so far and sees an incomplete response. Either error is printed, unless the client has
+ * left. The promise resolves when the response ends, and never rejects.
+ *
+ * @example
+ * ```ts
+ * import { createServer } from 'node:http'
+ * import { toNodeHandler } from 'resumable-bus/node'
+ * import { sseResponse } from 'resumable-bus/web'
+ *
+ * createServer(toNodeHandler((request) => sseResponse(bus, request))).listen(3000)
+ * ```
+ */
+export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: NodeResponse) => Promise<void> {
+  check('handler', handler, 'function')
+  return async (req, res) => {
+    const turn = untilItsTurn(req, res)
+    if (turn) await turn
+    if (isGone(req, res)) return
+    const gone = new AbortController()
+    // A client that leaves after a complete answer aborts nothing.
+    let isComplete = false
+    const onFinish = () => {
+      isComplete = true
+    }
+    res.on('finish', onFinish)
+    // Abort listeners and the body's `cancel` belong to this request, not to its connection.
+    const onGone = bindContext(() => {
+      if (!isComplete) gone.abort()
+    })
+    const forgetClient = onDisconnect(req, res, onGone)
+    const hasClientLeft = () => gone.signal.aborted || isGone(req, res)
+    let forgetRequest: (() => void) | undefined
+    try {
+      const request = requestOf(req, gone.signal)
+      // Keeps the request, of which a handler may keep only the signal: that no longer aborts once the request was collected.
+      forgetRequest = onAbort(gone.signal, () => request)
+      const response = await responseTo(handler, request, hasClientLeft)
+      if (gone.signal.aborted) await response.body?.cancel()
+      else await sendResponse(response, req, res as ServerResponse, gone.signal)
+    } catch (error) {
+      if (!hasClientLeft() && !isOwnEnd(error)) printUnhandled('a response of toNodeHandler failed', error)
+      await fail(res as ServerResponse, gone.signal)
+    } finally {
+      forgetClient()
+      forgetRequest?.()
+      res.removeListener('finish', onFinish)
+      // The client has gone, so the response is ended here.
+      if (gone.signal.aborted) res.destroy()
+    }
+  }
+}
+
+/** How this package's own bodies cut a response short. Any cause that is a failure has been reported where it occurred. */
+const OWN_ENDS = ['aborted', 'bytes_gone', 'run_failed', 'run_stopped', 'writer_lost'] as const
+
+function isOwnEnd(error: unknown): boolean {
+  return OWN_ENDS.some((code) => hasCode(error, code))
+}
+
+/** The body failed, or the head could not be written. Without a head the answer is 500, else it is torn. */
+async function fail(res: ServerResponse, gone: AbortSignal): Promise<void> {
+  if (res.headersSent) {
+    await untilSent(res, gone)
+    tearVisibly(res)
+    return
+  }
+  for (const name of res.getHeaderNames()) res.removeHeader(name)
+  res.statusCode = 500
+  res.statusMessage = ''
+  res.end()
+}
+
+async function responseTo(
+  handler: FetchHandler,
+  request: Request | undefined,
+  hasClientLeft: () => boolean,
+): Promise<Response> {
+  if (request === undefined) return new Response(null, { status: 400 })
+  try {
+    const response = await handler(request)
+    // By its shape, since a framework's own Response may be of another realm.
+    if (typeof response?.headers?.get === 'function' && !response.bodyUsed) return forwardable(response)
+    throw invalidArgument('the handler must return a Response whose body is unread')
+  } catch (error) {
+    // A disconnect aborts the request's signal and body, which makes many handlers fail.
+    if (!hasClientLeft()) printUnhandled('the handler of toNodeHandler failed', error)
+  }
+  return new Response(null, { status: 500 })
+}
+
+async function sendResponse(
+  response: Response,
+  req: NodeRequest,
+  res: ServerResponse,
+  gone: AbortSignal,
+): Promise<void> {
+  const { status, statusText, headers, body } = response
+  const reader = body?.getReader()
+  if (statusText && req.httpVersionMajor < 2) res.statusMessage = statusText
+  writeHead(res, status, req.httpVersionMajor < 2 ? headers : withoutHopByHop(headers))
+  if (!reader || req.method === 'HEAD') {
+    await reader?.cancel()
+    res.end()
+    return
+  }
+  const isStream = isEventStream(headers)
+  res.flushHeaders()
+  discardUnreadBody(req)
+  const source = sourceOf(body as ReadableStream)
+  // A stream that fails, as when it gives up on its client, must not wait for that client to read.
+  if (isStream) reader.closed.catch(() => tearSoon(res, gone))
+  const writer = new ResponseWriter(res)
+  try {
+    if (source) await sendSource(source, writer, gone)
+    else await sendBody(reader, writer, gone, isStream)
+    if (!gone.aborted) await endResponse(writer, gone, isStream, hasEndedByShutdown(body as ReadableStream))
+  } finally {
+    writer.release()
+  }
+}
+
+function tearSoon(res: ServerResponse, gone: AbortSignal): void {
+  if (!gone.aborted)
+    res.once(
+      'close',
+      after(CLOSE_TIMEOUT_MS, () => tearVisibly(res)),
+    )
+}
+
+async function sendBody(
+  reader: ReadableStreamDefaultReader<Uint8Array>,
+  writer: ResponseWriter,
+  gone: AbortSignal,
+  isStream: boolean,
+): Promise<void> {
+  onAbort(gone, () => void reader.cancel().catch(() => {}))
+  for (;;) {
+    const reading = reader.read()
+    let hasWaited = false
+    // Two microtasks are too late to be seen after the `await` if the chunk was ready, and in time if it was not.
+    if (isStream) runSoon(() => runSoon(() => (hasWaited = true)))
+    const { done, value } = await reading
+    if (gone.aborted || done) return
+    // A socket may hold a chunk beyond the next read, for which the source may reuse its buffer.
+    const chunk = typeof value === 'string' ? Buffer.from(value) : Buffer.copyBytesFrom(value)
+    if (writer.write(chunk) === 'blocked') await untilReady(writer, gone)
+    // The socket is written to with the next tick. Until then, the body gathers what comes, and it leaves as one chunk.
+    // Chunks that were ready leave together anyway.
+    else if (hasWaited) await new Promise<void>(atEndOfTick)
+  }
+}
+
+/** Sends a body without a promise for each chunk. */
+function sendSource(source: ChunkSource, writer: ResponseWriter, gone: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    // At the end of the tick, so that what comes until then leaves as one chunk.
+    const sendSoon = () => atEndOfTick(send)
+    // The shared tick has the async context of another request.
+    const send = bindContext(() => {
+      try {
+        while (!gone.aborted) {
+          const chunk = source.next()
+          if (chunk === null) break
+          if (chunk === undefined) source.onReady = sendSoon
+          if (chunk === undefined || writer.write(chunk) === 'blocked') return
+        }
+        resolve()
+      } catch (error) {
+        reject(error)
+      }
+    })
+    writer.onReady = send
+    onAbort(gone, () => {
+      source.cancel()
+      resolve()
+    })
+    send()
+  })
+}
+
+function untilReady(writer: ResponseWriter, gone: AbortSignal): Promise<void> {
+  return untilDoneOrGone(gone, (done) => {
+    writer.onReady = done
+  })
+}
+
+async function endResponse(
+  writer: ResponseWriter,
+  gone: AbortSignal,
+  isStream: boolean,
+  isBusClosed: boolean,
+): Promise<void> {
+  const { res, session } = writer
+  const socket = res.socket as (Socket & { server?: Server }) | null
+  const server = socket?.server
+  const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => res.destroy()) : () => {}
+  await untilDoneOrGone(gone, (done) => writer.end(done))
+  cancelTimeout()
+  if (!isStream) return
+  const isServerClosed = server?.listening === false
+  // HTTP/2 has no `Connection: close`: `server.close()` would wait for the client to leave.
+  if (session && (isBusClosed || isServerClosed)) session.close()
+  // `server.close()` closes the connections that are idle then, and would wait for seconds for this one. Not by a header ahead of
+  // the body: up to Node 24, `fetch` then takes a body that is cut off for complete.
+  else if (!session && isServerClosed) socket?.end()
+}
+
+/** Resolves when `begin` calls back, or when the client has gone: the callback does not come then. */
+function untilDoneOrGone(gone: AbortSignal, begin: (done: () => void) => void): Promise<void> {
+  return new Promise((resolve) => {
+    const forgetSignal = onAbort(gone, resolve)
+    begin(() => {
+      forgetSignal()
+      resolve()
+    })
+  })
+}
+
+/** Resolves when all that was written has left, or the client has gone. Destroying the socket earlier would drop the rest. */
+async function untilSent(res: ServerResponse, gone: AbortSignal): Promise<void> {
+  let cancelTimeout: (() => void) | undefined
+  await untilDoneOrGone(gone, (done) => {
+    // Middleware that compresses calls nobody back.
+    if (addedFlush(res)) cancelTimeout = after(CLOSE_TIMEOUT_MS, done)
+    res.write('', done)
+  })
+  cancelTimeout?.()
+}
+
+/**
+ * In HTTP/1.0, which nginx speaks to servers by default, the end of the connection is that of the body: a plain end would look
+ * complete. So the connection is reset. Not by `resetAndDestroy`, which ends a socket first that can still be written to.
+ */
+function tearVisibly(res: ServerResponse): void {
+  const { req, socket, chunkedEncoding } = res
+  const endsWithConnection = req.httpVersionMajor < 2 && !chunkedEncoding && !res.hasHeader('content-length')
+  if (endsWithConnection && socket) Object.assign(socket, { resetAndClosing: true })
+  tear(res)
+}

@@ -1,0 +1,138 @@
+/* The options of a session and of `attach`, checked, with every default filled in. */
+
+import type { BusLike, EventIn } from '../../core/bus-like.ts'
+import { cursorIdIn } from '../../core/cursor-option.ts'
+import type { ControlFrame, Frame } from '../../core/event.ts'
+import { check, checkBus, wrongType } from '../../util/check.ts'
+import { outOfRange } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import type { TransportStream } from '../stream/transport.ts'
+
+/**
+ * Options for `new ResumableSession` and `SessionRegistry.create`.
+ *
+ * Callbacks run in the async context of the call that created the session. Their exceptions are reported to the bus as
+ * `callback_error`. A promise that they return is neither awaited nor caught.
+ */
+export interface SessionOptions<Bus extends BusLike = BusLike> {
+  /** The session's key in a registry. Must not be empty. Sessions have no owner, so include the user in it. */
+  id: string
+  /**
+   * The bus whose events the session delivers. Use one per session, because a reply waits for all earlier events.
+   * Closing the bus closes the session, but not the reverse.
+   */
+  bus: Bus
+  /**
+   * Milliseconds that the session waits for a new transport after a disconnect, before it closes with `expired`. Must
+   * exceed the client's retry delay. 0 closes it immediately, unlike in `stallTimeoutMs`, and `Infinity` never. Does
+   * not apply before the first transport. Default: 10,000.
+   */
+  graceMs?: number | undefined
+  /**
+   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. 0 means
+   * never, unlike in `graceMs`. Default: 30,000.
+   */
+  stallTimeoutMs?: number | undefined
+  /** Limits the number and size of this session's unacknowledged replies. */
+  limits?: SessionLimits | undefined
+  /**
+   * Returns the message to send for a frame, or undefined to skip it. Called once per frame and transport, and not for
+   * replies. An exception skips the frame. Default: the frame itself is sent.
+   */
+  translate?: ((frame: EventIn<Bus> | ControlFrame) => unknown) | undefined
+  /**
+   * Called when the transport has closed or is about to, unless it is replaced or the session closes. The grace period
+   * starts.
+   */
+  onDetach?: (() => void) | undefined
+  /** Called when a transport attaches during the grace period, but not for the session's first transport. */
+  onReclaim?: (() => void) | undefined
+  /** Called when a transport replaces another, before the old one is closed. */
+  onReplace?: (() => void) | undefined
+  /** Called when the grace period expires without a new transport. `onClose` follows. */
+  onExpire?: (() => void) | undefined
+  /** Called with the argument of `cancel`, after `signal` has aborted and before it is replaced. */
+  onCancel?: ((reason: unknown) => void) | undefined
+  /**
+   * Called once, when the session has closed. `reason` is the argument of `close`, or `'expired'`, `'bus_closed'`,
+   * `'bus_ended'` or `'reply_limit_exceeded'`.
+   */
+  onClose?: ((reason: string | undefined) => void) | undefined
+}
+
+/**
+ * Limits on the replies that a session retains until the client acknowledges them.
+ *
+ * At a limit, replies that were already sent are dropped, oldest first, and cannot be resent. If that is not enough,
+ * the session closes with `reply_limit_exceeded`.
+ */
+export interface SessionLimits {
+  /** Maximum number of retained replies. `Infinity` disables the limit. Default: 256. */
+  maxReplies?: number | undefined
+  /** Maximum total size of retained replies, in UTF-8 bytes of JSON. `Infinity` disables the limit. Default: 1 MiB. */
+  maxReplyBytes?: number | undefined
+}
+
+/** The client's cursor for `session.attach`. You can also pass the result of `parseCursor`. */
+export interface AttachOptions {
+  /**
+   * Replays the events after this ID, and acknowledges the replies before it. Pass 0 to replay all retained events, for
+   * example for a new page. Default: resumes after the last message that the previous transport accepted.
+   */
+  lastEventId?: number | undefined
+  /**
+   * The epoch that `lastEventId` belongs to; ignored without one. If it is not the bus's, the client gets
+   * `state_resync_required` and all retained events. Default: the bus's epoch.
+   */
+  epoch?: string | undefined
+}
+
+const SESSION_RULES = {
+  id: { type: 'string', required: true },
+  bus: { type: 'object', required: true },
+  graceMs: { type: 'number', min: 0, default: 10_000 },
+  stallTimeoutMs: { type: 'number', min: 0, default: 30_000 },
+  limits: { type: 'object', default: {} },
+  translate: { type: 'function', default: (frame: Frame): unknown => frame },
+  onDetach: { type: 'function' },
+  onReclaim: { type: 'function' },
+  onReplace: { type: 'function' },
+  onExpire: { type: 'function' },
+  onCancel: { type: 'function' },
+  onClose: { type: 'function' },
+} as const satisfies OptionRules<SessionOptions>
+
+const LIMIT_RULES = {
+  maxReplies: { type: 'number', default: 256 },
+  maxReplyBytes: { type: 'number', default: 1_048_576 },
+} as const satisfies OptionRules<SessionLimits>
+
+const ATTACH_RULES = {
+  lastEventId: { type: 'number', min: 0, max: Number.MAX_SAFE_INTEGER },
+  epoch: { type: 'string' },
+} as const satisfies OptionRules<AttachOptions>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkSessionOptions(options: SessionOptions) {
+  const { limits, ...rest } = readOptions(options, SESSION_RULES)
+  if (rest.id === '') throw outOfRange('id must not be empty')
+  checkBus(rest.bus)
+  const { maxReplies, maxReplyBytes } = readOptions(limits, LIMIT_RULES)
+  return { limits: { maxReplies, maxReplyBytes }, ...rest }
+}
+
+export type CheckedSessionOptions = ReturnType<typeof checkSessionOptions>
+
+/** Throws `TypeError` naming the transport. */
+export function checkTransport(transport: TransportStream): void {
+  const { send, close, closed } = check('transport', transport, 'object')
+  if ([send, close, closed?.then].some((one) => typeof one !== 'function')) {
+    throw wrongType('transport', 'a TransportStream', transport)
+  }
+}
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkAttachOptions(options: AttachOptions): AttachOptions {
+  const { lastEventId = cursorIdIn(options, ATTACH_RULES), epoch } = readOptions(options, ATTACH_RULES)
+  return { lastEventId, epoch }
+}

@@ -1,0 +1,366 @@
+/*
+ * A session joins a bus, replies that are no bus events, and the transport that is attached now.
+ *
+ * States:
+ *
+ * - *Detached*: no transport. From the first time that a transport was lost, a timer of `graceMs` runs.
+ * - *Attached*: one delivery (delivery.ts) gives frames and replies to one transport.
+ * - *Closed*: for good.
+ *
+ * `#leave` is the only way from attached to detached: the client has closed, `detach` was called, the transport is stuck, the
+ * bus has no slot or has ended. `#end` is the only way to closed: `close`, the end of the grace, `bus.close()`, too many
+ * replies. It frees everything before it calls anybody. A transport that takes the place of another one changes no state: the
+ * delivery is exchanged.
+ *
+ * The start of a delivery: a client with a cursor gets a replay from there, and sees its `replay_complete`. A client without
+ * one goes on after the last event that a transport took, or that probably arrived (arrivals.ts). For the bus that is a
+ * replay too, but its `replay_complete` is not sent.
+ *
+ * The place of a reply: it notes the head of the bus, and is sent after the events up to there and ahead of those that came
+ * later, in a replay as well. On an asynchronous bus, the head covers the events whose `publish` has resolved.
+ *
+ * The end of a reply: it is kept after a transport took it, until a client comes back with a cursor at or past its fence
+ * (fences.ts), and the bus has shown that it knows this cursor. A lower cursor makes the reply due again at once, since the
+ * replay may move the client's cursor past the fence and then be cut. An unknown fence counts as not seen: clients drop a
+ * reply that comes twice, but nobody finds one that is lost.
+ *
+ * The end of the bus: once everything was sent, the grace is a deadline that no further transport moves. A client that comes
+ * back by itself would keep the session for ever, since nothing can confirm the last replies any more.
+ *
+ * Hooks, `translate`, abort listeners and transports are user code, and may call any method. So the state is changed first,
+ * then the hook is called, and the transport is closed last: its client may be back before `close` has returned.
+ */
+
+import { type BusHooks, hooksOf } from '../../core/bus-hooks.ts'
+import type { BusLike } from '../../core/bus-like.ts'
+import type { Cursor } from '../../protocol/cursor.ts'
+import { captureContext } from '../../util/async-context.ts'
+import { dispose } from '../../util/dispose.ts'
+import type { ErrorCode } from '../../util/error-code.ts'
+import { createError } from '../../util/errors.ts'
+import { after } from '../../util/timer.ts'
+import type { TransportStream } from '../stream/transport.ts'
+import { type DeliveryHost, SessionDelivery } from './delivery.ts'
+import { Fences } from './fences.ts'
+import {
+  type AttachOptions,
+  type CheckedSessionOptions,
+  checkAttachOptions,
+  checkSessionOptions,
+  checkTransport,
+  type SessionOptions,
+} from './options.ts'
+import { bytesOf, ReplyBudget, ReplyQueue } from './replies.ts'
+import { Takeovers } from './takeovers.ts'
+
+/** The registry, as its sessions see it. */
+export interface SessionOwner {
+  readonly budget: ReplyBudget
+  /** Called before anybody else hears that the session is over. */
+  ended(session: ResumableSession): void
+}
+
+/** Gives a new session to its registry. Not a method, since users must not call it. */
+export let adopt: (session: ResumableSession, owner: SessionOwner) => void
+
+/** Why a session closes when a reply does not fit, and none that was sent is left to drop. */
+const TOO_MANY_REPLIES = 'reply_limit_exceeded'
+
+/**
+ * Delivers a bus's events and the replies to requests to one client, in order, across disconnects.
+ *
+ * Attach a transport for each connection. After a disconnect, the session waits `graceMs` for the next one, which
+ * receives the missed events and unacknowledged replies. Otherwise it closes and aborts `signal`. Without replies, a
+ * bus and `serveSse` are enough.
+ *
+ * `Bus` types only the options: a session of any bus is assignable to `ResumableSession`.
+ *
+ * @example
+ * ```ts
+ * import { EventBus } from 'resumable-bus'
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ * import { sseTransport } from 'resumable-bus/node'
+ * import { ResumableSession } from 'resumable-bus/session'
+ *
+ * const bus = new EventBus()
+ * const session = new ResumableSession({ id: 'ada:1', bus, graceMs: 30_000 })
+ *
+ * // For each connection of the client:
+ * const cursor = parseCursor(req.headers['last-event-id'])
+ * session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ *
+ * bus.publish({ type: 'chunk', data: 'Hello' })
+ * session.reply({ requestId: 1, done: true })
+ * ```
+ */
+export class ResumableSession<Bus extends BusLike = BusLike> {
+  /** The `id` option, under which a registry finds this session. */
+  readonly id: string
+  readonly #options: CheckedSessionOptions
+  readonly #replies: ReplyQueue
+  readonly #host: DeliveryHost
+  readonly #busHooks: BusHooks
+  readonly #forgetBus: () => void
+  /** Where `translate`, the hooks and the listeners of `signal` run. */
+  readonly #context = captureContext()
+  #owner: SessionOwner | undefined
+  #delivery: SessionDelivery | undefined
+  readonly #takeovers = new Takeovers()
+  /** A client without a cursor goes on after this event. */
+  #reached: Cursor
+  /** The last reply that such a client has, by the number of its sending. */
+  #lastArrivedSending = Infinity
+  #wasAttached = false
+  #isClosed = false
+  #controller = new AbortController()
+  #stopGrace: (() => void) | undefined
+  /** The bus has ended, and everything was sent. */
+  #isDrained = false
+  /** The deadline of a drained session passed while a transport was attached. */
+  #isOverdue = false
+
+  static {
+    adopt = (session, owner) => {
+      session.#owner = owner
+      session.#replies.budget = owner.budget
+    }
+  }
+
+  /**
+   * Creates a detached session, which delivers the bus's events and its own replies to one client across disconnects.
+   *
+   * `graceMs` starts only at a disconnect, so close a session to which no client ever attaches. On a closed bus, the
+   * session starts closed. Throws a `TypeError` or `RangeError` for an invalid option.
+   */
+  constructor(options: SessionOptions<Bus>) {
+    const checked = checkSessionOptions(options as SessionOptions)
+    const { id, bus, limits, stallTimeoutMs, translate } = checked
+    this.id = id
+    this.#options = checked
+    this.#reached = { epoch: bus.epoch, id: bus.lastEventId }
+    const replies = new ReplyQueue(limits, new ReplyBudget(Infinity), () => this.#end(TOO_MANY_REPLIES))
+    this.#replies = replies
+    this.#host = {
+      bus,
+      replies,
+      fences: new Fences(bus, replies),
+      stallTimeoutMs,
+      translate: (frame) => this.#call(translate, frame),
+      reached: (cursor) => {
+        this.#reached = cursor
+      },
+      drained: (delivery) => {
+        this.#isDrained = true
+        this.#leave(delivery)
+      },
+      failed: (delivery) => this.#leave(delivery),
+    }
+    this.#busHooks = hooksOf(bus)
+    this.#forgetBus = this.#busHooks.onClose(() => this.#end('bus_closed'))
+    if (bus.closed) this.#end('bus_closed')
+  }
+
+  /**
+   * `'attached'` while it has a transport, and `'detached'` before the first one and between two. `'closed'` is final.
+   */
+  get state(): 'detached' | 'attached' | 'closed' {
+    if (this.#isClosed) return 'closed'
+    return this.#delivery ? 'attached' : 'detached'
+  }
+
+  /**
+   * Aborts on `cancel` and when the session closes, but not on a disconnect. `cancel` replaces it, so read it when each
+   * piece of work starts.
+   *
+   * The reason is the argument of `cancel`, if any. Otherwise it is an `AbortError` whose `code` is `'cancelled'`, the
+   * reason that `onClose` receives, or `'closed'`.
+   */
+  get signal(): AbortSignal {
+    return this.#controller.signal
+  }
+
+  /**
+   * Makes `transport` the session's active transport. With a cursor, the client receives every later event once and in
+   * order, preceded by one `state_resync_required` if there is a gap and followed by `replay_complete`. Without a
+   * cursor, it receives everything not yet sent. Unacknowledged replies keep their position among the events; those
+   * after the last event follow `replay_complete`.
+   *
+   * The previous transport is closed with `session_taken_over`, so its client does not reconnect. If both clients sent
+   * a cursor, it is closed without a reason, because they may be one client with a delayed request. If both then
+   * reconnect, one receives `session_taken_over`. On a closed session, the new transport is closed with `gone`.
+   *
+   * Returns false if the session is closed, the transport is already closed (no effect), the bus is at its subscriber
+   * limit (the transport is closed with the error's code; the session stays open), or a hook closed the session or
+   * attached another transport. An invalid option throws a `TypeError` or `RangeError` and has no effect.
+   */
+  attach(transport: TransportStream, options: AttachOptions = {}): boolean {
+    checkTransport(transport)
+    const { lastEventId, epoch } = checkAttachOptions(options)
+    if (this.#isClosed) this.#closeTransport(transport, 'gone')
+    if (this.#isClosed || transport.isClosed) return false
+    if (this.#delivery?.transport === transport) return true
+
+    // Before the new one subscribes: it may need the slot.
+    const replaced = this.#delivery
+    replaced?.stop()
+    const cursor = lastEventId === undefined ? undefined : { id: lastEventId, epoch }
+    let delivery: SessionDelivery
+    try {
+      delivery = new SessionDelivery(this.#host, transport, this.#reached, cursor)
+    } catch (error) {
+      this.#closeTransport(transport, closeReasonOf(error))
+      if (replaced) this.#leave(replaced)
+      return false
+    }
+    if (!cursor) this.#replies.resendAfter(this.#lastArrivedSending)
+    this.#lastArrivedSending = Infinity
+    return this.#install(delivery)
+  }
+
+  /** Closes the transport and starts the grace period, as after a disconnect. Does nothing if it is not attached. */
+  detach(transport: TransportStream): void {
+    if (this.#delivery && this.#delivery.transport === transport) this.#leave(this.#delivery)
+  }
+
+  /**
+   * Sends a non-event message, ordered after earlier events and replies and before later ones. A reply is retained and
+   * resent on reconnect until the client's cursor acknowledges it, so clients must deduplicate replies. `message` is
+   * not copied. To give the client a cursor after it, the session also publishes a `resumable_bus.reply_fence` event,
+   * which takes an ID and reaches the bus's other subscribers.
+   *
+   * Returns false if the session is closed or this reply closes it. Unsent replies are never dropped, so a session that
+   * would exceed its limits closes with `reply_limit_exceeded`. Throws a `TypeError` if the message is not
+   * JSON-serializable, with `code: 'too_deep'` beyond 512 levels of nesting.
+   */
+  reply(message: unknown): boolean {
+    const bytes = bytesOf(message)
+    if (!this.#isClosed) this.#replies.evictBlocker(bytes)
+    if (this.#isClosed) return false
+    const { epoch, lastEventId: id } = this.#options.bus
+    if (!this.#replies.add({ message, bytes, at: { epoch, id } })) {
+      this.#end(TOO_MANY_REPLIES)
+      return false
+    }
+    this.#delivery?.wake()
+    return true
+  }
+
+  /**
+   * Aborts `signal` with `reason`, calls `onCancel`, and replaces `signal`. The session, its transport and its replies
+   * are unaffected. Does nothing on a closed session.
+   */
+  cancel(reason?: unknown): void {
+    if (this.#isClosed || this.signal.aborted) return
+    this.#call(() => this.#controller.abort(reason ?? abortReason('cancelled')))
+    if (!this.#isClosed) this.#call(this.#options.onCancel, reason)
+    if (!this.#isClosed) this.#controller = new AbortController()
+  }
+
+  /**
+   * Closes the session immediately and aborts `signal`. Events and replies not yet passed to the transport are
+   * discarded. The transport flushes and closes with `reason`, and the bus stays open. Idempotent.
+   */
+  close(reason?: string): void {
+    this.#end(reason)
+  }
+
+  /** Calls `close()` at the end of a `using` block. */
+  [dispose](): void {
+    this.#end()
+  }
+
+  #install(delivery: SessionDelivery): boolean {
+    const { onReclaim, onReplace } = this.#options
+    // Subscribing calls the bus's diagnostics, which are user code.
+    if (this.#isClosed) {
+      delivery.stop()
+      this.#closeTransport(delivery.transport, 'gone')
+      return false
+    }
+    const replaced = this.#delivery
+    this.#delivery = delivery
+    // The grace of a drained session is a deadline, and goes on.
+    if (!this.#isDrained) this.#stopGrace = this.#stopGrace?.() as undefined
+    const left = () => this.#leave(delivery)
+    delivery.transport.closed.then(left, left)
+    void delivery.start()
+    const wasAttached = this.#wasAttached
+    this.#wasAttached = true
+    if (replaced) {
+      replaced.stop()
+      this.#call(onReplace)
+      this.#closeTransport(
+        replaced.transport,
+        this.#takeovers.reason(replaced.hasCursor && delivery.hasCursor),
+      )
+    } else if (wasAttached) this.#call(onReclaim)
+    return this.#delivery === delivery
+  }
+
+  #leave(delivery: SessionDelivery): void {
+    // A transport that was replaced may close whenever it likes.
+    if (this.#delivery !== delivery) return
+    const { graceMs, onDetach } = this.#options
+    delivery.stop()
+    const arrived = delivery.transport.isClosed ? delivery.arrived() : undefined
+    if (arrived) {
+      this.#reached = arrived.reached
+      this.#lastArrivedSending = arrived.lastSending
+    }
+    this.#delivery = undefined
+    const isOver = graceMs === 0 || this.#isOverdue
+    if (!isOver) this.#stopGrace ??= after(graceMs, () => this.#graceOver())
+    this.#call(onDetach)
+    this.#closeTransport(delivery.transport)
+    if (isOver && !this.#delivery) this.#graceOver()
+  }
+
+  #graceOver(): void {
+    if (this.#delivery) this.#isOverdue = true
+    else if (this.#isDrained) this.#end('bus_ended')
+    else this.#end('expired', this.#options.onExpire)
+  }
+
+  /** The only way to closed. */
+  #end(reason?: string, onExpire?: () => void): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    const delivery = this.#delivery
+    this.#delivery = undefined
+    delivery?.stop()
+    this.#stopGrace?.()
+    this.#forgetBus()
+    this.#replies.clear()
+    this.#owner?.ended(this)
+    if (delivery) this.#closeTransport(delivery.transport, reason)
+    this.#call(() => this.#controller.abort(abortReason(reason ?? 'closed')))
+    this.#call(onExpire)
+    this.#call(this.#options.onClose, reason)
+  }
+
+  #closeTransport(transport: TransportStream, reason?: string): void {
+    this.#call(() => {
+      if (!transport.isClosed) transport.close(reason)
+    })
+  }
+
+  /** Calls user code. An error is reported as `callback_error`. */
+  #call<A extends unknown[], R>(callback: ((...args: A) => R) | undefined, ...args: A): R | undefined {
+    try {
+      return callback && this.#context(callback, ...args)
+    } catch (error) {
+      this.#busHooks.report({ type: 'callback_error', error })
+      return undefined
+    }
+  }
+}
+
+function closeReasonOf(error: unknown): string {
+  const { code } = (error ?? {}) as { code?: unknown }
+  return typeof code === 'string' ? code : 'error'
+}
+
+/** `code` may be a reason that the application passed to `close`. */
+function abortReason(code: string): Error {
+  return createError(code as ErrorCode, `the session was ended: ${code}`, { name: 'AbortError' })
+}

@@ -1,0 +1,40 @@
+import { createError } from '../../util/errors.ts'
+
+/**
+ * A session's connection to one client, for `session.attach`. `sseTransport` and `wsTransport` create one. A custom
+ * transport needs `send`, `close`, `isClosed` and `closed`.
+ */
+export interface TransportStream {
+  /**
+   * Sends a message as JSON. `id` is set for events, and an SSE transport writes it as the `id:` line.
+   *
+   * The promise resolves when the connection accepts the message, so it stays pending under backpressure. That does not
+   * prove delivery. It rejects with `code: 'transport_closed'` if the connection is closed, and with the error of
+   * `JSON.stringify` if the message cannot be serialized.
+   */
+  send(message: unknown, id?: number): void | Promise<void>
+  /**
+   * Moves the client's cursor to `id` without delivering a message, which lets the client acknowledge replies. Settles
+   * like `send`. Absent if the transport has no cursor blocks.
+   */
+  cursor?(id: number): void | Promise<void>
+  /**
+   * Closes the connection after flushing sent messages. Idempotent. A `reason` reaches the client as the `code` of a
+   * `stream_error` over SSE, and with close code 4000 over a WebSocket.
+   */
+  close(reason?: string): void
+  /** True as soon as either side has begun to close the connection. `send` fails from then on. */
+  readonly isClosed: boolean
+  /**
+   * How long the connection may still accept messages after the client disconnects, in milliseconds. Messages sent in
+   * that window are resent to a client that reconnects without a cursor. Default: 0. `sseTransport` sets 1000.
+   */
+  readonly noticeMs?: number
+  /** Resolves when the connection has closed, whichever side closed it. A session then detaches the transport. */
+  readonly closed: Promise<void>
+}
+
+/** The error of a `send` on a connection that is over. */
+export function transportClosedError(): Error {
+  return createError('transport_closed', 'the transport is closed')
+}

@@ -1,0 +1,129 @@
+/* The options of a channel endpoint, and of one of its channels. */
+
+import type { BusLike } from '../../core/bus-like.ts'
+import type { AnyEvents } from '../../core/event.ts'
+import { captureContext } from '../../util/async-context.ts'
+import { check, rejectOptions } from '../../util/check.ts'
+import { invalidArgument } from '../../util/errors.ts'
+import { warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
+
+/** The bus of one channel for one client, and the options of `serveSse` that do not concern the connection. */
+export interface ChannelSource<Events = AnyEvents>
+  extends Pick<
+    SseStreamOptions<Events>,
+    | 'snapshot'
+    | 'view'
+    | 'filter'
+    | 'from'
+    | 'signal'
+    | 'label'
+    | 'warnings'
+    | 'maxQueued'
+    | 'maxQueuedBytes'
+    | 'onOpen'
+    | 'onClose'
+  > {
+  /**
+   * The bus whose events the channel carries. May be a promise, as a `BusRegistry` returns for Redis. If that rejects,
+   * or is pending 10 seconds after the resolver was called, the channel fails: see `onError`.
+   */
+  bus: BusLike | PromiseLike<BusLike>
+}
+
+/**
+ * Decides what a client gets for a channel name, which is untrusted text of 1 to 1,024 characters. Authorize the client
+ * here: it is called for every channel on every connection.
+ *
+ * Undefined, null or false refuses the channel, and the client gets `channel_refused`. After an exception, the client
+ * retries the channel: see `onError`.
+ */
+export type ChannelResolver = (name: string) => Resolution | PromiseLike<Resolution>
+
+// biome-ignore lint/suspicious/noExplicitAny: each channel may have events of another type.
+type Resolution = ChannelSource<any> | undefined | null | false
+
+/**
+ * Options for `serveChannels` and `channelsResponse`, which apply to the whole connection. The resolver returns the
+ * options of each channel, so `filter`, `snapshot` and `format` throw a `TypeError` here.
+ */
+export interface ServeChannelsOptions
+  extends Pick<
+    SseStreamOptions,
+    'headers' | 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'maxDurationMs' | 'closeTimeoutMs'
+  > {
+  /** Maximum channels per connection. A request for more gets a 400 with the code `too_many_channels`. Default: 1000. */
+  maxChannels?: number | undefined
+  /** Aborting ends the response. The client reconnects, and every channel is resolved again. */
+  signal?: AbortSignal | undefined
+  /**
+   * Called when a channel fails: its resolver throws, rejects or returns something invalid, its `snapshot` fails, or the
+   * backend refuses its replay. The code is `resolver_timeout` if the resolver takes more than 10 seconds or the channel
+   * delays a poll. The client retries that channel, and never sees the error.
+   *
+   * Default: the error is printed, unless it is that of a snapshot or replay and the bus has an `onDiagnostic`.
+   */
+  onError?: ((error: unknown, name: string) => void) | undefined
+}
+
+/** `checkServerOptions` checks those that a stream has, too. */
+const ENDPOINT_RULES = {
+  headers: {},
+  heartbeatMs: {},
+  retryMs: {},
+  stallTimeoutMs: {},
+  maxDurationMs: {},
+  closeTimeoutMs: {},
+  maxChannels: { type: 'number', default: 1000 },
+  signal: {},
+  onError: { type: 'function' },
+} as const satisfies OptionRules<ServeChannelsOptions>
+
+/** `checkSettings` and the bus check the values. */
+const SOURCE_RULES = {
+  bus: {},
+  snapshot: {},
+  view: {},
+  filter: {},
+  from: {},
+  signal: {},
+  label: {},
+  warnings: {},
+  maxQueued: {},
+  maxQueuedBytes: {},
+  onOpen: {},
+  onClose: {},
+} as const satisfies OptionRules<ChannelSource>
+
+export type ChannelEndpoint = ReturnType<typeof checkEndpoint>['endpoint']
+
+/** Throws `TypeError` or `RangeError` naming the argument. */
+export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOptions) {
+  check('resolve', resolve, 'function')
+  const { maxChannels, onError } = readOptions(options, ENDPOINT_RULES)
+  // Ignoring one of these would show every client everything.
+  rejectOptions(
+    options,
+    ['filter', 'snapshot', 'format'],
+    'is not an option of the connection: see what the resolver may return',
+  )
+  const { settings, headers } = checkServerOptions(options as SseStreamOptions, ENDPOINT_RULES)
+  return { endpoint: { resolve, settings, maxChannels, onError, context: captureContext() }, headers }
+}
+
+/** Shared by channels without options. Every delivery reads its settings, and these stay in the CPU's cache. */
+let plainSettings: StreamSettings | undefined
+
+/** Throws `TypeError` or `RangeError` naming the option. The connection has the opening and the heartbeats. */
+export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSettings): StreamSettings {
+  warnOfMisspelledOptions(source, SOURCE_RULES)
+  if ((source as SseStreamOptions).format !== undefined)
+    throw invalidArgument('a channel cannot have a format')
+  const { snapshot, view, filter, from, signal, label, onOpen, onClose } = source
+  const own = { snapshot, view, filter, from, signal, label, onOpen, onClose }
+  const create = () => checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })
+  if (Object.values(own).some((value) => value !== undefined)) return create()
+  if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = create()
+  return plainSettings
+}

@@ -1,0 +1,114 @@
+/* From a request for channels to its response. */
+
+import { CHANNELS_PARAM, type ChannelEntry, MAX_CHANNEL_NAME_LENGTH } from '../../protocol/channels.ts'
+import type { ErrorCode } from '../../util/error-code.ts'
+import type { CodedError } from '../../util/errors.ts'
+import { headAnswer, type SseAnswer, streamAnswer } from './answer.ts'
+import { type ChannelResolver, checkEndpoint, type ServeChannelsOptions } from './channel-options.ts'
+import type { Bytes } from './encoder.ts'
+import { Multiplexer } from './multiplexer.ts'
+import type { SseRequest } from './request.ts'
+
+/** A body may have this much for each allowed channel, and at least 1 MiB. */
+const BODY_BYTES_PER_CHANNEL = 1024
+
+class BadRequest extends Error implements CodedError {
+  readonly status: number
+  readonly code: ErrorCode
+
+  constructor(message: string, code: ErrorCode = 'invalid_channels', status = 400) {
+    super(message)
+    this.code = code
+    this.status = status
+  }
+}
+
+/**
+ * Returns a promise only if the list of channels is in the body. Throws `TypeError` or `RangeError` for an invalid argument.
+ * `openBody` returns undefined if the body cannot be read.
+ */
+export function answerChannels(
+  resolve: ChannelResolver,
+  request: SseRequest,
+  openBody: () => ReadableStream<Uint8Array> | null | undefined,
+  options: ServeChannelsOptions,
+  bytes: Bytes,
+): SseAnswer | Promise<SseAnswer> {
+  const { endpoint, headers } = checkEndpoint(resolve, options)
+  if (request.method === 'HEAD' || request.method === 'OPTIONS') {
+    return headAnswer(request, headers, 'last-event-id, content-type')
+  }
+
+  const refuse = ({ status, code, message }: BadRequest): SseAnswer => {
+    headers.set('content-type', 'application/json')
+    return { status, headers, body: bytes.encode(JSON.stringify({ code, error: message })) }
+  }
+  const respond = (list: string | null | BadRequest): SseAnswer => {
+    const entries = list instanceof BadRequest ? list : parseEntries(list, endpoint.maxChannels)
+    if (entries instanceof BadRequest) return refuse(entries)
+    const { pollMs } = request
+    return streamAnswer(request, headers, new Multiplexer(endpoint, entries, pollMs, bytes).pump, pollMs)
+  }
+  if (request.method !== 'POST') return respond(request.query.get(CHANNELS_PARAM))
+  return readBody(openBody(), Math.max(endpoint.maxChannels * BODY_BYTES_PER_CHANNEL, 2 ** 20)).then(respond)
+}
+
+async function readBody(
+  body: ReadableStream<Uint8Array> | null | undefined,
+  maxBytes: number,
+): Promise<string | BadRequest> {
+  const decoder = new TextDecoder()
+  let text = ''
+  try {
+    const reader = body?.getReader()
+    for (let size = 0; reader; ) {
+      const { value } = await reader.read()
+      if (!value) break
+      size += value.length
+      if (size > maxBytes) {
+        reader.cancel().catch(() => {})
+        return new BadRequest(`the list of channels exceeds ${maxBytes} bytes`, 'request_too_large', 413)
+      }
+      text += decoder.decode(value, { stream: true })
+    }
+  } catch {
+    // The client has gone, or the body was read before.
+    text = ''
+  }
+  return text || new BadRequest('the body must list the channels, but it is empty or was already consumed')
+}
+
+function parseEntries(list: string | null, maxChannels: number): readonly ChannelEntry[] | BadRequest {
+  if (list === null)
+    return new BadRequest('the request lists no channels: read this URL with connectChannels')
+  let entries: unknown
+  try {
+    entries = JSON.parse(list)
+  } catch {
+    return new BadRequest('the list of channels is not JSON')
+  }
+  if (!Array.isArray(entries) || entries.length === 0) {
+    return new BadRequest('the list of channels must be a non-empty array')
+  }
+  if (entries.length > maxChannels) {
+    const message = `the request lists ${entries.length} channels, but maxChannels is ${maxChannels}`
+    return new BadRequest(message, 'too_many_channels')
+  }
+  const invalid = entries.findIndex((entry) => !isEntry(entry))
+  if (invalid < 0) return entries
+  return new BadRequest(
+    `channel ${invalid} must be [name, cursor], with a name of 1 to ${MAX_CHANNEL_NAME_LENGTH} characters`,
+  )
+}
+
+function isEntry(entry: unknown): boolean {
+  if (!Array.isArray(entry)) return false
+  const [name, cursor = '', wantsEphemeral = false, patienceMs = 0] = entry
+  const isName = typeof name === 'string' && name.length > 0 && name.length <= MAX_CHANNEL_NAME_LENGTH
+  return (
+    isName &&
+    typeof cursor === 'string' &&
+    typeof wantsEphemeral === 'boolean' &&
+    typeof patienceMs === 'number'
+  )
+}

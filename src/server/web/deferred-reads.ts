@@ -1,0 +1,57 @@
+/*
+ * Lets the streams of a busy bus leave a few events in their queues while they wait to write. Reading them together takes a fraction of
+ * the time that waking every stream for every event does.
+ *
+ * This sees each event before the subscriptions do, and makes the streams read before a queue could reach its warning level.
+ */
+
+import type { BusHooks } from '../../core/bus-hooks.ts'
+import type { Subscription } from '../../core/bus-like.ts'
+import { sizeOf } from '../../core/encoding-cache.ts'
+import type { BusEvent, Frame } from '../../core/event.ts'
+import type { BusSubscription } from '../../core/subscription.ts'
+
+const MAX_EVENTS = 128
+const MAX_BYTES = 32_768
+
+export class DeferredReads {
+  readonly #hooks: BusHooks
+  readonly #readAll: () => void
+  #stopCounting: (() => void) | undefined
+  /** Since the streams last had to read. */
+  #events = 0
+  #bytes = 0
+  #wasAsked = false
+
+  /** `readAll` makes every stream read what it has deferred. */
+  constructor(hooks: BusHooks, readAll: () => void) {
+    this.#hooks = hooks
+    this.#readAll = readAll
+  }
+
+  /** Whether the event that is being delivered, and the following ones, may stay unread. */
+  allows(subscription: Subscription): boolean {
+    if (!(subscription as Partial<BusSubscription>).hasRoomFor?.(MAX_EVENTS, MAX_BYTES)) return false
+    this.#wasAsked = true
+    this.#stopCounting ??= this.#hooks.onEvent((frame) => this.#count(frame))
+    return this.#events > 0 && this.#bytes <= MAX_BYTES
+  }
+
+  stop(): void {
+    this.#stopCounting?.()
+    this.#stopCounting = undefined
+    this.#events = this.#bytes = 0
+  }
+
+  #count(frame: Frame): void {
+    // This also caches the JSON, so a publisher that changes its object afterwards is not affected by the wait.
+    const bytes = sizeOf(frame as BusEvent)
+    this.#bytes += bytes
+    if (++this.#events <= MAX_EVENTS && this.#bytes <= MAX_BYTES) return
+    this.#events = 1
+    this.#bytes = bytes
+    if (!this.#wasAsked) this.stop()
+    this.#wasAsked = false
+    this.#readAll()
+  }
+}

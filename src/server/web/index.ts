@@ -1,0 +1,127 @@
+/*
+ * A bus as a fetch `Response`, on every runtime that has one.
+ *
+ * The body is made as it is read (high-water mark 0). Events that nobody has read are in the subscriber's bounded queue and
+ * in the ring, and nowhere else.
+ */
+
+import type { AnyEvents } from '../../core/event.ts'
+import type { BusWithEvents } from '../../core/typed-bus.ts'
+import { check, wrongType } from '../../util/check.ts'
+import type { TransportStream } from '../stream/transport.ts'
+import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
+import { responseBody, watchForUnobservedPipe, webBytes } from './body.ts'
+import type { ChannelResolver, ServeChannelsOptions } from './channel-options.ts'
+import { answerChannels } from './channel-request.ts'
+import type { SseStreamOptions } from './options.ts'
+import { SseRequest } from './request.ts'
+import { openTransport, type SseTransportOptions } from './transport.ts'
+
+export type { EndReason } from '../stream/byte-pump.ts'
+export type { TransportStream } from '../stream/transport.ts'
+export type { ChannelResolver, ChannelSource, ServeChannelsOptions } from './channel-options.ts'
+export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } from './options.ts'
+export type { SseTransportOptions } from './transport.ts'
+
+/**
+ * Returns an SSE response that streams the bus: `retry:`, a cursor block if the client sent no cursor, missed events,
+ * then live events.
+ *
+ * Subscribes synchronously, so the next published event is included. The status is 200, or 204 if the bus has ended and
+ * the client is up to date, which stops an `EventSource`. OPTIONS also gets a 204. An invalid argument throws a
+ * `TypeError` or `RangeError` and leaves no subscription.
+ *
+ * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
+ * client that reads nothing for `stallTimeoutMs` is disconnected.
+ *
+ * @example
+ * ```ts
+ * import { sseResponse } from 'resumable-bus/web'
+ *
+ * export function GET(request: Request): Response {
+ *   return sseResponse(bus, request, { filter: (event) => event.type === 'progress' })
+ * }
+ * ```
+ */
+export function sseResponse<Events = AnyEvents>(
+  bus: BusWithEvents<Events>,
+  request: Request,
+  options: SseStreamOptions<Events> = {},
+): Response {
+  check('bus', bus, 'object')
+  return responseOf(answerSse(bus, sseRequestOf(request), options as SseStreamOptions, webBytes), request)
+}
+
+/**
+ * Resolves with one SSE response that streams any number of buses, for `connectChannels`. Route both GET and POST to
+ * it: a long list of channels is sent as a text body.
+ *
+ * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like an
+ * `sseResponse` stream and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the
+ * others. The server stores nothing between requests.
+ *
+ * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Rejects
+ * only for an invalid argument, with a `TypeError` or `RangeError`.
+ *
+ * @example
+ * ```ts
+ * import { channelsResponse } from 'resumable-bus/web'
+ *
+ * export function GET(request: Request): Promise<Response> {
+ *   return channelsResponse((name) => (name === 'jobs' ? { bus } : undefined), request)
+ * }
+ * export const POST = GET
+ * ```
+ */
+export async function channelsResponse(
+  resolve: ChannelResolver,
+  request: Request,
+  options: ServeChannelsOptions = {},
+): Promise<Response> {
+  const openBody = () => request.body
+  const answer = answerChannels(resolve, sseRequestOf(request), openBody, options, webBytes)
+  return responseOf('then' in answer ? await answer : answer, request)
+}
+
+/**
+ * Creates an SSE transport for a session, and the response to return for it. It does not read `Last-Event-ID`: parse
+ * that with `parseCursor` and pass it to `session.attach`.
+ *
+ * HEAD and OPTIONS requests get no body and a closed transport. Throws a `TypeError` or `RangeError` for an invalid
+ * argument.
+ *
+ * @example
+ * ```ts
+ * import { parseCursor } from 'resumable-bus/last-event-id'
+ * import type { ResumableSession } from 'resumable-bus/session'
+ * import { sseTransport } from 'resumable-bus/web'
+ *
+ * function stream(session: ResumableSession, request: Request): Response {
+ *   const cursor = parseCursor(request.headers.get('last-event-id'))
+ *   const { transport, response } = sseTransport(request, { epoch: bus.epoch })
+ *   session.attach(transport, { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ *   return response
+ * }
+ * ```
+ */
+export function sseTransport(
+  request: Request,
+  options: SseTransportOptions = {},
+): { transport: TransportStream; response: Response } {
+  sseRequestOf(request)
+  const open = openTransport(options, webBytes)
+  return { transport: open.transport, response: responseOf(answerTransport(request, open), request) }
+}
+
+function responseOf(answer: SseAnswer, request: Request): Response {
+  if (!answer.stream) return new Response(answer.body as BodyInit | undefined, answer)
+  const body = responseBody(answer.stream, request)
+  if (body) watchForUnobservedPipe(body, answer.stream)
+  return new Response(body, answer)
+}
+
+/** Throws `TypeError` for what is no request. */
+function sseRequestOf(request: Request): SseRequest {
+  if (typeof request?.headers?.get !== 'function') throw wrongType('request', 'a Request', request)
+  return new SseRequest(request, (name) => request.headers.get(name))
+}

@@ -1,0 +1,9 @@
+/* The interface of this entry for `./node` and `./acp`, beside its exports. */
+
+export { cursorBlock } from '../../wire/sse/block.ts'
+export { answerSse, answerTransport, reportGone, type SseAnswer } from './answer.ts'
+export { responseBody, webBytes } from './body.ts'
+export { answerChannels } from './channel-request.ts'
+export type { Bytes } from './encoder.ts'
+export { SseRequest } from './request.ts'
+export { type OpenTransport, openTransport } from './transport.ts'

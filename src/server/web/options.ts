@@ -1,0 +1,382 @@
+/* The options of an SSE stream: checked before anything is sent, every default filled in. */
+
+import type { SubscribeOptions } from '../../core/bus-like.ts'
+import type { AnyEvents, EventOf, Frame } from '../../core/event.ts'
+import { type AsyncContext, captureContext } from '../../util/async-context.ts'
+import { check, wrongType } from '../../util/check.ts'
+import { invalidArgument, outOfRange } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import type { Cursor } from '../../wire/last-event-id/index.ts'
+import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
+import { checkMaxDuration } from '../stream/max-duration.ts'
+import { isProjection, type SnapshotOption } from './snapshot-source.ts'
+
+/** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */
+export type ResponseHeaders =
+  | Readonly<Record<string, string | number | readonly string[] | undefined>>
+  | Headers
+
+/** The argument of `onOpen`: where the client asked the stream to start. */
+export interface StreamOpened {
+  /** The cursor that the client sent. Undefined if it sent none, or an invalid one. */
+  readonly cursor: Cursor | undefined
+  /** Whether the client sent a valid cursor. Also true if the events after it are lost, and a resync follows. */
+  readonly resumed: boolean
+}
+
+/** The argument of `onClose`: why the stream ended, and what was written. The client may have received less. */
+export interface StreamClosed {
+  /** What ended the stream first. */
+  readonly reason: EndReason
+  /** The number of events and control frames written, without heartbeats and ephemeral events. */
+  readonly frames: number
+  /** Bytes of the body written, heartbeats included. */
+  readonly bytes: number
+  /** The last ID written, in an event, a snapshot or a cursor block. Undefined if there was none. */
+  readonly lastId: number | undefined
+}
+
+/**
+ * Options for `sseResponse` and `serveSse`. Includes the `subscribe` options except the cursor, which the client sends,
+ * and `onEvicted`, because a full queue does not evict a client that continues to read.
+ *
+ * Callbacks run in the async context of the call that received these options.
+ */
+export interface SseStreamOptions<Events = AnyEvents>
+  extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted' | 'onEphemeral'> {
+  /**
+   * Where a client without a cursor starts: at the oldest retained event, or with the last n. Events that are no longer
+   * retained are not reported, so use `snapshot` for state. Cannot be combined with `snapshot`. Default: live events
+   * only.
+   */
+  from?: SubscribeOptions['from']
+  /**
+   * Aborting ends this stream, and discards its queued events. An abort reason `{ code, error }` of two strings is sent
+   * as `stream_error`. Clients reconnect unless that code is `'gone'`.
+   */
+  signal?: AbortSignal | undefined
+  /**
+   * The state to send: a projection, or a sync or async function that returns `{ data, lastEventId, epoch? }`. The
+   * stream starts with a `snapshot` frame, followed by later events. A reconnecting client receives a new snapshot,
+   * after `state_resync_required`, only if there is a gap.
+   *
+   * A function's result applies to this request only. A projection is shared by all clients, so combining it with
+   * `filter` throws a `TypeError`, as does combining any `snapshot` with `from`. The stream ends with `stream_error` if
+   * no state arrives within a minute, or if the state is still older than the ring buffer after three retries. See
+   * `onError`.
+   */
+  snapshot?: SnapshotOption | undefined
+  /**
+   * Names what `snapshot` and `filter` depend on, such as the user's team or role. If it differs from the view of the
+   * client's last connection, the client gets `state_resync_required` and a fresh snapshot. Only a hash of it is sent,
+   * in place of the epoch in the IDs.
+   *
+   * Throws a `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
+   */
+  view?: string | undefined
+  /**
+   * The form of event IDs. Default: `'epoch'`.
+   *
+   * - `'epoch'` writes `id: <epoch>:<id>`, so that a bus restart is detected. Parse it with `parseCursor`.
+   * - `'id'` writes the number alone. After a restart, a client may skip events without notice.
+   * - `false` writes no IDs or cursor blocks, so a client loses the events published while it reconnects.
+   */
+  cursor?: 'epoch' | 'id' | false | undefined
+  /**
+   * Whether to send `event: cursor` blocks with empty data, which move the client's cursor when no event does. Disable
+   * them for clients that parse every `data:` line as JSON. Those can then resume only after their first event, and
+   * cannot poll. Default: true.
+   */
+  cursorBlocks?: boolean | undefined
+  /**
+   * What the `data:` line contains: the whole frame as JSON, or with `'payload'` only the frame's `data`. `connectBus`
+   * requires envelopes. Default: `'envelope'`.
+   */
+  data?: 'envelope' | 'payload' | undefined
+  /**
+   * Whether events have an `event:` line with their type. The types `error` and `open` never do, because they would
+   * reach an `EventSource`'s connection handlers. Default: true for envelopes, false for payloads.
+   */
+  event?: boolean | undefined
+  /**
+   * Milliseconds of idle time before a heartbeat. 0 disables heartbeats. An opening comment announces the interval,
+   * which this package's clients use to detect dead connections. Default: 8000.
+   */
+  heartbeatMs?: number | undefined
+  /**
+   * Sends heartbeats as events with this name, `{}` as data and no ID, so that an `EventSource` can observe them.
+   * Default: SSE comments.
+   */
+  heartbeatEvent?: string | undefined
+  /**
+   * The reconnection delay sent as `retry:`, in milliseconds. With `[min, max]`, each response gets a random one. 0
+   * omits the line, so the client uses its own delay. Default: 3000.
+   */
+  retryMs?: number | readonly [number, number] | undefined
+  /**
+   * Disconnects a client that reads nothing for this many milliseconds while data is pending. 0 means never, unlike in
+   * `closeTimeoutMs`. Default: 30,000.
+   */
+  stallTimeoutMs?: number | undefined
+  /**
+   * Ends each response within this many milliseconds, at a random point from 75% to 90% of them. This package's clients
+   * continue with a new request, unnoticed by their readers, and others reconnect as usual. A client that does not read
+   * is disconnected at the limit. 0 disables the limit. Default: none, or twice `stallTimeoutMs` on a host that may not
+   * report disconnects, such as h3 1.
+   */
+  maxDurationMs?: number | undefined
+  /**
+   * Milliseconds that a client has to read the remaining events after the bus closes. It is then disconnected without
+   * them. 0 means immediately, unlike in `stallTimeoutMs`, and `Infinity` never. Default: 500.
+   */
+  closeTimeoutMs?: number | undefined
+  /**
+   * Additional response headers. They replace the defaults for `Content-Type`, `Cache-Control` and `X-Accel-Buffering`.
+   * `Connection`, `Keep-Alive`, `Transfer-Encoding`, `Content-Encoding` and `Content-Length` throw a `TypeError`.
+   */
+  headers?: ResponseHeaders | undefined
+  /**
+   * Returns a frame's complete SSE block, including its `id:` line and the final blank line, or undefined to skip it.
+   * Called for each frame of each stream, whereas the built-in formats encode an event once for all. Disables ephemeral
+   * events.
+   *
+   * An exception is reported as `callback_error`. For an event, the client gets `state_resync_required` instead.
+   */
+  format?: ((frame: Frame<Events>) => string | undefined) | undefined
+  /** The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. */
+  lastEventIdParam?: string | undefined
+  /**
+   * A query parameter that lets the client set `maxQueued`, from 16 to 2048. Other values get a 400. Default: none.
+   *
+   * @deprecated Set `maxQueued` on the server. A client whose queue is full catches up from the ring buffer, so it has
+   * no need to choose the size.
+   */
+  maxQueuedParam?: string | undefined
+  /**
+   * The response when the bus has reached `maxSubscribers`. Not a callback. Both ask the client to retry after about 15
+   * seconds. Default: `'frame'`.
+   *
+   * - `'frame'`: a 200 with one `stream_error`, whose code is `subscriber_limit_exceeded`.
+   * - `'status'`: a 503 with `Retry-After`. A native `EventSource` does not reconnect after it.
+   */
+  onLimit?: 'frame' | 'status' | undefined
+  /**
+   * Called after the headers and the stream preamble are written, and before a `snapshot` function. Exceptions and
+   * rejections are reported as `callback_error`.
+   */
+  onOpen?: ((opened: StreamOpened) => void) | undefined
+  /**
+   * Called once per response when the stream ends, also if it never opened, but not for HEAD and OPTIONS. Each poll is
+   * a response. Exceptions and rejections are reported as `callback_error`.
+   */
+  onClose?: ((closed: StreamClosed) => void) | undefined
+  /**
+   * Called once if the stream ends because its `snapshot` fails or the backend refuses its replay. The client retries,
+   * and never sees the error. The bus's `onDiagnostic` also receives it as `callback_error`, once if streams share it.
+   * Default: the error is printed, unless the bus has an `onDiagnostic`.
+   */
+  onError?: ((error: unknown) => void) | undefined
+}
+
+/** The bus checks the options of `subscribe`. */
+const STREAM_RULES = {
+  from: {},
+  filter: {},
+  label: {},
+  warnings: {},
+  maxQueued: {},
+  maxQueuedBytes: {},
+  signal: { type: 'AbortSignal' },
+  snapshot: { type: 'function or object' },
+  view: { type: 'string' },
+  cursor: { default: 'epoch' },
+  cursorBlocks: { type: 'boolean', default: true },
+  data: { type: 'string', oneOf: ['envelope', 'payload'], default: 'envelope' },
+  event: { type: 'boolean' },
+  heartbeatMs: { type: 'number', min: 0, default: 8000 },
+  heartbeatEvent: {},
+  retryMs: {},
+  stallTimeoutMs: { type: 'number', min: 0, default: 30_000 },
+  maxDurationMs: {},
+  closeTimeoutMs: { type: 'number', min: 0, default: 500 },
+  headers: { type: 'object' },
+  format: { type: 'function' },
+  lastEventIdParam: { type: 'string' },
+  maxQueuedParam: { type: 'string' },
+  onLimit: { type: 'string', oneOf: ['frame', 'status'] },
+  onOpen: { type: 'function' },
+  onClose: { type: 'function' },
+  onError: { type: 'function' },
+} as const satisfies OptionRules<SseStreamOptions>
+
+/** The options of a stream, with every default filled in. */
+export interface StreamSettings
+  extends Omit<SseStreamOptions, 'headers' | 'retryMs' | keyof Defaults>,
+    Defaults {
+  /** The first text of a stream: the `retry:` block, and how often there are heartbeats. Each may be left out. */
+  readonly opening: string
+  /** Runs a callback in the async context of the call that passed these options. */
+  readonly context: AsyncContext
+}
+
+/** `heartbeatMs` is `Infinity` if there are no heartbeats, `stallTimeoutMs` if a client may be stuck for ever. */
+interface Defaults extends DurationLimits {
+  heartbeatMs: number
+  stallTimeoutMs: number
+  closeTimeoutMs: number
+  cursor: 'epoch' | 'id' | false
+  cursorBlocks: boolean
+  data: 'envelope' | 'payload'
+  event: boolean
+}
+
+/** A comment: no client shows it, and no cursor moves. */
+export const HEARTBEAT = ': heartbeat\n\n'
+
+export function commentBlock(text: string): string {
+  return `: ${text}\n\n`
+}
+
+/** From this comment, `HeartbeatMonitor` in src/client knows after how long a silence the connection is dead. */
+function heartbeatNotice(heartbeatMs: number): string {
+  return heartbeatMs < Infinity ? `: heartbeat ${heartbeatMs}\n\n` : ''
+}
+
+/**
+ * Checks the options, but for those that `subscribe` has, which the bus checks. Throws `TypeError` or `RangeError` naming the
+ * option. The headers of the response come apart, since a stream need not keep them. `known` is as in `readOptions`.
+ */
+export function checkServerOptions(
+  options: SseStreamOptions,
+  known?: object,
+): {
+  readonly settings: StreamSettings
+  readonly headers: Headers
+} {
+  const settings = isEmpty(options) ? defaultSettings() : checkSettings(options, known)
+  return { settings, headers: responseHeaders(options.headers) }
+}
+
+let defaults: StreamSettings | undefined
+
+function defaultSettings(): StreamSettings {
+  defaults ??= checkSettings({})
+  return defaults
+}
+
+/** An instance of a class may have its options as getters. */
+function isEmpty(options: object): boolean {
+  return (
+    !!options && Object.getPrototypeOf(options) === Object.prototype && Reflect.ownKeys(options).length === 0
+  )
+}
+
+/** `checkServerOptions` without the headers. */
+export function checkSettings(options: SseStreamOptions, known?: object): StreamSettings {
+  const checked = readOptions(options, STREAM_RULES, known)
+  const { cursor, cursorBlocks, data } = checked
+  if (cursor !== false) checkPattern('cursor', cursor, /^(epoch|id)$/)
+  checkPattern('heartbeatEvent', options.heartbeatEvent, /^[^\r\n\0]+$/)
+  checkPattern('epoch', (options as { epoch?: string }).epoch, /^[\w-]{1,64}$/)
+  checkSnapshotOption(options)
+  checkViewOption(options)
+  const { headers, retryMs, ...rest } = options
+  const heartbeatMs = checked.heartbeatMs || Infinity
+  const stallTimeoutMs = checked.stallTimeoutMs || Infinity
+  // A limit that nobody asked for must not lose events.
+  const mayLimitDuration = options.maxDurationMs === undefined && cursor !== false && cursorBlocks
+  // With a leading spread, V8 in Node 20 gives each result a hidden class of its own: 500 bytes, and a cache miss per read.
+  return Object.assign(rest, {
+    heartbeatMs,
+    stallTimeoutMs,
+    maxDurationMs: checkMaxDuration(options),
+    unobservedDurationMs: mayLimitDuration ? 2 * stallTimeoutMs : Infinity,
+    closeTimeoutMs: checked.closeTimeoutMs,
+    cursor,
+    cursorBlocks,
+    data,
+    event: options.event ?? data === 'envelope',
+    opening: retryBlock(retryMs) + heartbeatNotice(heartbeatMs),
+    context: contextOf(options),
+  })
+}
+
+const anyContext: AsyncContext = (callback, ...args) => callback(...args)
+
+/** A stream without callbacks does not keep its request's context alive. A filter's is captured by `subscribe`. */
+function contextOf({ snapshot, format, onOpen, onClose, onError }: SseStreamOptions): AsyncContext {
+  return typeof snapshot === 'function' || format || onOpen || onClose || onError
+    ? captureContext()
+    : anyContext
+}
+
+function checkPattern(name: string, value: string | undefined, pattern: RegExp): void {
+  if (value !== undefined && !pattern.test(check(name, value, 'string'))) {
+    throw outOfRange(`${name} must match ${pattern}`)
+  }
+}
+
+function checkSnapshotOption({ snapshot, from, filter }: SseStreamOptions): void {
+  if (snapshot === undefined) return
+  if (from !== undefined) throw invalidArgument('from cannot be combined with snapshot')
+  if (!isProjection(snapshot)) return
+  if (typeof snapshot.ready?.then !== 'function')
+    throw wrongType('snapshot', 'a projection or a function', snapshot)
+  if (filter !== undefined) {
+    throw invalidArgument(
+      'snapshot must be a function when filter is set: a projection would expose what the filter hides',
+    )
+  }
+}
+
+function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): void {
+  if (view === undefined) return
+  if (snapshot === undefined) throw invalidArgument('view requires snapshot')
+  if (format !== undefined || cursor === 'id') {
+    throw invalidArgument(
+      "view cannot be combined with format or cursor: 'id', whose event IDs cannot include the view",
+    )
+  }
+}
+
+/** `retry:`, or nothing for 0. Out of a range each client draws its own, so that not all come back at once. */
+export function retryBlock(retryMs: SseStreamOptions['retryMs'] = 3000): string {
+  const [min, max] =
+    typeof retryMs === 'object' && retryMs?.[Symbol.iterator]
+      ? retryMs
+      : [retryMs as number, retryMs as number]
+  check('retryMs', min, 'number', 0, Number.MAX_SAFE_INTEGER)
+  check('retryMs', max, 'number', min, Number.MAX_SAFE_INTEGER)
+  const drawn = min + Math.floor(Math.random() * (max - min + 1))
+  return drawn ? `retry: ${drawn}\n\n` : ''
+}
+
+/** HTTP/2 forbids them. In HTTP/1.1 they belong to the server, which owns the connection. */
+const HEADERS_OF_THE_CONNECTION =
+  /^(transfer-encoding|content-encoding|content-length|connection|keep-alive)$/i
+
+const DEFAULT_HEADERS = {
+  'content-type': 'text/event-stream',
+  // A service worker that stores a copy of a stream keeps reading it, and so keeps it open.
+  'cache-control': 'no-store, no-transform',
+  'x-accel-buffering': 'no',
+}
+
+function responseHeaders(given: ResponseHeaders = {}): Headers {
+  const headers = new Headers()
+  const entries = typeof given.forEach === 'function' ? (given as Headers) : Object.entries(given)
+  for (const [name, values] of entries) {
+    if (HEADERS_OF_THE_CONNECTION.test(name)) throw invalidArgument(`headers must not set ${name}`)
+    for (const value of [values].flat()) {
+      // `Headers` would take it, Node does not.
+      if (/[^\t -~\x80-\xff]/.test(`${value}`)) {
+        throw invalidArgument(`headers must not contain control characters: ${name}`)
+      }
+      if (value !== undefined) headers.append(name, `${value}`)
+    }
+  }
+  for (const [name, value] of Object.entries(DEFAULT_HEADERS)) {
+    if (!headers.has(name)) headers.set(name, value)
+  }
+  return headers
+}

@@ -1,0 +1,143 @@
+/* The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
+
+import { hooksOf, reportOnce } from '../../core/bus-hooks.ts'
+import type { BusLike } from '../../core/bus-like.ts'
+import type { EncodingCache } from '../../core/encoding-cache.ts'
+import { controlFrame, type SnapshotFrame } from '../../core/event.ts'
+import {
+  checkSnapshot,
+  type PlacedSnapshot,
+  type ProjectedState,
+  type Snapshot,
+} from '../../extensions/snapshot/snapshot.ts'
+import { whenSettled } from '../../extensions/snapshot/when-settled.ts'
+import type { AsyncContext } from '../../util/async-context.ts'
+import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
+import { findJsonLoss } from '../../util/json-loss.ts'
+import { now } from '../../util/timer.ts'
+
+/** A projection, which every stream may share, or a function that makes a snapshot for one request. */
+export type SnapshotOption = ProjectedState | (() => Snapshot | PromiseLike<Snapshot>)
+
+/** A snapshot whose JSON is made. */
+export interface SerialisedSnapshot {
+  readonly frame: SnapshotFrame
+  readonly cache: EncodingCache
+  /** The length of the state's JSON. */
+  readonly length: number
+  readonly lastEventId: number
+  readonly epoch: string
+}
+
+export function isProjection(option: SnapshotOption): option is ProjectedState {
+  return typeof option === 'object'
+}
+
+/** `'recent'` allows an earlier state of a projection, for a client that will get every event after it. */
+export type Freshness = 'current' | 'recent'
+
+export interface SnapshotRequest {
+  readonly freshness: Freshness
+  /** Where the function and the callbacks run. */
+  readonly context: AsyncContext
+  onSnapshot(snapshot: SerialisedSnapshot): void
+  /** The source failed or timed out, JSON cannot carry the state, or `onSnapshot` threw. */
+  onError(error: unknown): void
+}
+
+/** Asks for the state. The returned function withdraws the request: a state that arrives later is not serialized. */
+export function requestSnapshot(
+  bus: BusLike,
+  option: SnapshotOption,
+  { freshness, context, onSnapshot, onError }: SnapshotRequest,
+): () => void {
+  const { epoch } = bus
+  const serialiseResult = (result: unknown) =>
+    isProjection(option)
+      ? snapshotOf(bus, option, freshness)
+      : serialise(bus, checkSnapshot(result as Snapshot, epoch))
+  const onResult = (result: unknown) => onSnapshot(serialiseResult(result))
+  return context(() => whenSettled(resultOf(option), onResult, onError))
+}
+
+/** Not an async function, whose own promise would stay attached to one that many requests share and that never settles. */
+function resultOf(option: SnapshotOption): Promise<unknown> {
+  try {
+    return Promise.resolve(isProjection(option) ? option.ready : option())
+  } catch (error) {
+    return Promise.reject(error)
+  }
+}
+
+/** Snapshot functions are usually created per request, so a loss is reported once per bus. */
+const busesWithLoss = /* @__PURE__ */ new WeakSet<BusLike>()
+
+function reportJsonLoss(bus: BusLike, state: unknown): void {
+  if (busesWithLoss.has(bus)) return
+  const loss = findJsonLoss(state)
+  if (!loss) return
+  busesWithLoss.add(bus)
+  reportOnce(bus, loss)
+}
+
+/** The last snapshot of a projection, or the reason why JSON cannot carry its state. */
+interface LastSnapshot {
+  readonly lastEventId: number
+  readonly epoch: string
+  /** A projection renews this promise when it loads its state again, which may then differ by more than the events. */
+  readonly ready: Promise<void>
+  readonly takenAt: number
+  readonly result: SerialisedSnapshot | { readonly error: unknown }
+}
+
+/** A client shows the snapshot before the events after it, so it must not be noticeably old. */
+const MAX_AGE_MS = 1000
+/**
+ * The events after a shared snapshot may add this share to its size. A small state is thus always current, and no event among
+ * them is too large for a client that can take the snapshot.
+ */
+const MAX_REPLAY_SHARE = 1 / 8
+
+/** Thousands of clients may ask a projection for its state at once, as after a restart. */
+const lastSnapshots = /* @__PURE__ */ new WeakMap<ProjectedState, LastSnapshot>()
+
+function snapshotOf(bus: BusLike, projection: ProjectedState, freshness: Freshness): SerialisedSnapshot {
+  const { value, lastEventId, epoch, ready } = projection
+  let last = lastSnapshots.get(projection)
+  const isShared =
+    last?.epoch === epoch &&
+    (last.lastEventId === lastEventId ||
+      (freshness === 'recent' &&
+        last.lastEventId < lastEventId &&
+        last.ready === ready &&
+        isRecent(bus, last)))
+  if (!last || !isShared) {
+    const result = trySerialise(bus, { data: value, lastEventId, epoch })
+    last = { lastEventId, epoch, ready, takenAt: now(), result }
+    lastSnapshots.set(projection, last)
+  }
+  if ('error' in last.result) throw last.result.error
+  return last.result
+}
+
+/** Whether the snapshot and the events after it are as good as a new snapshot. */
+function isRecent(bus: BusLike, { lastEventId, epoch, takenAt, result }: LastSnapshot): boolean {
+  if ('error' in result || epoch !== bus.epoch || now() - takenAt > MAX_AGE_MS) return false
+  return hooksOf(bus).hasSmallReplay?.(lastEventId, result.length * MAX_REPLAY_SHARE) === true
+}
+
+function trySerialise(bus: BusLike, snapshot: PlacedSnapshot): LastSnapshot['result'] {
+  try {
+    return serialise(bus, snapshot)
+  } catch (error) {
+    return { error }
+  }
+}
+
+/** Makes the JSON at once: the state may be changed in place before it is sent. */
+function serialise(bus: BusLike, { data, lastEventId, epoch }: PlacedSnapshot): SerialisedSnapshot {
+  const frame = controlFrame('snapshot', data)
+  const json = toJson(data, MAX_STATE_DEPTH)
+  reportJsonLoss(bus, data)
+  return { frame, cache: { data: json }, length: json.length, lastEventId, epoch }
+}

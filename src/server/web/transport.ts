@@ -1,0 +1,190 @@
+/* One SSE stream as the transport of a session: messages in, each with the id that the session gives it. */
+
+import { cursorText } from '../../protocol/cursor.ts'
+import { handoverEnd, REPLAY_END } from '../../protocol/stream-params.ts'
+import { check } from '../../util/check.ts'
+import type { OptionRules } from '../../util/read-options.ts'
+import { cursorBlock } from '../../wire/sse/block.ts'
+import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
+import { type TransportStream, transportClosedError } from '../stream/transport.ts'
+import type { Bytes } from './encoder.ts'
+import { checkServerOptions, commentBlock, HEARTBEAT, type SseStreamOptions } from './options.ts'
+
+/** Options for `sseTransport`. With `maxDurationMs`, the session's `graceMs` must allow for a reconnect. */
+export interface SseTransportOptions
+  extends Pick<SseStreamOptions, 'heartbeatMs' | 'retryMs' | 'stallTimeoutMs' | 'maxDurationMs' | 'headers'> {
+  /**
+   * The epoch of the session's bus, written into each ID as `<epoch>:<id>`. Without it, a session that is recreated
+   * after a restart accepts stale cursors and silently skips messages. Default: numeric IDs.
+   */
+  epoch?: string | undefined
+  /** `false` writes no IDs or cursor blocks, so the client reconnects without a cursor. Default: IDs are written. */
+  cursor?: false | undefined
+  /**
+   * Whether to send `event: cursor` blocks with empty data. Disable them for clients that parse every `data:` line as
+   * JSON. Only a later event then acknowledges a reply. Default: true.
+   */
+  cursorBlocks?: boolean | undefined
+}
+
+/** `checkServerOptions` checks the values. */
+const TRANSPORT_RULES = {
+  epoch: {},
+  cursor: {},
+  cursorBlocks: {},
+  heartbeatMs: {},
+  retryMs: {},
+  stallTimeoutMs: {},
+  maxDurationMs: {},
+  headers: {},
+} as const satisfies OptionRules<SseTransportOptions>
+
+/** Text that waits to be sent. */
+export interface QueuedText {
+  text: string
+  readonly onAccepted: () => void
+  readonly onRefused: (error: unknown) => void
+}
+
+export interface OpenTransport {
+  readonly transport: TransportStream
+  /** To be started with a sink. */
+  readonly stream: BytePump
+  readonly headers: Headers
+  /** Sends whole blocks of text, which are made as they are sent. Settles as `send` of the transport does. */
+  readonly write: (textOf: () => string) => Promise<void>
+  /** Text that waits for the sink, in order. More text may be added to an entry, and leaves with it. */
+  readonly queue: readonly QueuedText[]
+}
+
+/**
+ * Throws `TypeError` or `RangeError` naming the option. Once the transport is closed, a client has `closeTimeoutMs` to take
+ * the next part of what is left.
+ */
+export function openTransport(
+  options: SseTransportOptions,
+  { encode }: Bytes,
+  closeTimeoutMs = Infinity,
+): OpenTransport {
+  const { settings, headers } = checkServerOptions(options, TRANSPORT_RULES)
+  const { cursor, cursorBlocks } = settings
+  const { epoch } = options
+  // A client without a cursor may miss messages or get them twice, so its reader has to see a disconnect.
+  const handover = cursor && cursorBlocks ? commentBlock(handoverEnd('done')) : ''
+  const source = new TextSource(encode, settings.opening, handover)
+  const pump = new BytePump(source, settings.heartbeatMs, settings.stallTimeoutMs, settings)
+
+  const write = (textOf: () => string): Promise<void> => {
+    const sent = source.add(textOf)
+    // A caller that does not wait for a send need not handle its failure.
+    sent.catch(() => {})
+    pump.wake()
+    return sent
+  }
+  const transport: TransportStream = {
+    send(message, id) {
+      return write(() => {
+        const idLine = id === undefined || !cursor ? '' : `id: ${cursorText(checkId(id), epoch)}\n`
+        // A store waits for the end of the replay after a snapshot, and the application may never send one.
+        const replayEnd = isSnapshot(message) ? commentBlock(REPLAY_END) : ''
+        return `${idLine}data: ${JSON.stringify(message) ?? 'null'}\n\n${replayEnd}`
+      })
+    },
+    ...(cursor && cursorBlocks && { cursor: (id: number) => write(() => cursorBlock(checkId(id), epoch)) }),
+    close(reason) {
+      if (source.endReason) return
+      if (reason !== undefined) {
+        const frame = { v: 1, type: 'stream_error', data: { error: reason, code: reason } }
+        void write(() => `event: stream_error\ndata: ${JSON.stringify(frame)}\n\n`)
+      }
+      // `closed` as for a stream of the bus itself: over HTTP/2, `NodeSink` then closes the connection, too.
+      source.endReason = reason === 'bus_closed' ? 'closed' : 'ended'
+      if (closeTimeoutMs < Infinity) pump.limitStall(closeTimeoutMs)
+      pump.wake()
+    },
+    get isClosed() {
+      return source.endReason !== undefined
+    },
+    noticeMs: 1000,
+    closed: source.closed,
+  }
+  return { transport, stream: pump, headers, write, queue: source.queue }
+}
+
+/** The texts of a transport. Each is a chunk of its own: a slow client might not take a large one within `stallTimeoutMs`. */
+class TextSource implements Source {
+  readonly queue: QueuedText[] = []
+  /** Set once nothing more is taken. What is queued is still sent. */
+  endReason: EndReason | undefined
+  readonly closed: Promise<void>
+  readonly #encode: Bytes['encode']
+  readonly #opening: string
+  readonly #handover: string
+  #onClosed!: () => void
+  /** The sink has it, and may have no room for it yet. */
+  #sending: QueuedText | undefined
+
+  constructor(encode: Bytes['encode'], opening: string, handover: string) {
+    this.#encode = encode
+    this.#opening = opening
+    this.#handover = handover
+    this.closed = new Promise((resolve) => {
+      this.#onClosed = resolve
+    })
+  }
+
+  /** Settles when the sink has taken the text. Rejects with what `textOf` throws. */
+  add(textOf: () => string): Promise<void> {
+    return new Promise((onAccepted, onRefused) => {
+      const text = textOf()
+      // `toJSON` of a message is user code, and may have closed the transport.
+      if (this.endReason) throw transportClosedError()
+      this.queue.push({ text, onAccepted, onRefused })
+    })
+  }
+
+  opening(): Uint8Array {
+    return this.#encode(this.#opening)
+  }
+
+  next(): Uint8Array | EndReason | undefined {
+    this.#sending = this.queue.shift()
+    return this.#sending ? this.#encode(this.#sending.text) : this.endReason
+  }
+
+  onAccepted(): void {
+    this.#sending?.onAccepted()
+    this.#sending = undefined
+  }
+
+  heartbeat(): Uint8Array {
+    return this.#encode(HEARTBEAT)
+  }
+
+  /** A transport that was closed has no successor, and sends the rest of its queue, which may say why. */
+  handover(): Uint8Array {
+    if (!this.endReason) return this.#encode(this.#handover)
+    const rest = this.queue.splice(0)
+    for (const { onAccepted } of rest) onAccepted()
+    return this.#encode(rest.map(({ text }) => text).join(''))
+  }
+
+  onFinishing(): void {
+    this.endReason ??= 'ended'
+  }
+
+  onClosed(): void {
+    this.endReason ??= 'ended'
+    for (const unsent of [this.#sending, ...this.queue.splice(0)]) unsent?.onRefused(transportClosedError())
+    this.#onClosed()
+  }
+}
+
+function isSnapshot(message: unknown): boolean {
+  const frame = message as { type?: unknown; id?: unknown } | null | undefined
+  return frame?.type === 'snapshot' && frame.id === undefined
+}
+
+function checkId(id: number): number {
+  return check('id', id, 'number', 0, Number.MAX_SAFE_INTEGER)
+}

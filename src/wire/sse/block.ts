@@ -1,0 +1,49 @@
+/* The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
+
+import { type EncodingCache, envelopeJson, payloadJson, replaceJson } from '../../core/encoding-cache.ts'
+import type { Frame } from '../../core/event.ts'
+import { CONTROL_TYPES } from '../../protocol/control-types.ts'
+import { cursorText } from '../../protocol/cursor.ts'
+
+export interface BlockOptions {
+  readonly epoch?: string | undefined
+  readonly data: 'envelope' | 'payload'
+  readonly event: boolean
+  /** Leaves out the `id:` line. */
+  readonly omitsId?: boolean
+}
+
+/** A control frame always has an `event:` line and never an id, so that it moves no client's cursor. */
+export function frameBlock(
+  frame: Frame,
+  cache: EncodingCache,
+  { epoch, data, event, omitsId }: BlockOptions,
+): string {
+  const { id, type } = frame
+  const isControl = CONTROL_TYPES.has(type)
+  const idLine = isControl || omitsId || id === undefined ? '' : `id: ${cursorText(id, epoch)}\n`
+  const eventLine = isControl || (event && canBeNamed(type)) ? `event: ${type}\n` : ''
+  const json = (data === 'envelope' ? envelopeJson : payloadJson)(frame as never, cache)
+  return `${idLine}${eventLine}data: ${json}\n\n`
+}
+
+/** Makes `bytes` the only copy of a frame's JSON. They encode `text`, which ends with the frame's `frameBlock`. */
+export function cacheBlock(
+  cache: EncodingCache,
+  text: string,
+  bytes: Uint8Array,
+  form: BlockOptions['data'],
+): void {
+  const dataLine = text.startsWith('data: ') ? 0 : text.indexOf('\ndata: ') + 1
+  replaceJson(cache, bytes, form, dataLine + 'data: '.length, text.length - '\n\n'.length)
+}
+
+/** `error` and `open` would call a page's handlers for the connection. */
+function canBeNamed(type: string): boolean {
+  return type !== 'error' && type !== 'open' && type !== ''
+}
+
+/** Moves a client's cursor and shows nothing: see `formatSseCursor`. */
+export function cursorBlock(id: number, epoch: string | undefined): string {
+  return `id: ${cursorText(id, epoch)}\nevent: cursor\ndata:\n\n`
+}

@@ -1,0 +1,173 @@
+/*
+ * Formats frames as text of an event stream (HTML standard, § 9.2 "Server-sent events").
+ *
+ * Every function returns whole blocks, each with its closing blank line, so results can be put together in any order. No
+ * argument can begin a line of its own (§ 9.2.5: CRLF, LF and CR each end one): text that may have several lines is prefixed
+ * line by line, and a field that has only one line refuses them.
+ *
+ * Bad input is a `TypeError` that names the argument. An object given for text (a `String` object) is converted once, and it
+ * is the converted string that is checked and written.
+ */
+
+import { cacheOf } from '../../core/encoding-cache.ts'
+import type { Frame } from '../../core/event.ts'
+import type { Cursor, CursorInput } from '../../protocol/cursor.ts'
+import { check } from '../../util/check.ts'
+import { invalidArgument } from '../../util/errors.ts'
+import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { cursorBlock, frameBlock } from './block.ts'
+
+export type { Cursor, CursorInput }
+
+/** Controls the `id:`, `event:` and `data:` lines that `formatSseFrame` writes. */
+export interface SseFrameOptions {
+  /**
+   * Writes IDs as `<epoch>:<id>`, so that a cursor from before a restart can be recognized. Default: the numeric ID
+   * alone.
+   */
+  readonly epoch?: string | undefined
+  /**
+   * What the `data:` line holds: the whole frame (`'envelope'`) or only `frame.data` (`'payload'`).
+   * Default: `'envelope'`.
+   */
+  readonly data?: 'envelope' | 'payload' | undefined
+  /**
+   * Whether to write the `event:` line. Default: true, or false with `data: 'payload'`. Always written for control
+   * frames. Never written for the types `error` and `open`, which would trigger the connection handlers of an
+   * `EventSource`.
+   */
+  readonly event?: boolean | undefined
+}
+
+/** Not a rule table: the formatters run for every event, and throw a `TypeError` for a value out of range, too. */
+const FRAME_OPTIONS: OptionNames<SseFrameOptions> = { epoch: true, data: true, event: true }
+
+/** The raw fields of one SSE block, for `formatSseFields`. At least one is required. */
+export interface SseFields {
+  /** Sets the client's `Last-Event-ID`: 1 to 256 printable ASCII characters, without leading or trailing spaces. */
+  readonly id?: string | undefined
+  /** The event name. Must not contain CR, LF or NUL. An empty string omits the line, so the client sees `message`. */
+  readonly event?: string | undefined
+  /** Any text; each CRLF, LF and CR arrives as one LF. */
+  readonly data?: string | undefined
+  /** The client's reconnection delay in milliseconds: an integer ≥ 0. */
+  readonly retry?: number | undefined
+}
+
+const FIELDS: OptionNames<SseFields> = { id: true, event: true, data: true, retry: true }
+
+/** Clients send an id back in a header, so it must be what a header can carry. */
+const ID = /^[!-~]([ -~]{0,254}[!-~])?$/
+const ONE_LINE = /^[^\r\n\0]*$/
+const EPOCH = /^[\w-]{1,64}$/
+
+/**
+ * Formats a frame as an SSE block: `id: 7`, `event: <type>`, `data: <JSON>` and a blank line.
+ *
+ * Only events get an `id:` line, so control frames never move a client's cursor (HTML Standard § 9.2.6). Data with no
+ * JSON representation (undefined, a function, a symbol) becomes `null`. JSON is cached for frames from a bus; other
+ * frames are serialized on each call.
+ *
+ * @throws TypeError with `code: 'invalid_argument'` for an invalid option, an ID that is not an integer from 0 to
+ * 2^53 − 1, or a type containing CR, LF or NUL.
+ * @throws RangeError with `code: 'too_deep'` beyond 512 levels of nesting (1,024 for a snapshot). Errors from
+ * `JSON.stringify` propagate.
+ *
+ * @example
+ * ```ts
+ * import { formatSseFrame } from 'resumable-bus/sse'
+ *
+ * // With the epoch in each ID, a cursor from before a restart is recognized.
+ * const frame = bus.publish({ type: 'chunk', data: 'Hello' })
+ * if (frame) res.write(formatSseFrame(frame, { epoch: bus.epoch }))
+ * ```
+ */
+export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
+  warnOfMisspelledOptions(options, FRAME_OPTIONS)
+  const { epoch, data = 'envelope', event = data === 'envelope' } = check('options', options, 'object')
+  if (data !== 'envelope' && data !== 'payload') throw invalidArgument("data must be 'envelope' or 'payload'")
+  if (typeof event !== 'boolean') throw invalidArgument('event must be a boolean')
+  const type = checkText('type', frame?.type, ONE_LINE)
+  if (frame.id !== undefined) checkCursor(frame.id, epoch)
+  const checked = type === frame.type ? frame : ({ ...frame, type } as Frame)
+  return frameBlock(checked, cacheOf(frame), { epoch, data, event })
+}
+
+/**
+ * Formats a **cursor block**: `id: <cursor>`, `event: cursor`, an empty `data:` and a blank line. It moves the client's
+ * cursor without triggering `onmessage`.
+ *
+ * The standard requires only the `id:` line (§ 9.2.6), but Firefox, WebKit and several parsers ignore blocks without
+ * data. The empty `data:` line makes them dispatch the block, and the event name hides it from `message` listeners.
+ *
+ * @throws TypeError with `code: 'invalid_argument'` if `id` is not an integer from 0 to 2^53 − 1, or `epoch` does not
+ * match [A-Za-z0-9_-]{1,64}.
+ */
+export function formatSseCursor(cursor: CursorInput): string {
+  const { id, epoch } = check('cursor', cursor, 'object')
+  checkCursor(id, epoch)
+  return cursorBlock(id, epoch)
+}
+
+/**
+ * Formats an SSE block from raw fields, omitting undefined ones. A block without data dispatches no event, but still
+ * sets the cursor or the reconnection time (HTML Standard § 9.2.6).
+ *
+ * `data` is split into `data:` lines at CRLF, LF and CR only (not U+2028). A conforming parser restores every line
+ * break as LF and preserves leading spaces.
+ *
+ * @throws TypeError with `code: 'invalid_argument'` if no field is set, a field has the wrong type, `event` contains
+ * CR, LF or NUL, `retry` is not an integer ≥ 0, or `id` is not 1 to 256 printable ASCII characters without leading or
+ * trailing spaces (clients send it back in a header).
+ */
+export function formatSseFields(fields: SseFields): string {
+  warnOfMisspelledOptions(fields, FIELDS)
+  const { id, event, data, retry } = check('fields', fields, 'object')
+  let block = ''
+  if (id !== undefined) block += `id: ${checkText('id', id, ID)}\n`
+  if (event !== undefined && event !== '') block += `event: ${checkText('event', event, ONE_LINE)}\n`
+  if (data !== undefined) block += prefixed('data: ', checkText('data', data))
+  if (retry !== undefined) block += `retry: ${checkInteger('retry', retry)}\n`
+  if (block === '') throw invalidArgument('fields must have at least one field')
+  return `${block}\n`
+}
+
+/**
+ * Formats an SSE comment: each line prefixed with a colon, then a blank line. Clients ignore comments (§ 9.2.6), but
+ * they keep proxies from closing idle connections (§ 9.2.7).
+ *
+ * @throws TypeError with `code: 'invalid_argument'` if `comment` is not a string.
+ */
+export function formatSseComment(comment: string): string {
+  return `${prefixed(': ', checkText('comment', comment))}\n`
+}
+
+/**
+ * Formats `retry: <ms>` and a blank line, which sets the client's reconnection delay (§ 9.2.6).
+ *
+ * @throws TypeError with `code: 'invalid_argument'` if `retry` is not an integer ≥ 0. Numeric strings are rejected.
+ */
+export function formatSseRetry(retry: number): string {
+  return `retry: ${checkInteger('retry', retry)}\n\n`
+}
+
+/** Each line of the text after the prefix. */
+function prefixed(prefix: string, text: string): string {
+  return `${prefix}${text.replace(/\r\n?|\n/g, `\n${prefix}`)}\n`
+}
+
+function checkText(name: string, value: unknown, pattern = /^/): string {
+  const text = typeof value === 'object' && value ? `${value}` : value
+  if (typeof text === 'string' && pattern.test(text)) return text
+  throw invalidArgument(`${name} must be a string that matches ${pattern}`)
+}
+
+function checkInteger(name: string, value: number): number {
+  if (Number.isSafeInteger(value) && value >= 0) return value
+  throw invalidArgument(`${name} must be an integer >= 0`)
+}
+
+function checkCursor(id: number, epoch: string | undefined): void {
+  checkInteger('id', id)
+  if (epoch !== undefined) checkText('epoch', epoch, EPOCH)
+}

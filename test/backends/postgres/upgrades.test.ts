@@ -1,0 +1,212 @@
+import { readFileSync } from 'node:fs'
+import { expect, it } from 'vitest'
+import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
+import { range } from '../../support/frames.ts'
+import {
+  age,
+  clientOf,
+  contentsOf,
+  describeWithDatabases,
+  HOUR,
+  heard,
+  KEY,
+  node,
+  pagedIds,
+  poolOf,
+  recordingPool,
+  roleOn,
+  say,
+  sql,
+  storedIds,
+} from '../../support/postgres-bus.ts'
+import { Follower } from '../../support/shared-bus.ts'
+import { untilAsync } from '../../support/until.ts'
+
+/** `POSTGRES_SCHEMA_SQL` of commit e65251c. */
+const REVISION_1 = readFileSync(new URL('fixtures/revision-1.sql', import.meta.url), 'utf8')
+const REVISION_2 = readFileSync(new URL('fixtures/revision-2.sql', import.meta.url), 'utf8')
+const REVISION_3 = readFileSync(new URL('fixtures/revision-3.sql', import.meta.url), 'utf8')
+const REVISIONS = [
+  [1, REVISION_1],
+  [2, REVISION_2],
+  [3, REVISION_3],
+] as const
+
+const FUNCTIONS = "from pg_proc where pronamespace = 'resumable_bus'::regnamespace"
+const RELATIONS = "from pg_class where relnamespace = 'resumable_bus'::regnamespace"
+
+const definitionsOf = (url: string) =>
+  sql(url, `select pg_get_functiondef(oid) ${FUNCTIONS} union all select relname ${RELATIONS} order by 1`)
+
+const cursorOf = async (url: string) => (await sql(url, 'select resumable_bus.cursor($1)', [KEY]))[0]?.cursor
+
+describeWithDatabases('a schema of an earlier revision', (databases) => {
+  async function installed(text = REVISION_1): Promise<string> {
+    const url = await databases.create()
+    await sql(url, text)
+    return url
+  }
+
+  it.each([...REVISIONS, ['1, damaged by Knex,', REVISION_1.replace('?', () => '$1')] as const])(
+    '(%s) is upgraded by racing buses, with its data, during an open transaction',
+    async (_, text) => {
+      const url = await installed(text)
+      const client = await clientOf(url)
+      await say(client, 1)
+      await client.query(
+        `begin isolation level repeatable read; select resumable_bus.publish('room', 'said', '2'); commit`,
+      )
+      const cursor = await cursorOf(url)
+      await client.query('begin')
+      await say(client, 3)
+
+      const nodes = await Promise.all([node(url), node(url), node(url)])
+      const [{ bus }] = nodes
+      expect([`${bus.epoch}:${bus.lastEventId}`, nodes.flatMap(({ reports }) => reports)]).toEqual([
+        cursor,
+        [],
+      ])
+      const rows = range(1, 600).map((id) => ({ id }))
+      await client.query('commit')
+      await say(client, rows)
+      expect(await heard(new Follower(bus, { lastEventId: 0 }), 4)).toEqual([1, 2, 3, rows])
+
+      // What a process or migration of the earlier version does when it starts.
+      for (const [, earlier] of REVISIONS) await client.query(earlier)
+      expect(await sql(url, 'select resumable_bus.version()')).toEqual([{ version: 1 }])
+      expect(await definitionsOf(url)).toEqual(await definitionsOf(await installed(POSTGRES_SCHEMA_SQL)))
+    },
+  )
+
+  it.each(REVISIONS)('(%s) is upgraded while a transaction has written to every table', async (_, text) => {
+    const url = await installed(text)
+    const client = await clientOf(url)
+    const tables = await sql(url, `select oid::regclass as name ${RELATIONS} and relkind = 'r'`)
+    await client.query(`begin; lock ${tables.map(({ name }) => name)} in row exclusive mode`)
+    await sql(url, `set lock_timeout = 100; ${POSTGRES_SCHEMA_SQL}`)
+    expect(await definitionsOf(url)).toEqual(await definitionsOf(await installed(POSTGRES_SCHEMA_SQL)))
+  })
+
+  it.each(REVISIONS)(
+    '(%s) stays whole if its upgrader is killed, and its events age from the option',
+    async (_, text) => {
+      const url = await installed(text)
+      await say(poolOf(url), 1)
+      const before = [await definitionsOf(url), await contentsOf(url)]
+      // Holds up the upgrade at its last function.
+      const blocker = await clientOf(url)
+      await blocker.query('begin; alter function resumable_bus.save_state cost 101')
+      const upgrade = sql(url, POSTGRES_SCHEMA_SQL).catch((error) => error.code)
+      const kill =
+        "select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and wait_event = 'transactionid'"
+      await untilAsync(async () => (await sql(url, kill)).length > 0, 'the upgrade to wait')
+      await blocker.query('rollback')
+      expect([await upgrade, await definitionsOf(url), await contentsOf(url)]).toEqual(['57P01', ...before])
+
+      const { bus } = await node(url, { maxAgeMs: HOUR })
+      await age(url, '59 minutes')
+      await bus.publish({ type: 'said' })
+      expect(await pagedIds(bus)).toEqual([1, 2])
+      await age(url, '1 minute')
+      expect([await pagedIds(bus), await storedIds(url)]).toEqual([[2], [2]])
+    },
+  )
+
+  it('keeps its owner, grants and epochs when an administrator upgrades it', async () => {
+    const url = await databases.create()
+    const [owner, app, backup] = [await roleOn(url), await roleOn(url), await roleOn(url)]
+    // Like a managed service. Revision 1 then records less about where its data is.
+    await sql(url, 'revoke execute on function pg_current_wal_lsn from public')
+    await sql(url, `create schema resumable_bus authorization ${owner.name}`)
+    await sql(
+      owner.url,
+      `${REVISION_1}
+      grant usage on schema resumable_bus to ${app.name}, ${backup.name};
+      grant select on all tables in schema resumable_bus to ${backup.name};
+      revoke execute on function resumable_bus.reset_epochs from public;
+      select resumable_bus.publish('room', 'said')`,
+    )
+    const cursor = await cursorOf(url)
+    await sql(url, `alter default privileges revoke execute on functions from public; ${POSTGRES_SCHEMA_SQL}`)
+
+    const { bus, reports } = await node(app.url)
+    expect([`${bus.epoch}:${bus.lastEventId}`, reports]).toEqual([cursor, []])
+    expect(await bus.publish({ type: 'said' })).toMatchObject({ id: 2 })
+    await expect(sql(app.url, 'select resumable_bus.reset_epochs()')).rejects.toMatchObject({ code: '42501' })
+    expect(
+      await sql(
+        url,
+        `select proowner::regrole as name ${FUNCTIONS} union select relowner::regrole ${RELATIONS}`,
+      ),
+    ).toEqual([{ name: owner.name }])
+    expect(
+      await sql(
+        backup.url,
+        `select relname ${RELATIONS} and relkind = 'r' and not has_table_privilege(oid, 'select')`,
+      ),
+    ).toEqual([])
+  })
+
+  it('(3) keeps maxAgeMs, trim and readOnly for a role that cannot upgrade it', async () => {
+    const url = await installed(REVISION_3)
+    const app = await roleOn(url)
+    await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+    const { bus } = await node(app.url, { maxAgeMs: HOUR })
+    await Promise.all([bus.publish({ type: 'said' }), bus.publish({ type: 'said' })])
+    await bus.trim(1)
+    expect(await pagedIds((await node(app.url, { readOnly: true })).bus)).toEqual([2])
+  })
+
+  it.each(REVISIONS.slice(0, 2))(
+    '(%s) refuses what it lacks without a retry or a new connection, until it is upgraded',
+    async (_, text) => {
+      const url = await installed(text)
+      const app = await roleOn(url)
+      await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+      const { pool, traffic } = recordingPool(app.url)
+      const { bus, reports } = await node(url, { pool, timeoutMs: 0 })
+      await bus.publish({ type: 'said' })
+      const open = (options: object) => createPostgresBus({ pool, key: KEY, timeoutMs: 0, ...options })
+      const outdated = { code: 'schema_outdated' }
+      await expect(open({ maxAgeMs: HOUR })).rejects.toMatchObject(outdated)
+      await expect(bus.trim()).rejects.toMatchObject(outdated)
+      await expect(bus.trim(1, { force: true })).rejects.toMatchObject(outdated)
+      expect(await bus.publish({ type: 'said' })).toMatchObject({ id: 2 })
+      expect([reports.length, traffic.statements.filter((text) => text.startsWith('listen')).length]).toEqual(
+        [1, 1],
+      )
+
+      // Even if its role could.
+      const before = await definitionsOf(url)
+      await expect(open({ pool: poolOf(url), readOnly: true })).rejects.toMatchObject(outdated)
+      expect(await definitionsOf(url)).toEqual(before)
+
+      await sql(url, POSTGRES_SCHEMA_SQL)
+      await bus.trim(1)
+      expect(await storedIds(url)).toEqual([2])
+    },
+  )
+
+  it.each(REVISIONS)(
+    '(%s) serves a role that cannot upgrade it, with one warning, before and after the upgrade',
+    async (_, text) => {
+      const url = await installed(text)
+      const app = await roleOn(url)
+      await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+      await sql(app.url, POSTGRES_SCHEMA_SQL)
+      const pool = poolOf(app.url)
+      const [a, b] = [await node(url, { pool, ttlMs: 60_000 }), await node(url, { pool, ttlMs: 60_000 })]
+      const follower = new Follower(b.bus)
+      await a.bus.publish({ type: 'said', data: 1 })
+      await say(pool, 2)
+      await heard(follower, 2)
+      await sql(url, POSTGRES_SCHEMA_SQL)
+      await a.bus.publish({ type: 'said', data: 3 })
+      expect([await heard(follower, 3), follower.reasons]).toEqual([[1, 2, 3], []])
+      expect([a.reports, b.reports]).toMatchObject([
+        [{ type: 'callback_error', error: { code: 'schema_outdated' } }],
+        [],
+      ])
+    },
+  )
+})

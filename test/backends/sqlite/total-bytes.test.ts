@@ -1,0 +1,100 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { BusRegistry, EventBus, readHistory, type Subscription } from '../../../src/index.ts'
+import { publishBytes } from '../../support/bus.ts'
+import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
+import { type BusOptions, TestFile } from '../../support/sqlite-bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite-database.ts'
+
+/** Room for three events of 180 bytes. */
+const maxTotalBytes = 3000
+
+function roomsIn(file: TestFile, options: BusOptions = {}) {
+  return new BusRegistry({ maxTotalBytes, idleMs: 0, create: (name) => file.open(options, name) })
+}
+
+function readAll(subscription: Subscription): (number | string)[] {
+  const frames: (number | string)[] = []
+  for (let frame = subscription.tryNext(); frame; frame = subscription.tryNext())
+    frames.push(frame.id ?? frame.type)
+  void subscription.return()
+  return frames
+}
+
+test(
+  'under maxTotalBytes, a room replays and pages what its own limits retain',
+  async () => {
+    const limits = fc.record({
+      ringSize: fc.constantFrom(0, 2, 9, 100),
+      maxRingBytes: fc.constantFrom(undefined, 1500, 5000),
+    })
+    const step = fc.record({
+      what: fc.constantFrom('publish', 'publish', 'publish', 'noise', 'trim', 'reopen'),
+      n: fc.integer({ min: 1, max: 8 }),
+      bytes: fc.constantFrom(100, 180, 2000),
+    })
+    await fc.assert(
+      fc.asyncProperty(limits, fc.array(step, { maxLength: 25, size: 'max' }), async (options, steps) => {
+        const file = new TestFile()
+        const rooms = roomsIn(file, options)
+        const model = new EventBus(options)
+        try {
+          for (const { what, n, bytes } of steps) {
+            if (what === 'reopen') rooms.delete('room')
+            const bus = rooms.get('room')
+            for (const each of [bus, model]) {
+              if (what === 'noise') publishBytes(rooms.get('noisy'), bytes)
+              if (what === 'trim') each.trim(Math.max(each.lastEventId - n, 0))
+              if (what === 'publish')
+                for (let count = 0; count < n; count++)
+                  each.publish({ type: 'line', data: 'x'.repeat(bytes) })
+            }
+            for (const start of [{ lastEventId: n - 1 }, { from: { last: n } }]) {
+              expect(readAll(bus.subscribe(start))).toEqual(readAll(model.subscribe(start)))
+            }
+            for (const page of [{}, { after: n, limit: n }]) {
+              expect(await readHistory(bus, page)).toEqual({
+                ...(await readHistory(model, page)),
+                epoch: bus.epoch,
+              })
+            }
+            expect(bus.stats().ringEvents).toBe(model.stats().ringEvents)
+            expect(rooms.stats().totalBytes).toBeLessThanOrEqual(maxTotalBytes)
+          }
+        } finally {
+          file.remove()
+        }
+      }),
+      runs(40),
+    )
+  },
+  PROPERTY_TIMEOUT,
+)
+
+test.each(['eviction', 'close', 'a failed read'])(
+  'a replay announces the stored events that it loses to %s',
+  (cause) => {
+    const file = TestFile.forTest()
+    let isBroken = false
+    const database = changed(new TestDatabase(file.path).database, (statement) => ({
+      run: (...values) => statement.run(...values),
+      all(...values) {
+        if (isBroken) throw new Error('disk I/O error')
+        return statement.all(...values)
+      },
+    }))
+    const reports: string[] = []
+    const bus = roomsIn(file, { database, ringSize: 6, onDiagnostic: ({ type }) => reports.push(type) }).get(
+      'room',
+    )
+    for (let n = 0; n < 6; n++) publishBytes(bus, 180)
+    const subscription = bus.subscribe({ lastEventId: 0, filter: ({ id }) => id <= 6 })
+    expect(subscription.tryNext()?.id).toBe(1)
+    if (cause === 'eviction') for (let n = 0; n < 12; n++) publishBytes(bus, 180)
+    else if (cause === 'close') bus.close()
+    else isBroken = true
+    expect(readAll(subscription)).toEqual(['state_resync_required', 4, 5, 6, 'replay_complete'])
+    expect(reports.includes('callback_error')).toBe(isBroken)
+    isBroken = false
+  },
+)

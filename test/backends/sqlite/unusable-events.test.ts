@@ -1,0 +1,52 @@
+import { describe, expect, test } from 'vitest'
+import { createProjection } from '../../../src/extensions/state/index.ts'
+import { sseResponse } from '../../../src/server/web/index.ts'
+import { nestedJson } from '../../support/nested.ts'
+import { Program } from '../../support/programs.ts'
+import { TestFile } from '../../support/sqlite-bus.ts'
+
+test('an event without a type is refused even as the first publish of a process', async () => {
+  const file = TestFile.forTest()
+  const program = await Program.start('backends/sqlite/programs/first-publish.ts', file.path)
+  program.send('report')
+  expect(await program.said()).toEqual([null, 1])
+  expect(file.open().lastEventId).toBe(1)
+})
+
+describe.each([
+  ['has no type', '"type":undefined,"data":0'],
+  ['is nested too deeply', `"type":"bad","data":${nestedJson(3900)}`],
+])('a stored event that %s', (_, stored) => {
+  test.each([1, 2, 3])('is announced as lost at id %i, and the others are kept', async (lost) => {
+    const file = TestFile.forTest()
+    const writer = file.open()
+    const lookalike = ',"v":1,"type":undefined,'
+    const ids = [1, 2, 3]
+    for (const id of ids)
+      writer.publish(id === lost ? { type: 'bad', data: 0 } : { type: 'good', data: lookalike })
+    writer.end()
+    file.close()
+    file.change(`UPDATE resumable_bus_events SET json = replace(json, '"type":"bad","data":0', '${stored}')`)
+
+    const { bus, reports } = file.observed({ maxRingBytes: 100_000 })
+    const text = await sseResponse(bus, new Request('http://localhost/'), { from: 'earliest' }).text()
+    const frames = Array.from(text.matchAll(/^data: (.+)/gm), ([, json]) => JSON.parse(json as string))
+    const gap = {
+      reason: 'not_serialisable',
+      lastDeliveredId: lost - 1,
+      earliestAvailableId: lost + 1,
+      epoch: writer.epoch,
+    }
+    expect(frames.slice(0, 3).map(({ id, data }) => [id, data])).toEqual(
+      ids.map((id) => (id === lost ? [undefined, gap] : [id, lookalike])),
+    )
+
+    for (const storage of [{ storeAs: 'count' }, { load: () => null }]) {
+      reports.length = 0
+      const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1, ...storage })
+      await projection.ready
+      expect([projection.value, projection.lastEventId]).toEqual([2, 3])
+      expect(reports).toMatchObject([{ error: { code: 'event_skipped' } }])
+    }
+  })
+})

@@ -1,0 +1,100 @@
+import { describe, expect, it } from 'vitest'
+import type { AcpBridgeOptions } from '../../../../src/integrations/acp/index.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp-bridge.ts'
+import { SocketClient, socketScene } from '../../../support/acp-socket.ts'
+
+type Headers = Record<string, string>
+
+/** The status of `initialize`, and the body of an error response. */
+async function tryInitialize(headers: Headers, options: Partial<AcpBridgeOptions> = {}): Promise<string> {
+  const { request, agents } = scene(options)
+  const response = await request('POST', { ...JSON_HEADERS, ...headers }, JSON.stringify(INITIALIZE))
+  const isOpen = response.status === 200
+  expect(agents).toHaveLength(isOpen ? 1 : 0)
+  return isOpen ? 'open' : `${response.status} ${await response.text()}`
+}
+
+const authorized = { authorize: () => 'ada' }
+
+describe('an agent', () => {
+  it.each<[string, Headers, Partial<AcpBridgeOptions>?]>([
+    ['without a network', {}],
+    ['under a name of this machine', { host: 'localhost:3000' }],
+    ['under an address of this machine', { host: '127.1.2.3:3000' }],
+    ['over IPv6', { host: '[::1]:3000' }],
+    ['from a page of this machine', { host: 'localhost:3000', origin: 'http://localhost:5173' }],
+    [
+      'from anywhere, for a user that `authorize` knows',
+      { host: 'a.example', origin: 'https://b.example' },
+      authorized,
+    ],
+    ['under a host of the list', { host: 'a.example:3000' }, { allowedHosts: ['A.example:3000'] }],
+    [
+      'from a page of an allowed host',
+      { host: 'a.example', origin: 'https://a.example' },
+      { allowedHosts: ['a.example'] },
+    ],
+    [
+      'from an origin of the list',
+      { host: 'localhost', origin: 'https://b.example' },
+      { allowedOrigins: ['https://b.example'] },
+    ],
+  ])('starts %s', async (_, headers, options) => {
+    expect(await tryInitialize(headers, options)).toBe('open')
+  })
+
+  it.each<[string, Headers, string, Partial<AcpBridgeOptions>?]>([
+    [
+      'a name that resolves to this machine',
+      { host: 'evil.example' },
+      'allowedHosts does not include evil.example',
+    ],
+    [
+      'a name that looks local',
+      { host: '127.0.0.1.evil.example' },
+      'allowedHosts does not include 127.0.0.1.evil.example',
+    ],
+    [
+      'a page of another site',
+      { host: 'localhost', origin: 'https://evil.example' },
+      'allowedOrigins does not include https://evil.example',
+    ],
+    [
+      'a page without an origin',
+      { host: 'localhost', origin: 'null' },
+      'allowedOrigins does not include null',
+    ],
+    [
+      'a page of another site with cookies, where origins are named',
+      { host: 'a.example', origin: 'https://evil.example' },
+      'allowedOrigins does not include https://evil.example',
+      { ...authorized, allowedOrigins: ['https://b.example'] },
+    ],
+    [
+      'a page that has the name of the bridge, where only origins are named',
+      { host: 'evil.example', origin: 'http://evil.example' },
+      'allowedOrigins does not include http://evil.example',
+      { ...authorized, allowedOrigins: ['https://b.example'] },
+    ],
+    [
+      'a host that is not on the list, also for a known user',
+      { host: 'localhost' },
+      'allowedHosts does not include localhost',
+      { ...authorized, allowedHosts: ['a.example'] },
+    ],
+  ])('does not start for %s', async (_, headers, reason, options) => {
+    expect(await tryInitialize(headers, options)).toBe(`403 ${reason}`)
+  })
+
+  it('does not start for a forbidden upgrade, which opens no socket', async () => {
+    const { url, agents, sockets } = await socketScene()
+    const client = new SocketClient(url, { headers: { origin: 'https://evil.example' } })
+    const reason = { status: 403, body: 'allowedOrigins does not include https://evil.example' }
+    await expect(client.initialize()).rejects.toMatchObject(reason)
+    expect([agents.length, sockets.size]).toEqual([0, 0])
+  })
+
+  it.each(['allowedHosts', 'allowedOrigins'])('requires an array in %s', (name) => {
+    expect(() => scene({ [name]: 'a.example' })).toThrow(new RegExp(`^${name} must be an array of strings`))
+  })
+})

@@ -1,0 +1,199 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { type BusLike, EventBus, type PublishInput } from '../../../src/index.ts'
+import { type Resumable, resumable } from '../../../src/integrations/fetch/index.ts'
+import { scripted, textReader } from '../../support/fetch-answers.ts'
+import { keyed, outcome } from '../../support/fetch-requests.ts'
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
+afterEach(() => void vi.useRealTimers())
+
+/** Shared logs that can fail, at once or after a timeout. */
+function backend(timeoutMs = 0) {
+  const logs = new Map<string, EventBus>()
+  const state = { isDown: false, openLogs: [] as EventBus[], stored: [] as PublishInput[] }
+  async function reach() {
+    if (!state.isDown) return
+    if (timeoutMs) await new Promise((resolve) => setTimeout(resolve, timeoutMs))
+    throw Object.assign(new Error('down'), { code: 'backend_unavailable' })
+  }
+  async function open(id: string) {
+    await reach()
+    const log = logs.get(id) ?? new EventBus()
+    logs.set(id, log)
+    return {
+      subscribe: log.subscribe.bind(log),
+      async publish(input: PublishInput) {
+        await reach()
+        state.stored.push(input)
+        if (input.type === 'run') state.openLogs.push(log)
+        return log.publish(input)
+      },
+      close() {
+        state.openLogs = state.openLogs.filter((other) => other !== log)
+      },
+    } as unknown as BusLike
+  }
+  return Object.assign(state, { open })
+}
+
+test.each([0, 10_000])(
+  'a response reaches its reader during an outage, and the log afterwards (timeout %i ms)',
+  async (ms) => {
+    const log = backend(ms)
+    const { calls, handler } = scripted()
+    const text = (await resumable(handler, { open: log.open })(keyed())).text()
+    calls[0]?.write('before ')
+    await vi.advanceTimersByTimeAsync(0)
+    log.isDown = true
+    calls[0]?.write('x'.repeat(200_000))
+    calls[0]?.end()
+    await vi.advanceTimersByTimeAsync(1000)
+    expect(await text).toBe(`before ${'x'.repeat(200_000)}`)
+    log.isDown = false
+    await vi.advanceTimersByTimeAsync(11_000)
+    expect(await (await resumable(handler, { open: log.open })(keyed())).text()).toBe(await text)
+    expect(calls).toHaveLength(1)
+  },
+)
+
+test('the process of a run still replays and stops it during an outage', async () => {
+  const log = backend()
+  const { calls, handler } = scripted()
+  const route = resumable(handler, { open: log.open, nameOf: () => 'chat' })
+  await route(keyed())
+  log.isDown = true
+  calls[0]?.write('text')
+  expect(await textReader(await route.replay(keyed(), 'chat')).next()).toBe('text')
+  await route.stop(keyed(), 'chat')
+  expect(calls[0]?.request.signal.aborted).toBe(true)
+})
+
+test.each([
+  [false, '503 unavailable'],
+  [true, '200 hi'],
+])('with failOpen: %s, a new request during an outage gets %s', async (failOpen, expected) => {
+  const log = backend()
+  log.isDown = true
+  const route = resumable((request) => new Response(request.body), { open: log.open, failOpen })
+  expect(await outcome(route(keyed({}, 'hi')))).toBe(expected)
+  expect(await outcome(route(keyed({ range: 'bytes=1-' })))).toBe('503 unavailable')
+})
+
+test('drain settles a second later if the log does not respond, and tells the reader', async () => {
+  const log = backend(600_000)
+  const { calls, handler } = scripted()
+  const route = resumable(handler, { open: log.open })
+  const reader = textReader(await route(keyed()))
+  calls[0]?.write('half')
+  expect(await reader.next()).toBe('half')
+  log.isDown = true
+  const drained = route.drain(0)
+  await vi.advanceTimersByTimeAsync(1000)
+  await drained
+  expect(calls[0]?.request.signal.aborted).toBe(true)
+  await expect(reader.next()).rejects.toThrow('writer_lost')
+})
+
+/** One process runs a handler, and another has a reader of it. The first dies when `kill` is called. */
+async function twoProcesses(wrap: (id: string, bus: BusLike) => BusLike = (_, bus) => bus) {
+  const { open } = backend()
+  const { handler } = scripted()
+  let isDead = false
+  async function openMortal(id: string) {
+    const bus = await open(id)
+    return { ...bus, publish: (input) => (isDead ? new Promise(() => {}) : bus.publish(input)) } as BusLike
+  }
+  await resumable(handler, { open: openMortal })(keyed())
+  const response = await resumable(handler, { open: async (id) => wrap(id, await open(id)) })(keyed())
+  const onFailure = vi.fn()
+  response.text().catch(({ code }) => onFailure(code))
+  function kill() {
+    isDead = true
+  }
+  return { onFailure, kill }
+}
+
+test('a reader learns within ten seconds that the process of the handler has died', async () => {
+  const { onFailure, kill } = await twoProcesses()
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(onFailure).not.toHaveBeenCalled()
+  kill()
+  await vi.advanceTimersByTimeAsync(10_000)
+  expect(onFailure).toHaveBeenCalledWith('writer_lost')
+})
+
+test.each(['immediately', 'later'])(
+  'a process whose subscription to heartbeats fails %s closes that bus, and listens on a new one',
+  async (when) => {
+    const close = vi.fn()
+    let hasFailed = false
+    const { onFailure, kill } = await twoProcesses((id, bus) => {
+      if (id !== 'processes' || hasFailed) return bus
+      hasFailed = true
+      const subscribe: BusLike['subscribe'] = (options) =>
+        Object.assign(bus.subscribe(options), {
+          receive(_: unknown, reject: (error: unknown) => void) {
+            if (when === 'later') setTimeout(reject, 100, new Error('denied'))
+            else reject(new Error('denied'))
+          },
+        })
+      return { ...bus, subscribe, close }
+    })
+    await vi.advanceTimersByTimeAsync(60_000)
+    expect(close).toHaveBeenCalledOnce()
+    expect(onFailure).not.toHaveBeenCalled()
+    kill()
+    await vi.advanceTimersByTimeAsync(10_000)
+    expect(onFailure).toHaveBeenCalledWith('writer_lost')
+  },
+)
+
+test('failOpen does not call a handler again that has thrown', async () => {
+  const handler = vi.fn(() => Promise.reject(new Error('failed')))
+  await expect(resumable(handler, { open: backend().open, failOpen: true })(keyed())).rejects.toThrow(
+    'failed',
+  )
+  expect(handler).toHaveBeenCalledOnce()
+})
+
+test('the logs of a name stay open, and so do not expire, until the run has finished', async () => {
+  const log = backend()
+  const { calls, handler } = scripted()
+  await resumable(handler, { open: log.open, nameOf: () => 'chat' })(keyed())
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(log.openLogs).toHaveLength(2)
+  calls[0]?.end()
+  await vi.advanceTimersByTimeAsync(0)
+  expect(log.openLogs).toEqual([])
+})
+
+test('a log holds no credential, key, name or cookie', async () => {
+  const log = backend()
+  const handler = () => new Response('text', { headers: { 'set-cookie': 'PRIVATE' } })
+  const route = resumable(handler, { open: log.open, nameOf: () => 'PRIVATE' })
+  expect(await outcome(route(keyed({ cookie: 'PRIVATE', 'idempotency-key': 'PRIVATE' })))).toBe('200 text')
+  expect(JSON.stringify(log.stored)).not.toContain('PRIVATE')
+})
+
+test('a gateway can forward its request unchanged to a service on the same log', async () => {
+  const { open } = backend()
+  const service: Resumable<[]> = resumable(() => new Response('hello'), { open })
+  expect(await outcome(resumable(service, { open })(keyed()))).toBe('200 hello')
+})
+
+test.each(['refuses', 'throws'])('on a slow log, a key is free once its handler %s', async (how) => {
+  const log = backend()
+  async function open(id: string) {
+    const bus = await log.open(id)
+    const publish = (input: PublishInput) => new Promise(setImmediate).then(() => bus.publish(input))
+    return { ...bus, publish } as BusLike
+  }
+  function handler({ headers }: Request) {
+    if (headers.get('authorization') === 'new') return new Response('ok')
+    if (how === 'throws') throw new Error('expired')
+    return new Response(null, { status: 401 })
+  }
+  const route = resumable(handler, { open })
+  await route(keyed({ authorization: 'old' })).catch(() => {})
+  expect(await outcome(route(keyed({ authorization: 'new' })))).toBe('200 ok')
+})

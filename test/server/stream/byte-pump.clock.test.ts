@@ -1,0 +1,86 @@
+import { describe, expect, it } from 'vitest'
+import { BytePump, type EndReason, type Sink, type Source } from '../../../src/server/stream/byte-pump.ts'
+import { fakeClock } from '../../support/http-surfaces.ts'
+
+/** A pump between a source that has what it is given and a sink that holds what its client does not take. */
+function pumping({ heartbeatMs = Infinity, stallTimeoutMs = Infinity } = {}) {
+  const queue: (string | undefined)[] = []
+  const log: string[] = []
+  let held = 0
+  const encode = (text: string) => new TextEncoder().encode(text)
+  const source: Source = {
+    opening: () => encode('opening'),
+    next: () => {
+      const next = queue.shift()
+      return next === undefined ? undefined : encode(next)
+    },
+    heartbeat: () => encode('heartbeat'),
+    onFinishing: () => log.push('finishing'),
+    onClosed: (reason: EndReason) => log.push(`closed: ${reason}`),
+  }
+  const sink: Sink = {
+    write(chunk) {
+      log.push(new TextDecoder().decode(chunk as Uint8Array))
+      held += chunk.length
+      return 'ready'
+    },
+    unsentBytes: () => held,
+    finish: () => log.push('finish'),
+    abort: () => log.push('abort'),
+    onClosed: () => {},
+  }
+  const pump = new BytePump(source, heartbeatMs, stallTimeoutMs)
+  pump.start(sink)
+  return {
+    pump,
+    log,
+    give(...chunks: string[]) {
+      queue.push(...chunks)
+      pump.wake()
+    },
+    /** The client takes so many bytes of what the sink holds. */
+    take(bytes: number) {
+      held -= Math.min(held, bytes)
+    },
+  }
+}
+
+describe('a stream that is finishing', () => {
+  it('is not finished again, and says nothing more', () => {
+    const { pump, log, give } = pumping()
+    pump.finish('aborted', new TextEncoder().encode('last words'))
+    pump.finish('ended', new TextEncoder().encode('more'))
+    give('an event')
+    pump.onClosed()
+    expect(log).toEqual(['opening', 'last words', 'finishing', 'finish', 'closed: aborted'])
+  })
+
+  it('is closed once, however many say so', () => {
+    const { pump, log } = pumping()
+    pump.finish('ended')
+    pump.onClosed('disconnected')
+    pump.onClosed()
+    pump.abort('stalled')
+    expect(log.filter((entry) => /^closed|abort/.test(entry))).toEqual(['closed: ended'])
+  })
+})
+
+describe('a client that never has everything', () => {
+  it('is not stuck as long as it takes something, however many writes are on their way', async () => {
+    const clock = fakeClock()
+    const { log, give, take } = pumping({ stallTimeoutMs: 1000 })
+    for (let n = 0; n < 20; n++) {
+      give('x'.repeat(100))
+      take(50)
+      await clock.pass(700)
+    }
+    expect(log).not.toContain('abort')
+    // Further writes are no progress.
+    for (let n = 0; n < 3; n++) {
+      give('x'.repeat(100))
+      await clock.pass(700)
+    }
+    expect(log.slice(-2)).toEqual(['abort', 'closed: stalled'])
+    expect(clock.timers).toBe(0)
+  })
+})
