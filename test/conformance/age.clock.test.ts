@@ -1,8 +1,8 @@
 /** `maxAgeMs` to the millisecond, on the backends whose clock can be faked. For real servers, see aging.ts. */
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { hooksOf } from '../../src/access/hooks.ts'
 import { createLogBus, type LogBusOptions } from '../../src/backends/log/index.ts'
-import { hooksOf } from '../../src/core/bus-hooks.ts'
 import { EventBus, readHistory } from '../../src/index.ts'
 import { checkBus } from '../../src/testing/index.ts'
 import { complete, DONE, range } from '../support/frames.ts'

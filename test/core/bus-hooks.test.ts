@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { hooksOf, reportOnce, reserveSlot } from '../../src/core/bus-hooks.ts'
+import { hooksOf, reportOnce, reserveSlot } from '../../src/access/hooks.ts'
 import { type BusLike, EventBus, type EventBusOptions } from '../../src/index.ts'
 import { publish } from '../support/bus.ts'
 

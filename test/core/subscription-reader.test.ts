@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { SubscriptionReader } from '../../src/core/subscription-reader.ts'
+import { SubscriptionReader } from '../../src/access/subscription-reader.ts'
 import { EventBus, type Frame, type Subscription } from '../../src/index.ts'
 import { publish } from '../support/bus.ts'
 import { range } from '../support/frames.ts'

@@ -3,10 +3,10 @@
  * event into the ring is longer: first into the file, and at the end of the turn, when it is stored, to everybody.
  */
 
+import { hooksOf } from '../../access/hooks.ts'
 import { Archive } from '../../core/archive.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
-import { hooksOf } from '../../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
 import type { BusStats } from '../../core/diagnostics.ts'
 import { draftOf, rejection } from '../../core/draft.ts'

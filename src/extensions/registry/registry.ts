@@ -12,8 +12,8 @@
  * - *Gone*: released and held by nobody, or closed.
  */
 
+import { hooksOf } from '../../access/hooks.ts'
 import { EventBus } from '../../core/bus.ts'
-import { hooksOf } from '../../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
 import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
 import { checkCloseOptions } from '../../core/options.ts'

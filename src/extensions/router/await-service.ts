@@ -4,9 +4,9 @@
  * Waits for the same system and type share one subscription of the bus, which ends with the last of them.
  */
 
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import { checkBus } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'

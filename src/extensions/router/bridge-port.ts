@@ -1,6 +1,7 @@
 /* A bus at the other end of a `MessagePort`: worker threads, workers, iframes. */
 
-import { type BusHooks, hooksOf } from '../../core/bus-hooks.ts'
+import { hooksOf } from '../../access/hooks.ts'
+import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'

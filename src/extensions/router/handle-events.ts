@@ -6,11 +6,11 @@
  * bus.
  */
 
-import { hooksOf } from '../../core/bus-hooks.ts'
+import { hooksOf } from '../../access/hooks.ts'
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { cursorIdIn } from '../../core/cursor-option.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import { captureContext } from '../../util/async-context.ts'
 import { check, checkBus } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'

@@ -11,13 +11,14 @@
  * when that ends for good.
  */
 
+import { hooksOf, isDurable, reportOnce } from '../../access/hooks.ts'
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import { backoff } from '../../client/internal.ts'
-import { type BusHooks, hooksOf, isDurable, reportOnce } from '../../core/bus-hooks.ts'
+import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { envelopeJson } from '../../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
 import { lossOf } from '../../core/lost-event.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import type { WithJsonEvent } from '../../core/typed-bus.ts'
 import { checkBus } from '../../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'

@@ -6,8 +6,8 @@
  * - Anywhere else, the state is loaded asynchronously, and a `StateSaver` saves it after each change.
  */
 
+import { hooksOf, reportOnce } from '../../access/hooks.ts'
 import type { EventBus } from '../../core/bus.ts'
-import { hooksOf, reportOnce } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'

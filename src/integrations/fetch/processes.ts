@@ -6,8 +6,8 @@
  * come back, and no process is taken for dead.
  */
 
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import { after } from '../../util/timer.ts'
 import type { Run } from './run.ts'
 

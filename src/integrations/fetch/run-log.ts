@@ -1,9 +1,9 @@
 /* The bus of one run, and how long it stays open. An open bus costs its backend a subscription and periodic checks. */
 
-import { isDurable } from '../../core/bus-hooks.ts'
+import { isDurable } from '../../access/hooks.ts'
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import { createError } from '../../util/errors.ts'
 
 export class RunLog {

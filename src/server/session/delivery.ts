@@ -15,10 +15,10 @@
  * `stop` ends it in any state, and only the session calls that.
  */
 
-import { hooksOf, reportOnce } from '../../core/bus-hooks.ts'
+import { hooksOf, reportOnce } from '../../access/hooks.ts'
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import type { Cursor, CursorInput } from '../../protocol/cursor.ts'
 import { hasCode } from '../../util/errors.ts'
 import { Watchdog } from '../../util/watchdog.ts'

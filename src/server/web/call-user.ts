@@ -1,4 +1,4 @@
-import { hooksOf } from '../../core/bus-hooks.ts'
+import { hooksOf } from '../../access/hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { callSafely } from '../../util/call-safely.ts'
 

@@ -11,11 +11,11 @@
  * snapshot that it needs: if the connection broke between the two, the client would never get the snapshot.
  */
 
-import { hooksOf, isDurable, reportOnce, reserveSlot } from '../../core/bus-hooks.ts'
+import { hooksOf, isDurable, reportOnce, reserveSlot } from '../../access/hooks.ts'
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
 import { cursorAfterGap, replayComplete } from '../../core/replay.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import { handoverEnd, type PollResult, REPLAY_END } from '../../protocol/stream-params.ts'
 import { callSafely } from '../../util/call-safely.ts'
 import { onAbort } from '../../util/on-abort.ts'

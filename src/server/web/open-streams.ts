@@ -1,4 +1,5 @@
-import { type BusHooks, hooksOf } from '../../core/bus-hooks.ts'
+import { hooksOf } from '../../access/hooks.ts'
+import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { DeferredReads } from './deferred-reads.ts'
 

@@ -10,10 +10,10 @@
  * - *Failed*: `stream_error` is the last frame.
  */
 
-import { isDurable, reserveSlot } from '../../core/bus-hooks.ts'
+import { isDurable, reserveSlot } from '../../access/hooks.ts'
+import { SubscriptionReader } from '../../access/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
-import { SubscriptionReader } from '../../core/subscription-reader.ts'
 import { snapshotTooOld } from '../../extensions/snapshot/snapshot.ts'
 import type { AsyncContext } from '../../util/async-context.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { hooksOf } from '../../../src/access/hooks.ts'
 import type { BusCore } from '../../../src/core/bus-core.ts'
-import { hooksOf } from '../../../src/core/bus-hooks.ts'
 import { EventRing } from '../../../src/core/ring.ts'
 import { type BusEvent, BusRegistry, EventBus } from '../../../src/index.ts'
 import { observedBus, publish, publishBytes } from '../../support/bus.ts'

@@ -1,0 +1,55 @@
+/* How other layers reach the hooks of a bus, which may be a wrapper or come from another copy of the package. */
+
+import { type BusHooks, HOOKS } from '../core/bus-hooks.ts'
+import type { BusLike, SubscribeOptions, Subscription } from '../core/bus-like.ts'
+
+/** `subscription` is any subscription of the bus that the caller already has. */
+export function hooksOf(bus: BusLike, subscription?: Subscription): BusHooks {
+  return (bus as { [HOOKS]?: BusHooks })[HOOKS] ?? subscriptionHooks(bus, subscription)
+}
+
+/** For a wrapper, or a bus of an earlier version: uses the deprecated members of a subscription. An aborted one takes no slot. */
+function subscriptionHooks(
+  bus: BusLike,
+  subscription: Subscription = bus.subscribe({ signal: AbortSignal.abort() }),
+): BusHooks {
+  return {
+    onClose: (callback) => subscription.onBusClose(callback),
+    onUse: (callback) => subscription.onBusUse(callback),
+    onEvent: (callback) => subscription.onBusEvent(callback),
+    report: (diagnostic, isHandled) => subscription.report(diagnostic, isHandled),
+    checkLimit: (count) => subscription.checkSubscriberLimit?.(count),
+    flush: () => void bus.lastEventId,
+    cacheOf: (frame) => subscription.keptOf(frame),
+  }
+}
+
+/** Whether the events of a bus outlive the process. */
+export function isDurable(bus: BusLike): boolean {
+  return bus.inheritedId !== undefined
+}
+
+/** Counts a client as a subscriber while it reads no events. Throws like `subscribe`. */
+export function reserveSlot(
+  bus: BusLike,
+  { label, maxQueued, maxQueuedBytes }: Pick<SubscribeOptions, 'label' | 'maxQueued' | 'maxQueuedBytes'>,
+): Subscription {
+  return bus.subscribe({ label, maxQueued, maxQueuedBytes, filter: () => false })
+}
+
+/** The bus to which each error was reported last. */
+const reportedTo = /* @__PURE__ */ new WeakMap<object, BusLike>()
+
+/** Reports an error of a user's code, once however many clients it concerns: a projection has the same one for all of them. */
+export function reportOnce(bus: BusLike, error: unknown, isHandled = false): void {
+  if (typeof error === 'object' && error !== null) {
+    if (reportedTo.get(error) === bus) return
+    reportedTo.set(error, bus)
+  }
+  hooksOf(bus).report({ type: 'callback_error', error }, isHandled)
+}
+
+/** Throws what `bus.subscribe` throws for bad options, and registers nobody. */
+export function checkAgainst(bus: BusLike, options: SubscribeOptions): void {
+  void bus.subscribe({ ...options, signal: AbortSignal.abort() })
+}
