@@ -64,8 +64,8 @@ describe('the source', () => {
     ).toEqual([])
   })
 
-  test('has no cycle', () => {
-    expect(cyclesOf(files, (one) => !one.typeOnly)).toEqual([])
+  test('has no import cycle, types included', () => {
+    expect(cyclesOf(files)).toEqual([])
   })
 
   test('imports no package but what is bundled, and fast-check in ./testing', () => {

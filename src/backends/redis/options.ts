@@ -6,7 +6,6 @@ import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
 import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
-import { isReservedKey } from './states.ts'
 
 /** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
 export interface RedisBusOptions extends LogBusOptions {
@@ -59,6 +58,6 @@ export function checkRedisOptions(options: RedisBusOptions) {
 
 function checkKeyLimits(key: string): void {
   if (key.length > MAX_KEY_LENGTH) throw outOfRange(`key must have at most ${MAX_KEY_LENGTH} characters`)
-  if (isReservedKey(key))
+  if (key.endsWith('}') && key.includes(':states{'))
     throw outOfRange('key must not end in :states{…}, which is reserved for stored states')
 }

@@ -16,10 +16,6 @@ import { slotOf } from './slots.ts'
 /** Each publish renews the stream but not the states, so they get a margin. */
 const TTL_MARGIN_MS = 60_000
 
-export function isReservedKey(key: string): boolean {
-  return key.endsWith('}') && key.includes(':states{')
-}
-
 export class RedisStates {
   readonly #deployment: Deployment
   readonly #key: string

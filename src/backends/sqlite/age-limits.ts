@@ -14,9 +14,9 @@ import { printUnhandled, quoted } from '../../util/print-unhandled.ts'
 import { after } from '../../util/timer.ts'
 import { deleteExpired, dropFromMemory, lastIdOf, statesNeeding } from './delete-events.ts'
 import { errorOf } from './errors.ts'
+import type { OpenLog } from './open-log.ts'
 import { idsOfRow } from './parse-events.ts'
 import type { DueLog, Tables } from './tables.ts'
-import type { OpenLog } from './write-queue.ts'
 
 /** How long an open log may hold expired events before its owner is told. The projection may be about to be created. */
 const HELD_WARNING_MS = 60_000

@@ -19,8 +19,8 @@ import { checkTrim, type TrimOptions } from '../../core/trim.ts'
 import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
 import { olderCopy } from './delete-events.ts'
 import { EventFile } from './event-file.ts'
+import type { LogReader, OpenLog } from './open-log.ts'
 import type { CheckedSqliteOptions } from './options.ts'
-import type { LogReader, OpenLog } from './write-queue.ts'
 
 /**
  * An `EventBus` whose epoch, IDs, retained events and end are stored in SQLite, so that clients resume after a restart. An event

@@ -2,43 +2,29 @@
 
 import { needsEvents, type StatePosition, statesBehind } from '../../extensions/snapshot/states-behind.ts'
 import { createError } from '../../util/errors.ts'
-import { errorOf } from './errors.ts'
+import type { OpenLog } from './open-log.ts'
 import { dropEvents, idsOfRow, tombstoneRow } from './parse-events.ts'
 import type { Tables } from './tables.ts'
-import type { OpenLog, WriteQueue } from './write-queue.ts'
 
-/** `trim` for all buses of a log. If it throws, nothing was deleted. */
-export function trimLog(
-  { tables, queue, name }: { readonly tables: Tables; readonly queue: WriteQueue; readonly name: string },
-  log: OpenLog,
-  toId: number,
-  force: boolean,
-): void {
-  if ([...log.readers].some((reader) => !reader.trim)) throw olderCopy('trim', 'has this key open')
-  let refusal: Error | undefined
-  try {
-    queue.storeAll()
-    queue.storeStates(log)
-    const lastId = lastIdOf(tables, log.number)
-    const id = Math.min(toId, lastId)
-    // Not `log.firstId`: the first row may have older events, which a stored state can continue from.
-    const first = tables.rowAfter(log.number, 0, lastId)
-    if (first && !force)
-      refusal = statesBehind(tables.listStates(log.number), idsOfRow(first.json).firstId, id)
-    if (!refusal && id > 0) {
-      let deletedId = id
-      tables.connection.erase(() => {
-        deleteEvents(tables, log.number, id, lastId)
-        tables.deleteStatesBefore(log.number, id)
-        if (log.expiredId > id) deletedId = deleteExpired(tables, log.number, log.expiredId, lastId)
-      })
-      for (const state of log.states) if ((state.storedId ?? id) < id) state.storedId = undefined
-      dropFromMemory(log, deletedId)
-    }
-  } catch (error) {
-    throw errorOf(error, name)
-  }
-  if (refusal) throw refusal
+/** `trim` for all buses of a log. If it throws, or returns the error for a stored state that needs the events, nothing was deleted. */
+export function trimLog(tables: Tables, log: OpenLog, toId: number, force: boolean): Error | undefined {
+  const lastId = lastIdOf(tables, log.number)
+  const id = Math.min(toId, lastId)
+  // Not `log.firstId`: the first row may have older events, which a stored state can continue from.
+  const first = tables.rowAfter(log.number, 0, lastId)
+  const refusal =
+    first && !force && statesBehind(tables.listStates(log.number), idsOfRow(first.json).firstId, id)
+  if (refusal) return refusal
+  if (id <= 0) return undefined
+  let deletedId = id
+  tables.connection.erase(() => {
+    deleteEvents(tables, log.number, id, lastId)
+    tables.deleteStatesBefore(log.number, id)
+    if (log.expiredId > id) deletedId = deleteExpired(tables, log.number, log.expiredId, lastId)
+  })
+  for (const state of log.states) if ((state.storedId ?? id) < id) state.storedId = undefined
+  dropFromMemory(log, deletedId)
+  return undefined
 }
 
 /** The stored states that can continue only with some of the events up to `toId`. One that was never saved needs all events. */

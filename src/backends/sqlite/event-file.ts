@@ -11,13 +11,14 @@ import { after } from '../../util/timer.ts'
 import { AgeLimits } from './age-limits.ts'
 import { Connection } from './connection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
-import { lastIdOf, trimLog } from './delete-events.ts'
+import { lastIdOf, olderCopy, trimLog } from './delete-events.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'
 import { LastEvent } from './last-event.ts'
 import { bootId, isSameBoot, uptimeMs } from './machine.ts'
+import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import { parseEvents } from './parse-events.ts'
 import { EXPIRED_TIME, TABLES_VERSION, Tables, UNSAVED_ID } from './tables.ts'
-import { type KeptState, type LogReader, type OpenLog, WriteQueue } from './write-queue.ts'
+import { WriteQueue } from './write-queue.ts'
 
 const CLOSE_RETRY_MS = 1000
 
@@ -196,7 +197,16 @@ export class EventFile {
 
   /** Missing if an older copy of the package opened the file. That copy ignores `maxAgeMs`, too. */
   trim?(log: OpenLog, toId: number, force: boolean): void {
-    trimLog({ tables: this.#tables, queue: this.queue, name: this.name }, log, toId, force)
+    if ([...log.readers].some((reader) => !reader.trim)) throw olderCopy('trim', 'has this key open')
+    let refusal: Error | undefined
+    try {
+      this.queue.storeAll()
+      this.queue.storeStates(log)
+      refusal = trimLog(this.#tables, log, toId, force)
+    } catch (error) {
+      throw errorOf(error, this.name)
+    }
+    if (refusal) throw refusal
   }
 
   /** The stored events after an ID, up to the end of a row. Throws `SqliteBusError`. Missing if an older copy of the package opened the file. */

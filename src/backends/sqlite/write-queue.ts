@@ -10,8 +10,7 @@
  * stored with them is refused, and a log that was ended ends after them.
  */
 
-import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
-import type { BusEvent, EphemeralEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/event.ts'
 import type { StateText } from '../../extensions/snapshot/state-keeper.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
@@ -19,6 +18,7 @@ import type { AgeLimits } from './age-limits.ts'
 import { deleteExpired, dropFromMemory, lastIdOf } from './delete-events.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
+import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import { PublishClock } from './publish-clock.ts'
 import type { Tables } from './tables.ts'
 
@@ -29,60 +29,6 @@ const MAX_ROW_LENGTH = 65_536
 const MAX_ROW_MS = 100
 /** Events that have left the ring are deleted when they are this share of those that it keeps. */
 const SPARE_SHARE = 1 / 8
-
-/** The log of a key, for all buses of this process that have it open. */
-export interface OpenLog {
-  readonly key: string
-  /** Its number in the tables. */
-  readonly number: number
-  readonly epoch: string
-  /** The last event that it has kept of each earlier epoch. Missing if an older copy of the package opened the file. */
-  readonly earlierEpochs?: ReadonlyMap<string, number>
-  /** The id of the last event that was taken, stored or not. */
-  lastId: number
-  /** The oldest event in the file. */
-  firstId: number
-  /** The events from `firstId` up to this ID have expired, and are held for a stored state. */
-  expiredId: number
-  /** Set once the warning about held events is scheduled. */
-  cancelWarning?: (() => void) | undefined
-  /** The limit in the file, or 0: the lowest of its readers' and `lastMaxAgeMs`. */
-  maxAgeMs: number
-  /** The limit of the bus that opened it last, or 0. */
-  lastMaxAgeMs: number
-  /** The time of its last row, if it has a limit. `Infinity` if no expiry may be scheduled, as for an empty log. */
-  newestTime: number
-  /** It takes no more events. */
-  hasEnded: boolean
-  readonly readers: Set<LogReader>
-  readonly states: Set<KeptState>
-}
-
-/** A bus that has a log open. */
-export interface LogReader {
-  /** Older events exceed its `ringSize` or `maxRingBytes`. */
-  readonly earliestId: number
-  /** Its limit, or 0. Missing on a reader from an earlier copy of the package. */
-  readonly maxAgeMs?: number
-  /** Retains an event that is stored now, and gives it to every subscriber. */
-  take(event: BusEvent, time?: number, isOwn?: boolean): void
-  /** Deletes the events up to an ID from its ring. Missing on a reader from an earlier copy of the package. */
-  trim?(toId: number): void
-  /** Missing on a reader from an earlier copy of the package. */
-  takeEphemeral?(event: EphemeralEvent): void
-  /** The log has ended. */
-  end(): void
-  report(diagnostic: Diagnostic | BackendDiagnostic): void
-}
-
-/** The state of a projection. It is stored before an event after the stored one is deleted. */
-export interface KeptState {
-  readonly name: string
-  /** The last event in the state that is stored. Undefined where none is. */
-  storedId: number | undefined
-  /** Returns the present state, or undefined where there is none yet. */
-  read(): { readonly json: string; readonly lastEventId: number } | undefined
-}
 
 interface Entry {
   readonly log: OpenLog

@@ -92,7 +92,7 @@ export function unitOf(path: string): string {
 }
 
 /** Files that reach themselves, each cycle as the path that closes it. */
-export function cyclesOf(files: readonly SourceFile[], counts: (one: Import) => boolean): string[] {
+export function cyclesOf(files: readonly SourceFile[]): string[] {
   const byPath = new Map(files.map((file) => [file.path, file]))
   const done = new Set<string>()
   const cycles: string[] = []
@@ -102,7 +102,7 @@ export function cyclesOf(files: readonly SourceFile[], counts: (one: Import) => 
     if (start >= 0) cycles.push([...trail.slice(start), path].join(' → '))
     if (start >= 0 || done.has(path)) return
     for (const one of byPath.get(path)?.imports ?? []) {
-      if (one.local && counts(one)) walk(one.target, [...trail, path])
+      if (one.local) walk(one.target, [...trail, path])
     }
     done.add(path)
   }

@@ -1,0 +1,58 @@
+/* What the buses of one key share, even if they come from different copies of the package. */
+
+import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
+import type { BusEvent, EphemeralEvent } from '../../core/event.ts'
+
+/** The log of a key, for all buses of this process that have it open. */
+export interface OpenLog {
+  readonly key: string
+  /** Its number in the tables. */
+  readonly number: number
+  readonly epoch: string
+  /** The last event that it has kept of each earlier epoch. Missing if an older copy of the package opened the file. */
+  readonly earlierEpochs?: ReadonlyMap<string, number>
+  /** The id of the last event that was taken, stored or not. */
+  lastId: number
+  /** The oldest event in the file. */
+  firstId: number
+  /** The events from `firstId` up to this ID have expired, and are held for a stored state. */
+  expiredId: number
+  /** Set once the warning about held events is scheduled. */
+  cancelWarning?: (() => void) | undefined
+  /** The limit in the file, or 0: the lowest of its readers' and `lastMaxAgeMs`. */
+  maxAgeMs: number
+  /** The limit of the bus that opened it last, or 0. */
+  lastMaxAgeMs: number
+  /** The time of its last row, if it has a limit. `Infinity` if no expiry may be scheduled, as for an empty log. */
+  newestTime: number
+  /** It takes no more events. */
+  hasEnded: boolean
+  readonly readers: Set<LogReader>
+  readonly states: Set<KeptState>
+}
+
+/** A bus that has a log open. */
+export interface LogReader {
+  /** Older events exceed its `ringSize` or `maxRingBytes`. */
+  readonly earliestId: number
+  /** Its limit, or 0. Missing on a reader from an earlier copy of the package. */
+  readonly maxAgeMs?: number
+  /** Retains an event that is stored now, and gives it to every subscriber. */
+  take(event: BusEvent, time?: number, isOwn?: boolean): void
+  /** Deletes the events up to an ID from its ring. Missing on a reader from an earlier copy of the package. */
+  trim?(toId: number): void
+  /** Missing on a reader from an earlier copy of the package. */
+  takeEphemeral?(event: EphemeralEvent): void
+  /** The log has ended. */
+  end(): void
+  report(diagnostic: Diagnostic | BackendDiagnostic): void
+}
+
+/** The state of a projection. It is stored before an event after the stored one is deleted. */
+export interface KeptState {
+  readonly name: string
+  /** The last event in the state that is stored. Undefined where none is. */
+  storedId: number | undefined
+  /** Returns the present state, or undefined where there is none yet. */
+  read(): { readonly json: string; readonly lastEventId: number } | undefined
+}
