@@ -1,24 +1,20 @@
 /*
- * What every bus is built on: its subscribers, the events in memory, and the order in which events and diagnostics are delivered.
+ * The fan-out of every bus: its subscribers, and the order in which events and diagnostics are delivered.
  *
  * Filters and diagnostics are user code: while an event is being fanned out, they may publish, unsubscribe or close the bus.
  * The events and diagnostics that they cause wait until the fan-out is over. So every subscriber sees increasing ids, and a
  * chain of 10,000 nested publishes does not overflow the stack.
  */
 
-import { callSafely } from '../util/call-safely.ts'
-import type { BusHooks } from './bus-hooks.ts'
+import { ExtensionPoints } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
-import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import { ephemeralOf } from './ephemeral.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
-import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from './event.ts'
+import type { BusEvent, ControlFrame, EphemeralEvent } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
-import { lossOf } from './lost-event.ts'
-import { printDiagnostic } from './print-diagnostic.ts'
-import type { EventRing, RingBudget } from './ring.ts'
-import type { CheckedSchemas } from './schemas.ts'
+import type { CheckedBusOptions } from './options.ts'
+import type { EventRing } from './ring.ts'
 
 /** A subscription, as far as its bus needs it. */
 export interface Subscriber {
@@ -29,24 +25,9 @@ export interface Subscriber {
   close(options: CloseOptions): void
 }
 
-export interface CoreOptions {
-  readonly maxSubscribers: number
-  readonly maxAgeMs: number
-  readonly schemas: CheckedSchemas | undefined
-  readonly onDiagnostic: ((diagnostic: Diagnostic) => void) | undefined
-}
+type CoreOptions = Pick<CheckedBusOptions, 'maxSubscribers' | 'maxAgeMs' | 'schemas' | 'onDiagnostic'>
 
-type DiagnosticHandler = (diagnostic: Diagnostic | BackendDiagnostic) => unknown
-
-export class BusCore implements BusHooks {
-  flush: () => void = nothingToFlush
-  /** Called when `hasReaders` may have changed. */
-  onReadersChange: (() => void) | undefined
-  outage: BusHooks['outage']
-  isStale: (() => boolean) | undefined
-  readRange: BusHooks['readRange']
-  /** The diagnostic that the handlers are being called with. */
-  reporting: Diagnostic | BackendDiagnostic | undefined
+export class BusCore extends ExtensionPoints {
   readonly subscribers = new Set<Subscriber>()
   readonly counts = { rejected: 0, refused: 0, evicted: 0, warned: 0, resyncs: 0 }
   /** The last event that was offered to every subscriber that it concerns. */
@@ -55,97 +36,18 @@ export class BusCore implements BusHooks {
   isDiscarded = false
   /** Subscribers whose filter carries no index. They are offered every event. */
   readonly #unindexed = new Set<Subscriber>()
-  /** `#unindexed` as an array, since a walk over the set takes twice as long. Made anew after somebody joined or left. */
+  /** `#unindexed` as an array, since a walk over the set takes twice as long. Rebuilt after a subscriber joins or leaves. */
   #unindexedList: readonly Subscriber[] | undefined
   /** The indexes of the other subscribers, by the factory that their filters share. */
   readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
-  readonly #closeListeners = new Set<(hadEnded: boolean) => void>()
-  readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
-  readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   readonly #options: CoreOptions
-  #handlers: readonly DiagnosticHandler[]
-  /** Its name in a registry. */
-  #name: string | undefined
-  #ring: EventRing
-  #budget: RingBudget | undefined
-  #leaveBudget: (() => void) | undefined
   /** Tasks that run when the present one is over. */
   #tasks: (() => void)[] = []
   #isBusy = false
 
   constructor(options: CoreOptions, ring: EventRing) {
+    super(ring, options.maxAgeMs, options.onDiagnostic)
     this.#options = options
-    // A bus that has a backend says in its options that its owner hears of that, too.
-    this.#handlers = options.onDiagnostic ? [options.onDiagnostic as DiagnosticHandler] : []
-    this.#ring = ring
-  }
-
-  get maxAgeMs(): number {
-    return this.#options.maxAgeMs
-  }
-
-  /** The events in memory. A budget may drop the oldest at any time. */
-  get ring(): EventRing {
-    return this.#ring
-  }
-
-  /** A bus on a shared log replaces its ring after a gap. The new one takes the place of the old one in the budget. */
-  set ring(ring: EventRing) {
-    this.#leaveBudget?.()
-    this.#ring = ring
-    this.#leaveBudget = this.#budget?.add(ring)
-  }
-
-  /** Whether a subscriber or a listener, such as a projection, follows the bus. */
-  get hasReaders(): boolean {
-    return this.subscribers.size > 0 || this.#eventListeners.size > 0
-  }
-
-  joinBudget(budget: RingBudget): void {
-    if (this.#budget) return
-    this.#budget = budget
-    this.#leaveBudget = budget.add(this.#ring)
-  }
-
-  register(name: string, onDiagnostic: DiagnosticHandler | undefined): void {
-    this.#name ??= name
-    if (onDiagnostic) this.#handlers = [...this.#handlers, onDiagnostic]
-  }
-
-  hasSmallReplay(afterId: number, maxBytes: number): boolean {
-    const ring = this.#ring
-    ring.expire()
-    if (afterId + 1 < ring.firstIdInMemory || afterId > ring.lastId) return false
-    let bytes = 0
-    for (const event of ring.eventsAfter(afterId)) {
-      const size = lossOf(event) ? 0 : sizeOf(event)
-      bytes += size
-      if (size === 0 || bytes > maxBytes) return false
-    }
-    return true
-  }
-
-  onClose(callback: (hadEnded: boolean) => void): () => void {
-    this.#closeListeners.add(callback)
-    return () => this.#closeListeners.delete(callback)
-  }
-
-  onUse(callback: (isSubscribed: boolean) => void): void {
-    this.#useListeners.add(callback)
-    callback(this.subscribers.size > 0)
-  }
-
-  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void {
-    this.#eventListeners.add(callback)
-    this.onReadersChange?.()
-    return () => {
-      this.#eventListeners.delete(callback)
-      this.onReadersChange?.()
-    }
-  }
-
-  cacheOf(frame: Frame): EncodingCache {
-    return cacheOf(frame)
   }
 
   checkLimit(count: number = this.subscribers.size): void {
@@ -164,7 +66,7 @@ export class BusCore implements BusHooks {
 
   add(subscriber: Subscriber, filter: Filter | undefined): void {
     this.subscribers.add(subscriber)
-    if (this.subscribers.size === 1) this.#noteUse()
+    if (this.subscribers.size === 1) this.noteUse()
     this.onReadersChange?.()
     const createIndex = filter?.busIndex
     if (createIndex) {
@@ -185,7 +87,7 @@ export class BusCore implements BusHooks {
       this.#unindexed.delete(subscriber)
       this.#unindexedList = undefined
     }
-    if (this.subscribers.size === 0) this.#noteUse()
+    if (this.subscribers.size === 0) this.noteUse()
     this.onReadersChange?.()
   }
 
@@ -195,7 +97,7 @@ export class BusCore implements BusHooks {
     // Nobody listens, as while every client is away. Worth a tenth of a publish.
     else if (!this.hasReaders) {
       this.fannedOutId = event.id
-      this.#noteUse()
+      this.noteUse()
     } else {
       this.#isBusy = true
       this.#fanOut(event, bytes)
@@ -218,11 +120,6 @@ export class BusCore implements BusHooks {
     })
   }
 
-  /** Tells those who follow the bus without a subscription. */
-  tellListeners(frame: BusEvent | StateResyncRequired): void {
-    for (const listener of this.#eventListeners) listener(frame)
-  }
-
   /** Closes every subscription: with `drain` after what was published before, else at once. */
   closeAll(drain: boolean): void {
     const closeEach = () => {
@@ -235,19 +132,9 @@ export class BusCore implements BusHooks {
     }
   }
 
-  /** Calls the callbacks of `onClose`. */
-  notifyClosed(hadEnded: boolean): void {
-    for (const listener of this.#closeListeners) listener(hadEnded)
-  }
-
   /** Hands a diagnostic to the bus's owner, after the fan-out under way. */
   report(diagnostic: Diagnostic | BackendDiagnostic, isHandled = false): void {
-    this.inTurn(() => {
-      if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
-      this.reporting = diagnostic
-      for (const handler of this.#handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
-      this.reporting = undefined
-    })
+    this.inTurn(() => this.callHandlers(diagnostic, isHandled))
   }
 
   /** Counts and reports a control frame that a subscriber was given. */
@@ -267,16 +154,9 @@ export class BusCore implements BusHooks {
     if (!this.#isBusy) this.#runTasks()
   }
 
-  #noteUse(): void {
-    if (this.#useListeners.size === 0) return
-    for (const listener of this.#useListeners) listener(this.subscribers.size > 0)
-  }
-
   #fanOut(event: BusEvent, bytes: number): void {
-    if (this.#eventListeners.size > 0) {
-      this.tellListeners(event)
-      if (this.subscribers.size === 0) this.#noteUse()
-    }
+    this.tellListeners(event)
+    if (this.subscribers.size === 0) this.noteUse()
     this.#unindexedList ??= [...this.#unindexed]
     for (const subscriber of this.#unindexedList) subscriber.offer(event, bytes)
     if (this.#indexes.size > 0) {
@@ -297,5 +177,3 @@ export class BusCore implements BusHooks {
     this.#isBusy = false
   }
 }
-
-function nothingToFlush(): void {}

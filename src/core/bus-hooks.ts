@@ -1,8 +1,11 @@
-/* What adapters need from a bus beyond its public API. */
+/* The extension points of a bus: what servers, registries, projections and backends need beyond its public API. */
 
+import { callSafely } from '../util/call-safely.ts'
 import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
-import type { EncodingCache } from './encoding-cache.ts'
+import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
+import { lossOf } from './lost-event.ts'
+import { printDiagnostic } from './print-diagnostic.ts'
 import type { EventRing, RingBudget } from './ring.ts'
 
 /** Tells whether a bus has been without its backend for so long that its readers must not be taken as up to date. */
@@ -12,50 +15,159 @@ export interface Outage {
   onProlonged(listener: () => void): () => void
 }
 
-export interface BusHooks {
+type DiagnosticHandler = (diagnostic: Diagnostic | BackendDiagnostic) => unknown
+
+/** What other copies and earlier releases of the package read under `HOOKS`. These members must keep their names and signatures. */
+export type BusHooks = Pick<ExtensionPoints, BasicHook> & Partial<Pick<ExtensionPoints, NativeHook>>
+type BasicHook = 'onClose' | 'onUse' | 'onEvent' | 'report' | 'checkLimit' | 'flush' | 'cacheOf'
+/** Missing on a wrapper. */
+type NativeHook = 'register' | 'maxAgeMs' | 'ring' | 'joinBudget' | 'hasSmallReplay' | SharedLogHook
+type SharedLogHook = 'readRange' | 'isStale' | 'outage'
+
+export abstract class ExtensionPoints {
+  /** Delivers events that a bus holds back until the end of the event loop turn. */
+  flush: () => void = nothingToFlush
+  /** Called when `hasReaders` may have changed. */
+  onReadersChange: (() => void) | undefined
+  /** Only on a shared log. */
+  outage: Outage | undefined
+  /** Whether the bus stopped following its log while it was idle, and has yet to catch up. */
+  isStale: (() => boolean) | undefined
+  /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */
+  readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
+  /** The diagnostic that the handlers are being called with. */
+  reporting: Diagnostic | BackendDiagnostic | undefined
+  /** The bus's option, or `Infinity`. */
+  readonly maxAgeMs: number
+  abstract readonly subscribers: ReadonlySet<unknown>
+  readonly #closeListeners = new Set<(hadEnded: boolean) => void>()
+  readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
+  readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
+  #handlers: readonly DiagnosticHandler[]
+  /** Its name in a registry. */
+  #name: string | undefined
+  #ring: EventRing
+  #budget: RingBudget | undefined
+  #leaveBudget: (() => void) | undefined
+
+  constructor(ring: EventRing, maxAgeMs: number, onDiagnostic?: (diagnostic: Diagnostic) => void) {
+    this.#ring = ring
+    this.maxAgeMs = maxAgeMs
+    // The options of a bus with a backend declare a handler that takes its diagnostics too.
+    this.#handlers = onDiagnostic ? [onDiagnostic as DiagnosticHandler] : []
+  }
+
+  /** Passes a diagnostic to the bus's `onDiagnostic`. Without one it is printed, unless another handler has received it. */
+  abstract report(diagnostic: Diagnostic, isHandled?: boolean): void
+
+  /** Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
+  abstract checkLimit(count: number): void
+
+  /** The events in memory. A budget may drop the oldest at any time. */
+  get ring(): EventRing {
+    return this.#ring
+  }
+
+  /** A bus on a shared log replaces its ring after a gap. The new one takes the place of the old one in the budget. */
+  set ring(ring: EventRing) {
+    this.#leaveBudget?.()
+    this.#ring = ring
+    this.#leaveBudget = this.#budget?.add(ring)
+  }
+
+  /** Whether a subscriber or a listener, such as a projection, follows the bus. */
+  get hasReaders(): boolean {
+    return this.subscribers.size > 0 || this.#eventListeners.size > 0
+  }
+
+  /** Counts the events in memory toward a budget, unless they count toward one already. */
+  joinBudget(budget: RingBudget): void {
+    if (this.#budget) return
+    this.#budget = budget
+    this.#leaveBudget = budget.add(this.#ring)
+  }
+
+  /** Tells the bus its name in a registry, and passes its diagnostics to the registry's handler too. */
+  register(name: string, onDiagnostic: DiagnosticHandler | undefined): void {
+    this.#name ??= name
+    if (onDiagnostic) this.#handlers = [...this.#handlers, onDiagnostic]
+  }
+
+  /** Whether all events after this id are in memory, have JSON, and take at most `maxBytes` of it. */
+  hasSmallReplay(afterId: number, maxBytes: number): boolean {
+    const ring = this.#ring
+    ring.expire()
+    if (afterId + 1 < ring.firstIdInMemory || afterId > ring.lastId) return false
+    let bytes = 0
+    for (const event of ring.eventsAfter(afterId)) {
+      const size = lossOf(event) ? 0 : sizeOf(event)
+      bytes += size
+      if (size === 0 || bytes > maxBytes) return false
+    }
+    return true
+  }
+
   /**
    * Calls back when the bus closes. `hadEnded` means that it ended first, so reading to the end yields all its events.
    * Returns a function that removes the callback.
    */
-  onClose(callback: (hadEnded: boolean) => void): () => void
+  onClose(callback: (hadEnded: boolean) => void): () => void {
+    this.#closeListeners.add(callback)
+    return () => this.#closeListeners.delete(callback)
+  }
+
   /**
    * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, and for each
    * event published without subscribers.
    */
-  onUse(callback: (isSubscribed: boolean) => void): void
+  onUse(callback: (isSubscribed: boolean) => void): void {
+    this.#useListeners.add(callback)
+    callback(this.subscribers.size > 0)
+  }
+
   /**
    * Calls back with each event before subscribers receive it, and with a resync frame if the bus loses events. The callback
    * must not throw. Returns a function that removes it.
    */
-  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
-  /** Passes a diagnostic to the bus's `onDiagnostic`. Without one it is printed, unless another handler has received it. */
-  report(diagnostic: Diagnostic, isHandled?: boolean): void
-  /** Tells the bus its name in a registry, and passes its diagnostics to the registry's handler too. Missing on a wrapper. */
-  register?(
-    name: string,
-    onDiagnostic: ((diagnostic: Diagnostic | BackendDiagnostic) => unknown) | undefined,
-  ): void
-  /** The bus's option, or `Infinity`. Missing on a wrapper. */
-  readonly maxAgeMs?: number
-  /** The events in memory. Missing on a wrapper. */
-  readonly ring?: EventRing
-  /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */
-  readonly readRange?: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
-  /** Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
-  checkLimit(count: number): void
-  /** Delivers events that a bus holds back until the end of the event loop turn. */
-  flush(): void
+  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void {
+    this.#eventListeners.add(callback)
+    this.onReadersChange?.()
+    return () => {
+      this.#eventListeners.delete(callback)
+      this.onReadersChange?.()
+    }
+  }
+
   /** A frame's encoding cache. Only the bundle that created the frame can read its private field. */
-  cacheOf(frame: Frame): EncodingCache
-  /** Counts the events in memory toward a budget, unless they count toward one already. Missing on a wrapper. */
-  joinBudget?(budget: RingBudget): void
-  /** Whether the bus stopped following its log while it was idle, and has yet to catch up. */
-  isStale?: (() => boolean) | undefined
-  /** Only on a shared log. */
-  readonly outage?: Outage | undefined
-  /** Whether all events after this id are in memory, have JSON, and take at most `maxBytes` of it. Missing on a wrapper. */
-  hasSmallReplay?(afterId: number, maxBytes: number): boolean
+  cacheOf(frame: Frame): EncodingCache {
+    return cacheOf(frame)
+  }
+
+  /** Tells those who follow the bus without a subscription. */
+  tellListeners(frame: BusEvent | StateResyncRequired): void {
+    if (this.#eventListeners.size === 0) return
+    for (const listener of this.#eventListeners) listener(frame)
+  }
+
+  /** Calls the callbacks of `onClose`. */
+  notifyClosed(hadEnded: boolean): void {
+    for (const listener of this.#closeListeners) listener(hadEnded)
+  }
+
+  protected noteUse(): void {
+    if (this.#useListeners.size === 0) return
+    for (const listener of this.#useListeners) listener(this.subscribers.size > 0)
+  }
+
+  protected callHandlers(diagnostic: Diagnostic | BackendDiagnostic, isHandled: boolean): void {
+    if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
+    this.reporting = diagnostic
+    for (const handler of this.#handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
+    this.reporting = undefined
+  }
 }
+
+function nothingToFlush(): void {}
 
 /** In the global registry, so that a bus and an adapter may come from different bundles. */
 export const HOOKS: unique symbol = /* @__PURE__ */ Symbol.for('resumable-bus.hooks')

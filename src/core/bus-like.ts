@@ -48,7 +48,7 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    * - `'end'`: the subscription ends with `client_evicted`, after the queued frames.
    * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events
    *   that are no longer retained.
-   * - `'end-at-gap'` (deprecated, internal): like `'resume'`, but evicts the subscriber at a gap. Use `'resume'`, and
+   * - `'end-at-gap'` (deprecated; internal to SSE streams): like `'resume'`, but evicts the subscriber at a gap. Use `'resume'`, and
    *   leave the loop at `state_resync_required`.
    */
   onEvicted?: 'end' | 'resume' | 'end-at-gap' | undefined
@@ -133,20 +133,20 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
    * publisher's async context, so it must be fast and must not throw.
    */
   receive(resolve: (result: IteratorResult<F, undefined>) => void, reject: (error: unknown) => void): void
-  /** @deprecated Internal. Returns a frame's encoding cache. Use `formatSseFrame`, which reads that cache. */
+  /** @deprecated Compatibility only. Returns a frame's encoding cache. Use `formatSseFrame`, which reads that cache. */
   keptOf(frame: F): EncodingCache
   /**
-   * @deprecated Internal. Calls back when the bus closes, and returns a function that removes the callback. Check the
+   * @deprecated Compatibility only. Calls back when the bus closes, and returns a function that removes the callback. Check the
    * bus's `closed` when the subscription ends instead.
    */
   onBusClose(callback: (hadEnded: boolean) => void): () => void
-  /** @deprecated Internal. Use the bus's `subscriberCount`. */
+  /** @deprecated Compatibility only. Use the bus's `subscriberCount`. */
   onBusUse(callback: (isSubscribed: boolean) => void): void
-  /** @deprecated Internal. Use `createProjection` to follow a bus without subscribing. */
+  /** @deprecated Compatibility only. Use `createProjection` to follow a bus without subscribing. */
   onBusEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void
-  /** @deprecated Internal. Passes a diagnostic to the bus's `onDiagnostic`. Call your own handler instead. */
+  /** @deprecated Compatibility only. Passes a diagnostic to the bus's `onDiagnostic`. Call your own handler instead. */
   report(diagnostic: Diagnostic, isHandled?: boolean): void
-  /** @deprecated Internal. Throws if `count` has reached `maxSubscribers`. Catch the error of `subscribe` instead. */
+  /** @deprecated Compatibility only. Throws if `count` has reached `maxSubscribers`. Catch the error of `subscribe` instead. */
   checkSubscriberLimit?(count: number): void
 }
 

@@ -71,7 +71,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
   #ended = false
   #closed = false
 
-  /** @deprecated The second and third arguments were for internal use, and are ignored. */
+  /** @deprecated Compatibility only. The second and third arguments are ignored. */
   constructor(options: EventBusOptions | undefined, ring: unknown, hub?: unknown)
   /**
    * Creates an empty in-memory bus, which retains the last `ringSize` events so that subscribers can resume.

@@ -15,19 +15,19 @@ export interface Filter {
    * Creates an index, which all filters with the same function share on one bus. Live events reach the subscriber only
    * if the index finds it; a replay calls the filter itself.
    *
-   * @deprecated Internal. Use `matchEvents` for an indexed filter.
+   * @deprecated Internal to the router. Use `matchEvents` for an indexed filter.
    */
   readonly busIndex?: () => FilterIndex
   /**
    * Called instead of the filter for an event that the index found; `true` accepts them all.
    *
-   * @deprecated Internal. Use `matchEvents`, or a plain filter function.
+   * @deprecated Internal to the router. Use `matchEvents`, or a plain filter function.
    */
   readonly onFound?: true | ((event: BusEvent) => boolean)
   /**
    * Called with an event that does not fit into the queue. The event is skipped, and the subscriber is not evicted.
    *
-   * @deprecated Internal. Use `onEvicted: 'resume'`, which reports lost events.
+   * @deprecated Compatibility only: the package never sets it. Use `onEvicted: 'resume'`, which reports lost events.
    */
   readonly onFull?: (event: BusEvent) => void
 }
@@ -35,7 +35,7 @@ export interface Filter {
 /**
  * Finds the subscribers of an event without calling each filter. Its methods must not throw.
  *
- * @deprecated Internal. Use `matchEvents` for an indexed filter.
+ * @deprecated Internal to the router. Use `matchEvents` for an indexed filter.
  */
 export interface FilterIndex {
   /** Called when a subscriber with this filter joins the bus. */

@@ -1,5 +1,6 @@
 /* The options of a bus and of its subscribers, checked, with every default filled in. */
 
+import { EPOCH_PATTERN } from '../protocol/cursor.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, option, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
@@ -100,7 +101,6 @@ export type CheckedSubscribeOptions = ReturnType<typeof checkSubscribeOptions>
 const MAX_RING_SIZE = 1_000_000
 /** About 300 years. A longer age is no limit, so that every backend can compute with it. */
 const LONGEST_AGE_MS = 1e13
-const VALID_EPOCH = /^[\w-]{1,64}$/
 const ON_EVICTED = /^(end|resume|end-at-gap)$/
 
 /** For a bus whose epoch and ids are stored with its events: ignores options that say otherwise. Throws like `checkBusOptions`. */
@@ -112,7 +112,7 @@ export function checkStoredBusOptions(options: object) {
 export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
   const checked = readOptions(options, BUS_RULES)
   const { epoch = freshEpoch(), maxRingBytes, maxAgeMs, maxQueuedBytes } = checked
-  if (!VALID_EPOCH.test(epoch)) throw outOfRange(`epoch must match ${VALID_EPOCH}`)
+  if (!EPOCH_PATTERN.test(epoch)) throw outOfRange(`epoch must match ${EPOCH_PATTERN}`)
   return {
     epoch,
     ringSize: Math.min(checked.ringSize, MAX_RING_SIZE),

@@ -1,15 +1,10 @@
 /*
  * One subscriber of a bus: its queue, the caps on it, and what happens when a cap is reached.
  *
- * A resumed subscription hands out its replay first. States after that:
+ * A resumed subscription hands out its replay first. `State` says how it gets the events after that.
  *
- * - *Live*: an event that passes the filter goes into the queue, or straight to a read that waits.
- * - *Behind*: the queue was full, and `onEvicted` says to go on. New events stay in the ring. Once the queue was read to its
- *   end, a replay brings them, and the subscription is live again.
- * - *Closed*: no event comes any more. What is queued may still be read, unless it was dropped. `evicted` says that a full
- *   queue was the reason.
- *
- * `close` is the only way to closed. It frees the subscriber's slot and its abort listener.
+ * It can close in any state, and only through `close`, which frees its slot and its abort listener. What is queued may still be
+ * read then, unless it was dropped. `evicted` says that a full queue was the reason.
  *
  * Four ids say how far the subscriber is:
  *
@@ -62,6 +57,16 @@ export interface RetainedEvents {
 /** Why an event did not fit, and how full the queue was. */
 type Overflow = Omit<ClientEvicted['data'], 'droppedAfter'>
 
+/** `refused` is the event that did not fit. The filter has passed it, and must not be called with it again. */
+type State = { readonly refused?: BusEvent | undefined } & (
+  | { readonly name: 'live' } // Events go into the queue, or straight to a pending read.
+  | { readonly name: 'behind'; readonly overflow: Overflow } // The queue was full. New events stay in the ring.
+  | { readonly name: 'catching-up' } // The queue has drained. A replay brings the missed events, and new ones are queued.
+  | { readonly name: 'draining'; readonly replay: ReplayRun } // It closed while behind. The replay follows the queue.
+)
+
+const LIVE: State = { name: 'live' }
+
 /** A subscriber is warned when its backlog reaches this share of a cap. */
 const WARNING_LEVEL = 0.75
 /** It can be warned again once its backlog is down to this share. */
@@ -83,12 +88,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   #queuedId = 0
   /** The next event that reaches the warning level brings a warning. */
   #isArmed = true
-  /** Set while the subscription is behind; see the states above. */
-  #overflow: Overflow | undefined
-  /** The event that did not fit. Its filter has passed it, and must not be asked again. */
-  #refused: BusEvent | undefined
-  /** The replay that a subscription still hands out if it was behind when it closed. */
-  #lastReplay: ReplayRun | undefined
+  #state: State = LIVE
   /** With fewer events than this queued, one more reaches no level. */
   readonly #uneventfulSize: number
 
@@ -123,11 +123,11 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   /** Stays where it is, and is live from the event after `head`. */
   skipTo(head: number): void {
     this.#judgedId = head
-    this.#overflow = undefined
+    if (this.isBehind) this.#state = { name: 'catching-up', refused: this.#state.refused }
   }
 
   get isBehind(): boolean {
-    return this.#overflow !== undefined
+    return this.#state.name === 'behind'
   }
 
   get isReplaying(): boolean {
@@ -146,7 +146,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     if (this.#replay?.done === false) return this.#replay.position
     const next = this.firstLive()
     if (next) return (next.id as number) - 1
-    return this.#lastReplay?.position ?? this.#reachedId
+    return this.#state.name === 'draining' ? this.#state.replay.position : this.#reachedId
   }
 
   get stats(): SubscriberStats {
@@ -177,6 +177,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     return batches
   }
 
+  // Compatibility only, from here to `report`: wrappers and earlier releases reach the hooks through a subscription.
   keptOf(frame: Frame): EncodingCache {
     return cacheOf(frame)
   }
@@ -240,18 +241,23 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   }
 
   evict(): void {
-    this.#evict(this.position, this.#overflow ?? { reason: 'queue_overflow', ...this.#figures })
+    if (this.#state.name === 'behind') this.#evict(this.position, this.#state.overflow)
+    else this.#evict(this.position, { reason: 'queue_overflow', ...this.#figures })
   }
 
   override close(options: CloseOptions = {}): void {
+    const state = this.#state
     if (options.drain === false) {
       this.#judgedId = this.position
-      for (const replay of [this.#replay, this.#lastReplay]) if (replay) replay.done = true
-      this.#replay = this.#lastReplay = this.#refused = undefined
+      if (this.#replay) this.#replay.done = true
+      if (state.name === 'draining') state.replay.done = true
+      this.#replay = undefined
+      this.#state = state.name === 'behind' ? { ...state, refused: undefined } : LIVE
     } else {
       this.#judgedId = this.#reachedId
       // Begun now, since a bus that closes clears its ring.
-      if (this.isBehind && !this.evicted) this.#lastReplay = this.#replayMissed()
+      const replay = state.name === 'behind' && !this.evicted && this.#replayMissed(state.overflow)
+      if (replay) this.#state = { name: 'draining', refused: state.refused, replay }
     }
     this.#core.remove(this, this.#options.filter)
     this.#forgetSignal?.()
@@ -260,7 +266,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
 
   /** Asks a user's filter. One that throws or returns a promise is reported and counts as false. */
   passes(event: BusEvent, filter = this.#options.filter): boolean {
-    if (event === this.#refused) return true
+    if (event === this.#state.refused) return true
     try {
       // Callers have looked whether there is a filter, which is cheaper than this call.
       const verdict: unknown = (this.#options.filterContext as AsyncContext)(filter as Filter, event)
@@ -301,9 +307,8 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     const overflow = { reason, ...this.#figures } as const
     if (this.#options.onEvicted === 'end') this.#evict(this.#queuedId, overflow)
     else {
-      this.#overflow = overflow
-      this.#refused = event
-      this.forcePushAll(this.#catchUp())
+      this.#state = { name: 'behind', refused: event, overflow }
+      this.forcePushAll(this.#catchUp(overflow))
     }
   }
 
@@ -311,9 +316,9 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
    * Comes after a full queue, and hands out the events that came meanwhile. Leaves out `replay_complete`, since the
    * subscriber has not asked for this replay.
    */
-  *#catchUp(): Generator<Frame, undefined> {
-    const refused = this.#refused
-    const replay = this.#lastReplay ?? (this.closed ? undefined : this.#replayMissed())
+  *#catchUp(overflow: Overflow): Generator<Frame, undefined> {
+    const state = this.#state
+    const replay = state.name === 'draining' ? state.replay : !this.closed && this.#replayMissed(overflow)
     // Evicted, now or when the bus closed.
     if (!replay) return
     this.#replay = replay
@@ -323,16 +328,16 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       if (frame.type !== 'replay_complete') yield frame
     }
     // It may have fallen behind again meanwhile, at another event.
-    if (this.#refused === refused) this.#refused = undefined
+    if (this.#state.name === 'catching-up') this.#state = LIVE
   }
 
   /** Replays what the ring has of the missed events. A subscriber that must not see a gap is evicted at one. */
-  #replayMissed(): ReplayRun | undefined {
+  #replayMissed(overflow: Overflow): ReplayRun | undefined {
     const missedAfter = this.#judgedId
     if (this.#options.onEvicted === 'resume' || this.#retained.covers(missedAfter)) {
       return this.#retained.replayTo(this, missedAfter, this.#options)
     }
-    this.#evict(missedAfter, this.#overflow as Overflow)
+    this.#evict(missedAfter, overflow)
     return undefined
   }
 

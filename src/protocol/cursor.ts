@@ -22,8 +22,12 @@ export function cursorText(id: number, epoch: string | undefined): string {
   return epoch === undefined ? `${id}` : `${epoch}:${id}`
 }
 
+const EPOCH = '[\\w-]{1,64}'
+
+export const EPOCH_PATTERN = /* @__PURE__ */ new RegExp(`^${EPOCH}$`)
+
 /** Matches `cursorText`, and leading zeros where there is no epoch. The groups are the epoch and the id. */
-export const CURSOR_PATTERN = /^(?:([\w-]{1,64}):(?!0\d))?(\d+)$/
+export const CURSOR_PATTERN = /* @__PURE__ */ new RegExp(`^(?:(${EPOCH}):(?!0\\d))?(\\d+)$`)
 
 /** Reads what `cursorText` wrote. Any other text gives undefined. */
 export function readCursor(text: string): Cursor | undefined {

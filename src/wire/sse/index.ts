@@ -12,6 +12,7 @@
 import { cacheOf } from '../../core/encoding-cache.ts'
 import type { Frame } from '../../core/event.ts'
 import type { Cursor, CursorInput } from '../../protocol/cursor.ts'
+import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
@@ -59,7 +60,6 @@ const FIELDS: OptionNames<SseFields> = { id: true, event: true, data: true, retr
 /** Clients send an id back in a header, so it must be what a header can carry. */
 const ID = /^[!-~]([ -~]{0,254}[!-~])?$/
 const ONE_LINE = /^[^\r\n\0]*$/
-const EPOCH = /^[\w-]{1,64}$/
 
 /**
  * Formats a frame as an SSE block: `id: 7`, `event: <type>`, `data: <JSON>` and a blank line.
@@ -169,5 +169,5 @@ function checkInteger(name: string, value: number): number {
 
 function checkCursor(id: number, epoch: string | undefined): void {
   checkInteger('id', id)
-  if (epoch !== undefined) checkText('epoch', epoch, EPOCH)
+  if (epoch !== undefined) checkText('epoch', epoch, EPOCH_PATTERN)
 }
