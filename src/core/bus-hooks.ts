@@ -6,6 +6,7 @@ import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
 import { lossOf } from './lost-event.ts'
 import { printDiagnostic } from './print-diagnostic.ts'
+import { RingReplay } from './replay.ts'
 import type { EventRing, RingBudget } from './ring.ts'
 
 /** Tells whether a bus has been without its backend for so long that its readers must not be taken as up to date. */
@@ -27,14 +28,16 @@ type SharedLogHook = 'readRange' | 'isStale' | 'outage'
 export abstract class ExtensionPoints {
   /** Delivers events that a bus holds back until the end of the event loop turn. */
   flush: () => void = nothingToFlush
+  /** How an `EventBus` replays. A bus with an archive sets a subclass. */
+  Replay: typeof RingReplay = RingReplay
   /** Called when `hasReaders` may have changed. */
-  onReadersChange: (() => void) | undefined
+  declare onReadersChange: (() => void) | undefined
   /** Only on a shared log. */
-  outage: Outage | undefined
+  declare outage: Outage | undefined
   /** Whether the bus stopped following its log while it was idle, and has yet to catch up. */
-  isStale: (() => boolean) | undefined
+  declare isStale: (() => boolean) | undefined
   /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */
-  readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
+  declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
   /** The diagnostic that the handlers are being called with. */
   reporting: Diagnostic | BackendDiagnostic | undefined
   /** The bus's option, or `Infinity`. */

@@ -5,25 +5,15 @@ import type { CloseOptions, SubscribeOptions, Subscription } from './bus-like.ts
 import type { BusStats } from './diagnostics.ts'
 import { draftOf, rejection } from './draft.ts'
 import { sizeOf } from './encoding-cache.ts'
-import type {
-  AnyEvents,
-  BusEvent,
-  EphemeralOf,
-  EventMap,
-  EventOf,
-  Frame,
-  PublishInput,
-  StateResyncRequired,
-} from './event.ts'
+import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, Frame, PublishInput } from './event.ts'
 import {
   type CheckedBusOptions,
-  type CheckedSubscribeOptions,
   checkBusOptions,
   checkCloseOptions,
   checkSubscribeOptions,
   type EventBusOptions,
 } from './options.ts'
-import { RingReplay, resyncFor, startCursor } from './replay.ts'
+import { resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
 import type { SchemaOptions } from './schemas.ts'
 import { BusSubscription, type RetainedEvents } from './subscription.ts'
@@ -63,9 +53,15 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
   /** For subscribers that fall behind their queue. */
   readonly #retained: RetainedEvents = {
     covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
-    replayTo: (subscriber, cursor, options) => {
+    replayTo: (subscriber, cursor) => {
       subscriber.skipTo(this.lastEventId)
-      return this.#replay(subscriber, cursor, options, resyncFor(cursor, this.epoch, this), false)
+      return new this.#core.Replay(
+        this.#ring,
+        this.epoch,
+        cursor,
+        resyncFor(cursor, this.epoch, this),
+        subscriber,
+      )
     },
   }
   #ended = false
@@ -168,7 +164,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    */
   subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {
     const checked = checkSubscribeOptions(options as SubscribeOptions, this.#options)
-    const { signal, epoch, label } = checked
+    const { signal, epoch } = checked
     const isOver = this.#closed || signal?.aborted
     if (!isOver && !this.#ended) this.#core.checkLimit()
 
@@ -177,9 +173,12 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
     if (cursor !== undefined) {
       const hasNoCursor = checked.lastEventId === undefined
       const resync = hasNoCursor ? undefined : resyncFor(cursor, epoch, this)
-      subscription.resume(cursor, this.#replay(subscription, cursor, checked, resync, hasNoCursor))
+      subscription.resume(
+        cursor,
+        new this.#core.Replay(this.#ring, this.epoch, cursor, resync, subscription, hasNoCursor),
+      )
       // Announced only now: whoever hears of it may publish, and that is live for this subscriber.
-      if (resync && !isOver) this.#core.announce('resyncs', resync, label)
+      if (resync && !isOver) subscription.announceGap(resync)
     }
     if (isOver || this.#ended) subscription.close({ drain: !isOver })
     return subscription as Subscription<Frame<Events>>
@@ -245,19 +244,5 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
   /** Calls `close({ drain: false })`, which discards unread frames. */
   [dispose](): void {
     this.close({ drain: false })
-  }
-
-  #replay(
-    subscriber: BusSubscription,
-    cursor: number,
-    { filter, label }: CheckedSubscribeOptions,
-    resync: StateResyncRequired | undefined,
-    hasNoCursor: boolean,
-  ): RingReplay {
-    return new RingReplay(this.#ring, this.epoch, cursor, resync, {
-      subscriber: filter && subscriber,
-      hasNoCursor,
-      announce: (gap) => this.#core.announce('resyncs', gap, label),
-    })
   }
 }

@@ -13,11 +13,15 @@ import {
 } from './event.ts'
 import { lossOf } from './lost-event.ts'
 import type { EventRing, RingView } from './ring.ts'
-import type { ReplayRun } from './subscription.ts'
 
-/** The subscriber, where it has a filter. */
-interface FilteringSubscriber {
-  passes(event: BusEvent): boolean
+/** Retained events on their way to one subscriber, with `replay_complete` at their end. */
+export interface ReplayRun extends IterableIterator<Frame, undefined> {
+  /** Every event up to this id was read, filtered, or announced as gone. */
+  readonly position: number
+  /** The gap that it begins with, until that is read. A replay that finds its gaps later reports them itself. */
+  readonly resync?: StateResyncRequired | undefined
+  /** `replay_complete` was read, or the replay was dropped. */
+  done: boolean
 }
 
 /** The epoch of a log, and the first and the last id that can be had from it. */
@@ -69,12 +73,10 @@ export function replayComplete(replayedCount: number, lastReplayedEventId: numbe
 
 /** Who reads a replay. */
 export interface ReplayReader {
-  /** Set if it has a filter. */
-  readonly subscriber: FilteringSubscriber | undefined
-  /** It has asked for whatever is retained, with `from`. Events that go before it has read one are no gap. */
-  readonly hasNoCursor: boolean
+  readonly hasFilter: boolean
+  passes(event: BusEvent): boolean
   /** Called with each gap that the replay finds after it has begun. */
-  announce(resync: StateResyncRequired): void
+  announceGap(resync: StateResyncRequired): void
 }
 
 /**
@@ -90,12 +92,15 @@ export abstract class Replay implements ReplayRun {
   /** The next event. It has passed the filter, but `mayServe` holds it back. */
   protected withheld: BusEvent | undefined
   readonly #reader: ReplayReader
+  /** The reader has asked for whatever is retained, with `from`. Events that go before it has read one are no gap. */
+  readonly #hasNoCursor: boolean
   #replayedCount = 0
   #lastReplayedEventId = 0
 
-  constructor(cursor: number, reader: ReplayReader) {
+  constructor(cursor: number, reader: ReplayReader, hasNoCursor: boolean) {
     this.position = cursor
     this.#reader = reader
+    this.#hasNoCursor = hasNoCursor
   }
 
   abstract next(): IteratorResult<Frame, undefined>
@@ -122,18 +127,18 @@ export abstract class Replay implements ReplayRun {
   protected skipTo(id: number, epoch: string): void {
     const unread = this.unreadResync
     this.withheld = undefined
-    if (!unread && this.#reader.hasNoCursor && this.#replayedCount === 0) {
+    if (!unread && this.#hasNoCursor && this.#replayedCount === 0) {
       this.position = id
       return
     }
     const gap = unread?.data ?? ({ reason: 'ring_evicted', lastDeliveredId: this.position } as const)
     this.unreadResync = controlFrame('state_resync_required', { ...gap, earliestAvailableId: id + 1, epoch })
-    if (!unread) this.#reader.announce(this.unreadResync)
+    if (!unread) this.#reader.announceGap(this.unreadResync)
   }
 
   /** The next frame of a replay that ends with the event `head`. Undefined if it is done, or the next event is not at hand. */
   protected nextFrame(head: number, epoch: string): Frame | undefined {
-    const { subscriber } = this.#reader
+    const { hasFilter } = this.#reader
     while (!this.done) {
       const resync = this.unreadResync
       const trimmedId = Math.min(this.trimmedId(), head)
@@ -158,10 +163,10 @@ export abstract class Replay implements ReplayRun {
         this.position = event.id
         return loss
       }
-      const passed = subscriber === undefined || withheld !== undefined || subscriber.passes(event)
+      const passed = !hasFilter || withheld !== undefined || this.#reader.passes(event)
       // The filter is user code, and may have ended the subscription or trimmed the bus. Then this event was not delivered.
       if (this.done) break
-      if (subscriber && this.trimmedId() >= event.id) continue
+      if (hasFilter && this.trimmedId() >= event.id) continue
       this.withheld = passed && !this.mayServe() ? event : undefined
       if (this.withheld) break
       this.position = event.id
@@ -176,16 +181,13 @@ export abstract class Replay implements ReplayRun {
 
 /**
  * A replay from a ring. However slowly it is read, it loses no event in memory unless that is trimmed or expires, since its view does
- * not change. Archived events are read when they are needed, and may be gone by then.
+ * not change.
  */
 export class RingReplay extends Replay {
-  readonly #ring: EventRing
+  protected readonly ring: EventRing
   #view: RingView | undefined
-  readonly #firstIdInView: number
-  /** The archived events that were read last. */
-  #page: readonly BusEvent[] | undefined
   readonly #head: number
-  readonly #epoch: string
+  protected readonly epoch: string
 
   /** Replays the events after `cursor` that the ring has now, led by `resync` where there is one. */
   constructor(
@@ -194,13 +196,13 @@ export class RingReplay extends Replay {
     cursor: number,
     resync: StateResyncRequired | undefined,
     reader: ReplayReader,
+    hasNoCursor = false,
   ) {
-    super(cursor, reader)
-    this.#ring = ring
+    super(cursor, reader, hasNoCursor)
+    this.ring = ring
     this.#view = ring.view()
-    this.#firstIdInView = ring.firstIdInMemory
     this.#head = ring.lastId
-    this.#epoch = epoch
+    this.epoch = epoch
     this.unreadResync = resync
   }
 
@@ -209,32 +211,21 @@ export class RingReplay extends Replay {
   }
 
   next(): IteratorResult<Frame, undefined> {
-    for (;;) {
-      const value = this.nextFrame(this.#head, this.#epoch)
-      if (value) return { value, done: false }
-      if (this.done) return { value, done: true }
-      this.#readPage()
-    }
-  }
-
-  #readPage(): void {
-    this.#page = this.#ring.archive?.read(this.position)
-    const nextId = Math.min(this.#page?.[0]?.id ?? Infinity, this.#firstIdInView)
-    if (nextId > this.position + 1) this.skipTo(nextId - 1, this.#epoch)
+    const value = this.nextFrame(this.#head, this.epoch)
+    return value ? { value, done: false } : { value, done: true }
   }
 
   protected takeEvent(id: number): BusEvent | undefined {
-    if (id >= this.#firstIdInView) return (this.#view as RingView)(id)
-    return this.#page?.[id - (this.#page[0]?.id ?? 0)]
+    return (this.#view as RingView)(id)
   }
 
   protected trimmedId(): number {
-    this.#ring.expire()
-    return this.#ring.trimmedId
+    this.ring.expire()
+    return this.ring.trimmedId
   }
 
   protected finish(): void {
     this.done = true
-    this.#view = this.#page = undefined
+    this.#view = undefined
   }
 }

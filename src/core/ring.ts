@@ -7,7 +7,6 @@
  * would let it keep alive everything published since.)
  */
 
-import type { Archive } from './archive.ts'
 import { sizeOf } from './encoding-cache.ts'
 import type { BusEvent } from './event.ts'
 import { EventAges } from './event-ages.ts'
@@ -35,7 +34,7 @@ export class EventRing {
   /** Events up to this ID were trimmed or have expired. A view may still have them, but its reader must not serve them. */
   trimmedId = 0
   /** Set if storage has the events too. Those that a budget drops from memory then stay retained. */
-  archive: Archive | undefined
+  archive: RingArchive | undefined
   readonly #ages: EventAges | undefined
   readonly #ringSize: number
   readonly #maxBytes: number
@@ -174,11 +173,7 @@ export class EventRing {
 
   /** The retained events with `afterId < id <= toId`. */
   slice(afterId: number, toId: number): BusEvent[] {
-    const archived = this.archive?.events(
-      Math.max(afterId, this.earliestId - 1),
-      Math.min(toId, this.firstIdInMemory - 1),
-    )
-    const events = [...(archived ?? [])]
+    const events = [...(this.archive?.events(afterId, toId) ?? [])]
     for (const event of this.eventsAfter(afterId)) {
       if (event.id > toId) break
       events.push(event)
@@ -224,6 +219,16 @@ export class EventRing {
     this.#chunks = chunks
     this.#chunkMadeAt[index] = chunk ? this.#viewCount : -1
   }
+}
+
+/** The oldest retained events, which only storage has. */
+export interface RingArchive {
+  readonly size: number
+  readonly bytes: number
+  add(bytes: number | undefined): void
+  dropOldest(): void
+  read(afterId: number): BusEvent[]
+  events(afterId: number, toId: number): Iterable<BusEvent>
 }
 
 /** A memory limit that several rings share. It may drop their oldest events at any time. */

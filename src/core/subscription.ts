@@ -35,16 +35,7 @@ import {
 import type { Filter } from './filter-index.ts'
 import type { CheckedSubscribeOptions } from './options.ts'
 import { BoundedAsyncQueue } from './queue.ts'
-
-/** Retained events on their way to one subscriber, with `replay_complete` at their end. */
-export interface ReplayRun extends IterableIterator<Frame, undefined> {
-  /** Every event up to this id was read, filtered, or announced as gone. */
-  readonly position: number
-  /** The gap that it begins with, until that is read. A replay that finds its gaps later reports them itself. */
-  readonly resync?: StateResyncRequired | undefined
-  /** `replay_complete` was read, or the replay was dropped. */
-  done: boolean
-}
+import type { ReplayRun } from './replay.ts'
 
 /** The log of a bus, for the subscriptions that fall behind their queue. */
 export interface RetainedEvents {
@@ -124,6 +115,14 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   skipTo(head: number): void {
     this.#judgedId = head
     if (this.isBehind) this.#state = { name: 'catching-up', refused: this.#state.refused }
+  }
+
+  announceGap(resync: StateResyncRequired): void {
+    this.#core.announce('resyncs', resync, this.#options.label)
+  }
+
+  get hasFilter(): boolean {
+    return this.#options.filter !== undefined
   }
 
   get isBehind(): boolean {
@@ -236,8 +235,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
 
   /** Whether it is live, and would queue this much more without a warning. */
   hasRoomFor(events: number, bytes: number): boolean {
-    const level = Math.max((this.size + events) / this.maxSize, (this.bytes + bytes) / this.maxBytes)
-    return level < WARNING_LEVEL && !this.isReplaying && !this.closed
+    return this.#level(events, bytes) < WARNING_LEVEL && !this.isReplaying && !this.closed
   }
 
   evict(): void {
@@ -323,7 +321,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     if (!replay) return
     this.#replay = replay
     // Reported after the change of state: `onDiagnostic` may publish, or end this subscription.
-    if (replay.resync) this.#core.announce('resyncs', replay.resync, this.#options.label)
+    if (replay.resync) this.announceGap(replay.resync)
     for (const frame of replay) {
       if (frame.type !== 'replay_complete') yield frame
     }
@@ -365,8 +363,8 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   }
 
   /** The backlog as a share of its cap, by count or by bytes, whichever is higher. */
-  #level(): number {
-    return Math.max(this.size / this.maxSize, this.bytes / this.maxBytes)
+  #level(moreEvents = 0, moreBytes = 0): number {
+    return Math.max((this.size + moreEvents) / this.maxSize, (this.bytes + moreBytes) / this.maxBytes)
   }
 
   get #figures(): BacklogFigures {

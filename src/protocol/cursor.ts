@@ -22,17 +22,17 @@ export function cursorText(id: number, epoch: string | undefined): string {
   return epoch === undefined ? `${id}` : `${epoch}:${id}`
 }
 
-const EPOCH = '[\\w-]{1,64}'
-
-export const EPOCH_PATTERN = /* @__PURE__ */ new RegExp(`^${EPOCH}$`)
+export const EPOCH_PATTERN = /^[\w-]{1,64}$/
 
 /** Matches `cursorText`, and leading zeros where there is no epoch. The groups are the epoch and the id. */
-export const CURSOR_PATTERN = /* @__PURE__ */ new RegExp(`^(?:(${EPOCH}):(?!0\\d))?(\\d+)$`)
+const CURSOR_PATTERN = /^(?:([^:]+):(?!0\d))?(\d+)$/
 
 /** Reads what `cursorText` wrote. Any other text gives undefined. */
 export function readCursor(text: string): Cursor | undefined {
   const [, epoch, digits] = CURSOR_PATTERN.exec(text) ?? []
+  // `Number` rounds no larger number into the range: every integer past 2^53 − 1 becomes at least 2^53, which is not safe.
   const id = Number(digits)
   if (!Number.isSafeInteger(id)) return undefined
-  return epoch === undefined ? { id } : { id, epoch }
+  if (epoch === undefined) return { id }
+  return EPOCH_PATTERN.test(epoch) ? { id, epoch } : undefined
 }

@@ -18,7 +18,7 @@ import {
   type PublishInput,
 } from '../../core/event.ts'
 import type { JsonEvents } from '../../core/json-view.ts'
-import { type CheckedSubscribeOptions, checkCloseOptions, checkSubscribeOptions } from '../../core/options.ts'
+import { checkCloseOptions, checkSubscribeOptions } from '../../core/options.ts'
 import { resyncFor, startCursor } from '../../core/replay.ts'
 import type { SchemaOptions } from '../../core/schemas.ts'
 import type { RetainedEvents } from '../../core/subscription.ts'
@@ -113,10 +113,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       const resync = resyncFor(cursor, subscription.liveEpoch, this)
       subscription.liveEpoch = this.epoch
       subscription.skipTo(this.lastEventId)
-      const replay = this.#replay(subscription, cursor, options, false)
+      const replay = new LogReplay(this.#tail, subscription, options, cursor, false)
       replay.begin(cursor, resync)
       // A moment later, since `onDiagnostic` may end this subscription.
-      if (resync) runSoon(() => this.#core.announce('resyncs', resync, options.label))
+      if (resync) runSoon(() => subscription.announceGap(resync))
       return replay
     },
   }
@@ -278,7 +278,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     const subscription = new LogSubscription(this.#core, checked, this.#tail, this.#retained)
     const cursor = startCursor(checked, this)
     if (cursor !== undefined) {
-      const replay = this.#replay(subscription, cursor, checked, checked.lastEventId === undefined)
+      const hasNoCursor = checked.lastEventId === undefined
+      const replay = new LogReplay(this.#tail, subscription, checked, cursor, hasNoCursor)
       subscription.resume(cursor, replay)
       if (!isOver) void replay.place()
     }
@@ -426,19 +427,6 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     const { backend, window } = this.#tail
     const { position } = window
     await backend.confirm('saveState', () => log.saveState(name, state, position))
-  }
-
-  #replay(
-    subscription: LogSubscription,
-    cursor: number,
-    options: CheckedSubscribeOptions,
-    hasNoCursor: boolean,
-  ): LogReplay {
-    return new LogReplay(this.#tail, subscription, options, cursor, {
-      subscriber: options.filter && subscription,
-      hasNoCursor,
-      announce: (gap) => this.#core.announce('resyncs', gap, options.label),
-    })
   }
 
   /** Reports the first one too, since the caller may not be waiting. Not each: an `onDiagnostic` that publishes would never stop. */

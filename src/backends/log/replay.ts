@@ -9,7 +9,7 @@
 import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
 import type { CheckedSubscribeOptions } from '../../core/options.ts'
 import { WAITING } from '../../core/queue.ts'
-import { Replay, type ReplayReader, type RetainedRange, resyncFor } from '../../core/replay.ts'
+import { Replay, type RetainedRange, resyncFor } from '../../core/replay.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { checkPage, readEntry } from './entries.ts'
 import type { WindowView } from './event-window.ts'
@@ -27,7 +27,6 @@ export class LogReplay extends Replay {
   readonly #tail: LogTail
   readonly #subscription: LogSubscription
   readonly #options: CheckedSubscribeOptions
-  readonly #announce: ReplayReader['announce']
   /** The events in memory. The replay ends with the last of them. */
   #view: WindowView
   #hasBegun = false
@@ -49,13 +48,12 @@ export class LogReplay extends Replay {
     subscription: LogSubscription,
     options: CheckedSubscribeOptions,
     cursor: number,
-    reader: ReplayReader,
+    hasNoCursor: boolean,
   ) {
-    super(cursor, reader)
+    super(cursor, subscription, hasNoCursor)
     this.#tail = tail
     this.#subscription = subscription
     this.#options = options
-    this.#announce = reader.announce
     this.#view = tail.window.view()
   }
 
@@ -94,7 +92,7 @@ export class LogReplay extends Replay {
     const resync = lastEventId === undefined ? undefined : resyncFor(cursor, epoch, bounds)
     this.#subscription.place(cursor, resync ? head : Math.max(cursor, head))
     this.begin(cursor, resync)
-    if (resync) this.#announce(resync)
+    if (resync) this.#subscription.announceGap(resync)
   }
 
   next(): ReplayResult {

@@ -19,17 +19,13 @@ export class LogSubscription extends BusSubscription {
   #placement: 'pending' | 'held' | 'placed' = 'pending'
   /** The resync frames in the queue, oldest first, each with the last ID before its gap. */
   #unreadGaps: Map<Frame, number> | undefined
-  readonly #core: BusCore
-  readonly #label: string | undefined
 
   /** Live from the event after the tail's head. */
   constructor(core: BusCore, options: CheckedSubscribeOptions, tail: LogTail, retained: RetainedEvents) {
     const { epoch, head } = tail
     super(core, options, head, retained)
-    const { lastEventId, last, label } = options
+    const { lastEventId, last } = options
     this.liveEpoch = epoch
-    this.#core = core
-    this.#label = label
     if (lastEventId === undefined && last === undefined) this.#placement = 'placed'
     // Only now, since the first subscriber is what makes a bus find out that it is stale.
     else if (tail.isStale || (lastEventId ?? 0) > head) this.#hold()
@@ -62,7 +58,7 @@ export class LogSubscription extends BusSubscription {
     this.#unreadGaps ??= new Map()
     this.#unreadGaps.set(resync, restart.lastDeliveredId)
     this.forcePush(resync)
-    this.#core.announce('resyncs', resync, this.#label)
+    this.announceGap(resync)
   }
 
   /** Stays before a gap until its frame is read. Otherwise a reader that resumes from here would never hear of it. */

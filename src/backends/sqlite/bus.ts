@@ -4,7 +4,6 @@
  */
 
 import { hooksOf } from '../../access/hooks.ts'
-import { Archive } from '../../core/archive.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
@@ -17,6 +16,7 @@ import type { EventRing } from '../../core/ring.ts'
 import type { CheckedSchemas } from '../../core/schemas.ts'
 import { checkTrim, type TrimOptions } from '../../core/trim.ts'
 import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
+import { Archive, ArchiveReplay } from './archive.ts'
 import { olderCopy } from './delete-events.ts'
 import { EventFile } from './event-file.ts'
 import type { LogReader, OpenLog } from './open-log.ts'
@@ -66,7 +66,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
     this.#hasMaxAge = maxAgeMs > 0
-    ring.archive = new Archive((afterId) => this.#readStored(afterId))
+    core.Replay = ArchiveReplay
+    ring.archive = new Archive(ring, (afterId) => this.#readStored(afterId))
     ring.trim(lastId - events.length)
     for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
     this.#reader = {

@@ -19,7 +19,6 @@ import { deleteExpired, dropFromMemory, lastIdOf } from './delete-events.ts'
 import { errorOf, transactionError } from './errors.ts'
 import type { LastEvent } from './last-event.ts'
 import type { KeptState, LogReader, OpenLog } from './open-log.ts'
-import { PublishClock } from './publish-clock.ts'
 import type { Tables } from './tables.ts'
 
 const RETRY_MS = 1000
@@ -57,7 +56,6 @@ export class WriteQueue {
   readonly #tables: Tables
   readonly #lastEvent: LastEvent | undefined
   readonly #ages: AgeLimits
-  readonly #clock = new PublishClock()
   readonly #fileName: string
   #unstored: Entry[] = []
   /** Stored events that no bus has yet. */
@@ -92,7 +90,7 @@ export class WriteQueue {
     const lastId = log.lastId
     // Storing it may call code of the user, which may publish the next event.
     log.lastId = event.id
-    if (log.maxAgeMs > 0) entry.time = this.#clock.read()
+    if (log.maxAgeMs > 0) entry.time = Date.now()
     this.#unstored.push(entry)
     const mayWait = this.#isTurnOpen && json.length < MAX_ROW_LENGTH
     // In a transaction of the user, which may be rolled back, it waits in any case.
@@ -113,7 +111,6 @@ export class WriteQueue {
     this.#isTurnOpen = true
     runSoon(() => {
       this.#isTurnOpen = false
-      this.#clock.endTurn()
       this.#flush()
     })
   }

@@ -9,7 +9,7 @@
  * `undefined`, but only the second calls `onInvalid`. `Number` would not do: `Number('')` is 0, which replays everything.
  */
 
-import { CURSOR_PATTERN, type Cursor, type CursorInput, cursorText } from '../../protocol/cursor.ts'
+import { type Cursor, type CursorInput, cursorText, readCursor } from '../../protocol/cursor.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
 
 export type { Cursor, CursorInput }
@@ -19,8 +19,6 @@ export type { Cursor, CursorInput }
  * private-use and unassigned characters and line separators replaced by U+FFFD. Exceptions are ignored.
  */
 export type OnInvalidCursor = (value: string) => void
-
-const NUMBER = /^()(\d+)$/
 
 /**
  * Parses a numeric `Last-Event-ID` header: ASCII digits only, at most 2^53 − 1, leading zeros allowed.
@@ -33,7 +31,7 @@ const NUMBER = /^()(\d+)$/
  * whitespace, non-ASCII digits and repeated headers (`5, 7`). Never throws.
  */
 export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): number | undefined {
-  return parse(NUMBER, value, onInvalid)?.id
+  return parse(value, { allowsEpoch: false }, onInvalid)?.id
 }
 
 /**
@@ -58,7 +56,7 @@ export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): n
  * ```
  */
 export function parseCursor(value: unknown, onInvalid?: OnInvalidCursor): Cursor | undefined {
-  return parse(CURSOR_PATTERN, value, onInvalid)
+  return parse(value, { allowsEpoch: true }, onInvalid)
 }
 
 /**
@@ -75,18 +73,19 @@ export function formatCursor(cursor: CursorInput): string {
   if (epoch !== undefined && typeof epoch !== 'string') throw invalidArgument('epoch must be a string')
   const text = cursorText(id, epoch)
   // A cursor that could not be read back is refused.
-  if (!parse(CURSOR_PATTERN, text)) throw outOfRange('id must be an integer >= 0, epoch [A-Za-z0-9_-]{1,64}')
+  if (!readCursor(text)) throw outOfRange('id must be an integer >= 0, epoch [A-Za-z0-9_-]{1,64}')
   return text
 }
 
-function parse(pattern: RegExp, value: unknown, onInvalid?: OnInvalidCursor): Cursor | undefined {
+function parse(
+  value: unknown,
+  { allowsEpoch }: { allowsEpoch: boolean },
+  onInvalid?: OnInvalidCursor,
+): Cursor | undefined {
   if (value === undefined || value === null || value === '') return undefined
-  const match = typeof value === 'string' && pattern.exec(value)
-  if (match) {
-    // `Number` rounds no larger number into the range: every integer past 2^53 − 1 becomes at least 2^53, which is not safe.
-    const id = Number(match[2])
-    if (Number.isSafeInteger(id)) return match[1] ? { epoch: match[1], id } : { id }
-  }
+  const cursor = typeof value === 'string' ? readCursor(value) : undefined
+  if (cursor && !cursor.epoch) return cursor
+  if (cursor?.epoch && allowsEpoch) return { epoch: cursor.epoch, id: cursor.id }
   try {
     onInvalid?.(loggable(value))
   } catch {
