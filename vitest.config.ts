@@ -20,6 +20,11 @@ const SERVER_TESTS = [
   'test/integrations/fetch/processes',
 ]
 
+const NOT_UNIT_TESTS = [BUILT_TESTS, ...SERVER_TESTS.map((file) => `${file}{,.clock}.test.ts`)]
+
+/** Unit tests that `npm test` leaves out: they take long, or import a library of `test/package.json`. */
+const HEAVY_TESTS = 'test/**/*.heavy'
+
 /** The Redis tests whose result can depend on the server's implementation. */
 const VALKEY_TESTS = [
   'test/{conformance,compatibility}/*redis.test.ts',
@@ -28,7 +33,7 @@ const VALKEY_TESTS = [
 
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */
 const LONG_TESTS =
-  /\/test\/(conformance\/postgres|backends\/redis\/cluster|hosts\/(install|next)|demo\/live\.)/
+  /\/test\/(conformance\/postgres|backends\/redis\/cluster|hosts\/(install|next)|demo\/live\.|server\/node\/channel-memory|package\/(readme|types))/
 
 /** Vitest's own order relies on the durations of an earlier run, which a fresh clone does not have. */
 class LongFirst extends BaseSequencer {
@@ -77,6 +82,8 @@ const INTEGRATION_GROUP = { sequence: { groupOrder: 2 } }
 export default defineConfig({
   plugins: [scripts],
   test: {
+    exclude: ['**/node_modules/**'],
+    silent: 'passed-only',
     // Tests spend about a third of their time waiting for sockets, timers and child processes.
     maxWorkers: availableParallelism() + 1,
     // Files share their worker and its modules: a new process for each takes longer than most files.
@@ -92,9 +99,10 @@ export default defineConfig({
       reportOnFailure: true,
     },
     projects: [
-      ...withClockProject('unit', ['test/**/*'], {
-        exclude: [BUILT_TESTS, ...SERVER_TESTS.map((file) => `${file}{,.clock}.test.ts`)],
+      ...withClockProject('unit-quick', ['test/**/*'], {
+        exclude: [...NOT_UNIT_TESTS, `${HEAVY_TESTS}{,.clock}.test.ts`],
       }),
+      ...withClockProject('unit-heavy', [HEAVY_TESTS], { exclude: NOT_UNIT_TESTS }),
       project('package', { ...BUILT, include: ['test/package/**/*.test.ts'] }),
       ...withClockProject('server', SERVER_TESTS, { ...SERVER_GROUP, exclude: [BUILT_TESTS] }),
       project('valkey', {

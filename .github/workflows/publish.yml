@@ -50,13 +50,6 @@ jobs:
         run: npm ci --ignore-scripts && npm pack
 
       - name: Publish
-        env:
-          # Only for the first release: a trusted publisher can be added only to a package that exists.
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
-          if [[ -n $NPM_TOKEN ]]; then
-            registry=$(npm config get registry)
-            npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          fi
           if [[ $GITHUB_REF_NAME == *-* ]]; then tag=next; else tag=latest; fi
           npm publish "./resumable-bus-${GITHUB_REF_NAME#v}.tgz" --provenance --access public --tag "$tag"

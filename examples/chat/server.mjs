@@ -1,5 +1,6 @@
 /** The chat's server: one handler behind `resumable`, the messages so far, and a door for the Cut button. Loopback only. */
 import { createServer } from 'node:http'
+import { fileURLToPath } from 'node:url'
 import {
   convertToModelMessages,
   createUIMessageStreamResponse,
@@ -34,7 +35,7 @@ const PAGE = new URL('./page/', import.meta.url)
 /** The page's script as browsers load it. React and the AI SDK come as many modules. */
 async function bundlePage() {
   const { outputFiles } = await build({
-    entryPoints: [new URL('chat.jsx', PAGE).pathname],
+    entryPoints: [fileURLToPath(new URL('chat.jsx', PAGE))],
     bundle: true,
     minify: true,
     write: false,

@@ -26,7 +26,7 @@ const PAGE = `
   import { useChat } from '@ai-sdk/react'
   import { DefaultChatTransport } from 'ai'
   import { createRoot } from 'react-dom/client'
-  import { resumingFetch } from './src/integrations/fetch/index.ts'
+  import { resumingFetch } from '../../src/integrations/fetch/index.ts'
 
   globalThis.chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
   const transport = new DefaultChatTransport({ api: '/chat', fetch: chatFetch })
@@ -56,7 +56,7 @@ describeInBrowser('useChat', () => {
   beforeAll(async () => {
     browser = await launchBrowser()
     const { outputFiles } = await build({
-      stdin: { contents: PAGE, resolveDir: process.cwd(), loader: 'jsx' },
+      stdin: { contents: PAGE, resolveDir: import.meta.dirname, loader: 'jsx' },
       bundle: true,
       minify: true,
       jsx: 'automatic',

@@ -5,7 +5,7 @@ import { createVitest } from 'vitest/node'
 import { ROOT, withProbes } from './mutations.mjs'
 
 /** Too slow for this: they measure memory. */
-const EXCLUDED = ['**/*{garbage,memory}{,.clock}.test.ts', '**/node_modules/**']
+const EXCLUDED = ['**/*{garbage,memory}{,.heavy}{,.clock}.test.ts', '**/node_modules/**']
 
 /** Tests that take longer than this, given their usual duration, hang. */
 const limitMs = (usualMs) => 4 * usualMs + 3000

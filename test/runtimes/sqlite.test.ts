@@ -9,19 +9,20 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
   test.each(Object.entries(LIBRARIES))(
     'under %s, on %s, has the contract of every bus, and survives restarts',
     async (name, library) => {
+      // Prefixes, so that a file is found in either tier.
       const files = [
         'test/conformance/sqlite.test.ts',
         ...[
-          'faults.clock',
+          'faults',
           'guest',
           'unusable-events',
           'losses',
           'restart',
-          'sharing.clock',
+          'sharing',
           'states',
           'trim',
-          'age.clock',
-        ].map((name) => `test/backends/sqlite/${name}.test.ts`),
+          'age',
+        ].map((name) => `test/backends/sqlite/${name}.`),
       ]
       const passed = await runUnitTests(runtime(name), files)
       expect(passed.some((title) => title.startsWith(`with ${library}`))).toBe(true)

@@ -1,6 +1,7 @@
 /** The package as a user gets it: packed by npm and unpacked into a project of its own, without a registry. */
 
 import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -72,12 +73,14 @@ export async function createProject(): Promise<Project> {
   return { directory, packageDirectory, tarball, files, manifest }
 }
 
-/** Makes a development dependency of the checkout visible to the project. */
+/** Makes dependencies of `package.json` or `test/package.json` visible to the project. */
 export async function link(project: Project, ...names: string[]): Promise<void> {
   for (const name of names) {
     const target = join(project.directory, 'node_modules', name)
     await mkdir(join(target, '..'), { recursive: true })
-    await symlink(join(ROOT, 'node_modules', name), target)
+    const source = ['.', 'test'].map((folder) => join(ROOT, folder, 'node_modules', name)).find(existsSync)
+    if (source === undefined) throw new Error(`${name} is not installed`)
+    await symlink(source, target)
   }
 }
 

@@ -1,4 +1,4 @@
-/** Cases beyond those of `test/client/ways-of-reading.clock.test.ts`. */
+/** Cases beyond those of `test/client/ways-of-reading.heavy.clock.test.ts`. */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test } from 'vitest'

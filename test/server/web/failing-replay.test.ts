@@ -1,4 +1,4 @@
-/** The backend refuses to read beyond event 3. `test/backends/log/failing-replay.test.ts` has the plain stream. */
+/** The backend refuses to read beyond event 3. `test/backends/log/failing-replay.clock.test.ts` has the plain stream. */
 
 import { expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'

@@ -1,7 +1,7 @@
 /* Checks what a page has received against the JSON schemas of the ACP SDK. */
 
 import { createRequire } from 'node:module'
-import { AjvJsonSchemaValidator } from '@modelcontextprotocol/sdk/validation/ajv'
+import { Ajv } from 'ajv'
 import type { Message } from '../../../support/acp-agent.ts'
 import type { Page } from './page.ts'
 
@@ -13,23 +13,20 @@ const RESULTS: Record<string, string> = {
   'session/prompt': 'PromptResponse',
 }
 
-const validators = new Map<string, (value: unknown) => { valid: boolean }>()
+/** The schemas have keywords of their own, and Rust's formats, such as `uint64`. */
+const OPTIONS = { strict: false, validateSchema: false, validateFormats: false }
+
+const validators = new Map<string, (value: unknown) => boolean>()
 
 function isValid(version: number, type: string, value: unknown): boolean {
   const key = `${version} ${type}`
   let validate = validators.get(key)
   if (!validate) {
     const { $defs } = require(`@agentclientprotocol/sdk/schema/v${version}/schema.unstable.json`)
-    // Ajv warns about the schemas' Rust formats, such as `uint64`.
-    const defs = JSON.parse(
-      JSON.stringify($defs, (name, value) =>
-        name === 'format' && typeof value === 'string' ? undefined : value,
-      ),
-    )
-    validate = new AjvJsonSchemaValidator().getValidator({ $defs: defs, $ref: `#/$defs/${type}` })
+    validate = new Ajv(OPTIONS).compile({ $defs, $ref: `#/$defs/${type}` })
     validators.set(key, validate)
   }
-  return validate(value).valid
+  return validate(value)
 }
 
 /** The updates and results that violate the schema. Extension updates, whose kind starts with `_`, are exempt. */
