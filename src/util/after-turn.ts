@@ -3,36 +3,40 @@
  * second in a hidden page.
  */
 
-import { after, now } from './timer.ts'
-
-/** A callback can be dropped, as with the request that scheduled it on Cloudflare Workers. After this long, it is scheduled again. */
-const LOST_MS = 1000
+import { after } from './timer.ts'
 
 interface Scheduler {
   yield?(): Promise<void>
 }
 
 interface Runtime {
+  readonly navigator?: { readonly userAgent?: string }
   readonly process?: { getBuiltinModule?(id: string): { readonly scheduler?: Scheduler } | undefined }
 }
 
 let waiting: Set<() => void> | undefined
-let scheduledAt = 0
+let isScheduled = false
 let scheduler: Scheduler | undefined
 
 /** Runs a task in the next turn of the event loop, once however often it is passed until then. `task` must not throw. */
 export function afterTurn(task: () => void): void {
-  const isScheduled = waiting !== undefined && Math.abs(now() - scheduledAt) < LOST_MS
   waiting ??= new Set()
   waiting.add(task)
   if (!isScheduled) schedule()
 }
 
+/** Cloudflare Workers drop the callbacks of a request with its response. The user agent is their documented means of detection. */
+export function dropsTurns(): boolean {
+  return (globalThis as Runtime).navigator?.userAgent === 'Cloudflare-Workers'
+}
+
 function schedule(): void {
-  scheduledAt = now()
   scheduler ??= findNodeScheduler() ?? {}
-  if (scheduler.yield) void scheduler.yield().then(runWaiting)
-  else if (typeof MessageChannel === 'function') {
+  // Otherwise each task starts its own timer, since that of an earlier one may never fire.
+  isScheduled = (scheduler.yield !== undefined || typeof MessageChannel === 'function') && !dropsTurns()
+  if (!isScheduled) after(0, runWaiting, 'awaited')
+  else if (scheduler.yield) void scheduler.yield().then(runWaiting)
+  else {
     const { port1, port2 } = new MessageChannel()
     port1.onmessage = () => {
       // An open port would keep the process alive.
@@ -40,10 +44,6 @@ function schedule(): void {
       runWaiting()
     }
     port2.postMessage(undefined)
-  } else {
-    // The timer may be a fake that never fires, so the next task does not rely on it.
-    scheduledAt = -Infinity
-    after(0, runWaiting, 'awaited')
   }
 }
 
@@ -61,5 +61,6 @@ function findNodeScheduler(): Scheduler | undefined {
 function runWaiting(): void {
   const tasks = waiting ?? []
   waiting = undefined
+  isScheduled = false
   for (const task of tasks) task()
 }

@@ -6,7 +6,7 @@
  *   events that arrive meanwhile leave in the same write. Writes are counted and not timed, since runtimes defer the system call.
  */
 
-import { afterTurn } from '../../util/after-turn.ts'
+import { afterTurn, dropsTurns } from '../../util/after-turn.ts'
 import { now } from '../../util/timer.ts'
 
 const BACKLOG_MS = 1
@@ -16,14 +16,6 @@ const WRITES_PER_TURN = 128
 const FEW_STREAMS = 32
 /** A long line gets more writes, or its latency would grow with its length times the duration of a turn. */
 const TURNS_PER_ROUND = 8
-
-/**
- * Cloudflare Workers drop the callbacks of a request with its response, so the turn that a publishing request asks for may never come.
- * The user agent is their documented means of detection.
- */
-function dropsTurns(): boolean {
-  return (globalThis as { navigator?: { userAgent?: string } }).navigator?.userAgent === 'Cloudflare-Workers'
-}
 
 /** A stream whose writes can be postponed. */
 export interface Writer {
