@@ -1,5 +1,5 @@
 /*
- * One connection of a stream: a request, the head of its answer, and the bytes after it, each within its time limit.
+ * One connection of a stream: a request, the head of its response, and the bytes after it, each within its time limit.
  *
  * When it is over, the connection knows how it went. The stream decides by that whether and when to connect again.
  */
@@ -42,33 +42,32 @@ export interface ConnectionPlan extends RequestParams {
   readonly followsHandover: boolean
 }
 
+/** `ended`: its last frame was read, and whatever follows is ignored. `closed`: it is over for any other reason. */
+type Phase = 'active' | 'ended' | 'closed'
+
+/** How a connection ended, which decides what follows it. */
+type Outcome =
+  /** The next one follows after a delay of at least `retryAfterMs`. `error` is the reason that the last frame gave. */
+  | { readonly kind: 'lost' | 'evicted'; readonly error?: Error; readonly retryAfterMs?: number }
+  /** The next one continues it. There is a `result` if the server ended it: a poll, or a stream at its `maxDurationMs`. */
+  | { readonly kind: 'handover'; readonly result?: PollResult }
+  /** It may have been dead, and the next one follows at once. */
+  | { readonly kind: 'replaced' }
+  /** The server wants no further request, or would refuse it. */
+  | { readonly kind: 'final' }
+
 export class SseConnection {
   readonly heartbeat: HeartbeatMonitor
   /** How long the server was allowed to wait for an event. Undefined if a stream was requested. */
   readonly pollMs: number | undefined
-  /** The server has confirmed that this is a poll, so the response ends by itself. */
-  isPoll = false
-  /** Set if the server has ended the response as planned: a poll, or a stream at its `maxDurationMs`. */
-  result: PollResult | undefined
-  hasCompletedReplay = false
-  /** An event or a snapshot has arrived. */
-  hasDelivered = false
-  isOver = false
   /** The address of the response, after redirects. */
   url: string
   /** The status of the response; 0 where there was none. */
   status = 0
-  /** The server wants no further request, or would refuse it as it refused this one. */
-  isFinal = false
-  /** The shortest delay that the server asked for. */
-  retryAfterMs = 0
-  /** Another connection is to follow at once. */
-  isReplaced = false
-  /** The last frame was read. */
-  hasEnded = false
-  wasEvicted = false
-  /** The reason that the last frame gave. */
-  endError: Error | undefined
+  #phase: Phase = 'active'
+  #outcome: Outcome = { kind: 'lost' }
+  /** What the response has contained: the confirmation that it is a poll, an event or snapshot, and the end of a replay. */
+  readonly #seen = { poll: false, data: false, replayEnd: false }
   readonly #exchange = new Exchange()
   readonly #requests: StreamRequests
   readonly #options: StreamOptions
@@ -79,7 +78,6 @@ export class SseConnection {
   #firstChunkSize = 0
   /** How long the server kept the poll open. */
   #pollOpenMs = 0
-  #isYielded = false
   #isNoStore = false
   #isLastBlockNamed = false
   /** By the wall clock, since timers and other clocks may stand still while a machine sleeps. */
@@ -94,14 +92,26 @@ export class SseConnection {
     this.pollMs = plan.pollMs
   }
 
-  /** It ended as planned, and the next one continues it. */
-  get isHandedOver(): boolean {
-    return !this.hasEnded && !this.isReplaced && (this.#isYielded || this.result !== undefined)
+  get phase(): Phase {
+    return this.#phase
+  }
+
+  /** As things stand, while it is active. */
+  get outcome(): Outcome {
+    return this.#outcome
+  }
+
+  get seen(): Readonly<Record<'poll' | 'data' | 'replayEnd', boolean>> {
+    return this.#seen
+  }
+
+  get result(): PollResult | undefined {
+    return this.#outcome.kind === 'handover' ? this.#outcome.result : undefined
   }
 
   /** It ends as soon as the client is up to date, unless the server has turned out not to know polls. */
   get isShortPoll(): boolean {
-    return this.pollMs === 0 && (this.isPoll || this.#firstByteAt === Infinity)
+    return this.pollMs === 0 && (this.#seen.poll || this.#firstByteAt === Infinity)
   }
 
   /** Behind a buffering proxy, its response does not begin before an event or the end of the wait. */
@@ -112,7 +122,7 @@ export class SseConnection {
   /** A few bytes arrived before the server had ended the response, so no proxy buffers it. */
   get hasStreamed(): boolean {
     if (this.#firstChunkSize > MAX_UNBUFFERED_BYTES) return false
-    return this.#firstByteAt - this.#requestedAt < (this.isPoll ? this.#pollOpenMs : Infinity)
+    return this.#firstByteAt - this.#requestedAt < (this.#seen.poll ? this.#pollOpenMs : Infinity)
   }
 
   /**
@@ -120,7 +130,7 @@ export class SseConnection {
    * `sseTransport` of earlier versions, which is recognized by its unnamed blocks in a response without `no-store`.
    */
   get announcesReplayEnd(): boolean {
-    return this.isPoll || (this.heartbeat.isStated && (this.#isLastBlockNamed || this.#isNoStore))
+    return this.#seen.poll || (this.heartbeat.isStated && (this.#isLastBlockNamed || this.#isNoStore))
   }
 
   get hasTimedOut(): boolean {
@@ -143,8 +153,8 @@ export class SseConnection {
 
   /** It delivered an event or stood for a second, and the server did not end it with an error. */
   get hasWorked(): boolean {
-    if (this.endError && !this.wasEvicted) return false
-    return this.#plan.followsHandover || this.hasDelivered || now() - this.#openedAt >= WORKING_MS
+    if (this.#outcome.kind === 'lost' && this.#outcome.error) return false
+    return this.#plan.followsHandover || this.#seen.data || now() - this.#openedAt >= WORKING_MS
   }
 
   get wasOpen(): boolean {
@@ -153,7 +163,7 @@ export class SseConnection {
 
   /** It was open, and was given up because nothing came, or because it may have died. */
   get wentSilent(): boolean {
-    return this.wasOpen && (this.isReplaced || this.#exchange.hasTimedOut)
+    return this.wasOpen && (this.#outcome.kind === 'replaced' || this.#exchange.hasTimedOut)
   }
 
   /** Nothing came for `SILENT_MS`. */
@@ -168,12 +178,12 @@ export class SseConnection {
 
   /**
    * Asks for what comes after the cursor. Resolves with the head of an event stream, or with undefined where the server has nothing
-   * more (204). Rejects with `SseHttpError` for any other answer.
+   * more (204). Rejects with `SseHttpError` for any other response.
    */
   async open(cursor: string | undefined, retries: RetryPolicy): Promise<Response | undefined> {
     const { platformError } = this.#requests
     if (platformError) {
-      this.isFinal = true
+      this.#decide({ kind: 'final' })
       throw platformError
     }
     const exchange = this.#exchange
@@ -182,14 +192,14 @@ export class SseConnection {
     this.status = response.status
     this.url = response.url || this.url
     if (response.status === 204) {
-      this.isFinal = true
+      this.#decide({ kind: 'final' })
       return undefined
     }
     const objection = whyNoEventStream(response)
     if (objection !== undefined) {
       const refusal = await readRefusal(objection, response, this.url, exchange)
-      this.isFinal = retries.isFinal(response.status)
-      this.retryAfterMs = refusal.retryAfterMs
+      const { retryAfterMs } = refusal
+      this.#decide(retries.isFinal(response.status) ? { kind: 'final' } : { kind: 'lost', retryAfterMs })
       throw refusal.error
     }
     this.#isNoStore = response.headers.get('cache-control')?.includes('no-store') === true
@@ -225,9 +235,9 @@ export class SseConnection {
 
   onBlock(id: string | undefined, event: string | undefined, data: string): void {
     this.#isLastBlockNamed = event !== undefined
-    if (id && (data || event !== 'cursor')) this.hasDelivered = true
+    if (id && (data || event !== 'cursor')) this.#seen.data = true
     else if (event && !id) {
-      this.hasCompletedReplay ||= event === 'replay_complete'
+      this.#seen.replayEnd ||= event === 'replay_complete'
       this.heartbeat.onEvent(event)
     }
   }
@@ -236,11 +246,11 @@ export class SseConnection {
     const text = comment.trim()
     const wantsPoll = this.pollMs !== undefined
     const [, result, openMs = 0] = (wantsPoll && POLL_END.exec(text)) || HANDOVER_END.exec(text) || []
-    if (wantsPoll && text === POLL_START) this.isPoll = true
+    if (wantsPoll && text === POLL_START) this.#seen.poll = true
     else if (!result) this.heartbeat.onComment(comment)
     // The body is still read to its end, so that the next request can reuse the socket.
-    else if (!this.hasEnded) {
-      this.result = result as PollResult
+    else if (this.#phase !== 'ended') {
+      this.#decide({ kind: 'handover', result: result as PollResult })
       this.#pollOpenMs = Number(openMs)
     }
   }
@@ -248,29 +258,37 @@ export class SseConnection {
   /** Takes the frame with which the server says why it ends the connection. */
   endWith(type: string, details: EndDetails): void {
     const { isFinal, wasEvicted, error } = endingOf(type, details, this.#options.onEvicted)
-    this.hasEnded = true
-    this.isFinal = isFinal
-    this.wasEvicted = wasEvicted
-    this.endError = error
+    this.end(isFinal ? { kind: 'final' } : { kind: wasEvicted ? 'evicted' : 'lost', error })
+  }
+
+  /** Ignores the rest of the response. */
+  end(outcome: Outcome): void {
+    this.#phase = 'ended'
+    this.#decide(outcome)
   }
 
   /** Ends the connection. Calls of `open` and `read` that wait reject. */
-  cut(): void {
-    this.isOver = true
+  close(): void {
+    if (this.#phase === 'active') this.#phase = 'closed'
     this.#exchange.cut()
   }
 
   /** Ends the connection as planned. */
   handOver(): void {
-    if (this.isOver) return
-    this.#isYielded = true
-    this.cut()
+    if (this.#phase === 'active' && !this.result) this.#decide({ kind: 'handover' })
+    this.close()
   }
 
   /** Ends a connection that may be dead, for another one that follows at once. */
   replace(): void {
-    this.isReplaced = true
-    this.cut()
+    this.#decide({ kind: 'replaced' })
+    this.close()
+  }
+
+  /** Only the server's last word overrides a caller's wish to reconnect at once. */
+  #decide(outcome: Outcome): void {
+    const { kind } = this.#outcome
+    if (outcome.kind === 'final' || (kind !== 'final' && kind !== 'replaced')) this.#outcome = outcome
   }
 
   /** How long the server and a buffering proxy may hold the response. */

@@ -96,7 +96,7 @@ export class ResumingStream<T> extends BaseStream<T> {
   handOver(isOpening: boolean): boolean {
     const connection = this.#connection
     if (this.#endRest) this.#endRest()
-    else if (connection && !connection.isOver) {
+    else if (connection?.phase === 'active') {
       if (!connection.isLongPoll && (isOpening || !connection.wasOpen)) return false
       this.#handOver()
     }
@@ -113,14 +113,14 @@ export class ResumingStream<T> extends BaseStream<T> {
   }
 
   protected abandonConnection(): void {
-    if (this.#connection) this.#connection.hasEnded = true
+    this.#connection?.end({ kind: 'lost' })
   }
 
   protected release(): void {
     this.#forgetSignal()
     this.#forgetBrowser()
     this.#share.release()
-    this.#connection?.cut()
+    this.#connection?.close()
     this.#endRest?.()
     this.#stopped.abort()
   }
@@ -147,10 +147,11 @@ export class ResumingStream<T> extends BaseStream<T> {
       this.#connection = connection
       const error = await this.#readToEnd(connection)
       if (this.isOver) return
-      if (connection.isFinal) return this.end(error)
+      if (connection.outcome.kind === 'final') return this.end(error)
       this.#kind.polling?.learnFrom(connection)
-      followsHandover = connection.isHandedOver && (connection.result !== undefined || connection.hasWorked)
-      if (connection.isHandedOver) {
+      const isHandover = connection.outcome.kind === 'handover'
+      followsHandover = isHandover && (connection.result !== undefined || connection.hasWorked)
+      if (isHandover) {
         if (connection.result === 'done') this.onUpToDate()
         await this.#restAfter(connection)
       } else {
@@ -158,7 +159,7 @@ export class ResumingStream<T> extends BaseStream<T> {
         // The next poll waits long, so it must not be left on a dead path.
         if (connection.wasHeldTooLong) this.#retries.schedule.isPathInDoubt = true
         else if (connection.wasOpen) this.#retries.schedule.isPathInDoubt = connection.wentSilent
-        if (!connection.isReplaced) await this.#pause(connection, error ?? connection.endError)
+        await this.#pause(connection, error)
       }
     }
   }
@@ -172,7 +173,7 @@ export class ResumingStream<T> extends BaseStream<T> {
     } catch (error) {
       return error
     } finally {
-      connection.cut()
+      connection.close()
       cancelSlow()
       this.#share.setSlow(false)
     }
@@ -190,17 +191,16 @@ export class ResumingStream<T> extends BaseStream<T> {
       this.#handlerFor(connection),
       this.reader.maxBufferSize ?? this.options.maxBufferSize,
     )
-    while (!connection.hasEnded && !this.isOver) {
+    while (connection.phase !== 'ended' && !this.isOver) {
       await this.buffer.untilWanted()
       const bytes = await connection.read()
       if (!bytes) return
       connection.onBytes(bytes.byteLength)
       parser.feed(bytes)
       this.buffer.serveReaders()
-      if (this.#share.allowance === 'stream' || connection.isPoll) continue
+      if (this.#share.allowance === 'stream' || connection.seen.poll) continue
       // The response will not end by itself: it began as a stream, or the server is too old to know polls.
-      const isUpToDate =
-        cursor === undefined ? this.buffer.cursor !== undefined : connection.hasCompletedReplay
+      const isUpToDate = cursor === undefined ? this.buffer.cursor !== undefined : connection.seen.replayEnd
       if (isUpToDate) this.#handOver()
     }
   }
@@ -218,7 +218,7 @@ export class ResumingStream<T> extends BaseStream<T> {
 
   #handlerFor(connection: SseConnection): BlockHandler {
     // The stream or its connection may end in the middle of a chunk.
-    const isReading = () => this.readyState === 1 && !connection.hasEnded
+    const isReading = () => this.readyState === 1 && connection.phase !== 'ended'
     return {
       onBlock: (id, event, data) => {
         if (!isReading()) return
@@ -246,13 +246,13 @@ export class ResumingStream<T> extends BaseStream<T> {
   }
 
   async #restAfter(connection: SseConnection): Promise<void> {
-    const { result, hasWorked, hasDelivered, responseMs, pollMs, ageMs } = connection
+    const { result, hasWorked, seen, responseMs, pollMs, ageMs } = connection
     if (result || hasWorked) {
       this.#retries.schedule.restart()
       this.#retries.schedule.isPathInDoubt = false
     }
     // Without progress, the next response may end just as soon: `maxDurationMs` may be too short for a snapshot.
-    if ((result === 'more' && hasDelivered) || this.#hasNewRequest) return
+    if ((result === 'more' && seen.data) || this.#hasNewRequest) return
     if (this.#share.allowance !== 'poll') {
       // The server takes this long, but a cache in between might respond at once, again and again.
       if (result && pollMs !== 0 && ageMs < MIN_POLL_MS) await this.#rest(MIN_POLL_MS - ageMs)
@@ -275,9 +275,11 @@ export class ResumingStream<T> extends BaseStream<T> {
   }
 
   /** Waits before the next request, or ends the stream where there were too many. */
-  async #pause(connection: SseConnection, error: unknown): Promise<void> {
-    const { hasWorked, wasEvicted, retryAfterMs, status, url } = connection
-    const failure = { error, hasWorked, wasEvicted, retryAfterMs, status }
+  async #pause({ outcome, hasWorked, status, url }: SseConnection, thrown: unknown): Promise<void> {
+    if (outcome.kind !== 'lost' && outcome.kind !== 'evicted') return
+    const { kind, retryAfterMs = 0 } = outcome
+    const error = thrown ?? outcome.error
+    const failure = { error, hasWorked, wasEvicted: kind === 'evicted', retryAfterMs, status }
     if (await this.#retries.wait(failure, this.#stopped.signal)) return
     this.end(
       error instanceof SseHttpError ? error : new SseHttpError('maxRetries exceeded', status, url, '', error),
@@ -293,7 +295,7 @@ export class ResumingStream<T> extends BaseStream<T> {
     } else if (this.#endRest) this.#endRest()
     else if (allowance === 'yield' || (allowance === 'poll' && !connection?.isShortPoll)) {
       // A server with `cursor: false` never gives a cursor, so the events between two connections would be lost.
-      const canResume = this.buffer.cursor !== undefined || this.reader.needsNoCursor || connection?.isPoll
+      const canResume = this.buffer.cursor !== undefined || this.reader.needsNoCursor || connection?.seen.poll
       if (canResume || !connection?.wasOpen) this.#handOver()
     }
   }
