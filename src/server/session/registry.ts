@@ -5,7 +5,7 @@ import { createError } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { SessionOptions } from './options.ts'
 import { ReplyBudget } from './replies.ts'
-import { adopt, ResumableSession, type SessionOwner } from './session.ts'
+import { createOwnedSession, type ResumableSession, type SessionOwner } from './session.ts'
 
 /** Options for `new SessionRegistry`: limits that apply to all of its sessions together. */
 export interface SessionRegistryOptions {
@@ -78,10 +78,8 @@ export class SessionRegistry {
     if (this.size >= this.#maxSessions) {
       throw createError('session_limit_exceeded', `maxSessions reached: ${this.#maxSessions}`)
     }
-    const session = new ResumableSession(options)
-    if (session.state === 'closed') return session
-    adopt(session, this.#owner)
-    this.#sessions.set(session.id, session)
+    const session = createOwnedSession(options, this.#owner)
+    if (session.state !== 'closed') this.#sessions.set(session.id, session)
     return session
   }
 

@@ -87,7 +87,7 @@ export class ReplyBudget {
 }
 
 export class ReplyQueue {
-  budget: ReplyBudget
+  readonly budget: ReplyBudget
   /** The number of the last reply that a transport took. */
   lastSending = 0
   readonly #limits: ReplyLimits

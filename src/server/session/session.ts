@@ -61,8 +61,20 @@ export interface SessionOwner {
   ended(session: ResumableSession): void
 }
 
-/** Gives a new session to its registry. Not a method, since users must not call it. */
-export let adopt: (session: ResumableSession, owner: SessionOwner) => void
+/** The registry that is creating a session with these options. Not a parameter, since users must not pass it. */
+const owners = /* @__PURE__ */ new WeakMap<object, SessionOwner>()
+
+export function createOwnedSession<Bus extends BusLike>(
+  options: SessionOptions<Bus>,
+  owner: SessionOwner,
+): ResumableSession {
+  owners.set(options, owner)
+  try {
+    return new ResumableSession(options)
+  } finally {
+    owners.delete(options)
+  }
+}
 
 /** Why a session closes when a reply does not fit, and none that was sent is left to drop. */
 const TOO_MANY_REPLIES = 'reply_limit_exceeded'
@@ -104,7 +116,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   readonly #forgetBus: () => void
   /** Where `translate`, the hooks and the listeners of `signal` run. */
   readonly #context = captureContext()
-  #owner: SessionOwner | undefined
+  readonly #owner: SessionOwner | undefined
   #delivery: SessionDelivery | undefined
   readonly #takeovers = new Takeovers()
   /** A client without a cursor goes on after this event. */
@@ -120,13 +132,6 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   /** The deadline of a drained session passed while a transport was attached. */
   #isOverdue = false
 
-  static {
-    adopt = (session, owner) => {
-      session.#owner = owner
-      session.#replies.budget = owner.budget
-    }
-  }
-
   /**
    * Creates a detached session, which delivers the bus's events and its own replies to one client across disconnects.
    *
@@ -139,7 +144,9 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     this.id = id
     this.#options = checked
     this.#reached = { epoch: bus.epoch, id: bus.lastEventId }
-    const replies = new ReplyQueue(limits, new ReplyBudget(Infinity), () => this.#end(TOO_MANY_REPLIES))
+    this.#owner = owners.get(options)
+    const budget = this.#owner?.budget ?? new ReplyBudget(Infinity)
+    const replies = new ReplyQueue(limits, budget, () => this.#end(TOO_MANY_REPLIES))
     this.#replies = replies
     this.#host = {
       bus,

@@ -79,9 +79,8 @@ export function answerSse(
   if (isComplete) return withoutStream(204, 'ended')
   if (signal?.aborted) return withoutStream(200, 'aborted', retryBlock(options.retryMs), signal.reason)
   try {
-    const { pump } = new EventStream(bus, subscribeOptions, client, settings, bytes, (stream) =>
-      createPump(stream, settings, pollMs, bytes),
-    )
+    const plan = { bus, subscribeOptions, client, settings, bytes, onError: settings.onError }
+    const { pump } = new EventStream(plan, (stream) => createPump(stream, settings, pollMs, bytes))
     return streamAnswer(request, headers, pump, pollMs)
   } catch (error) {
     if (!hasCode(error, LIMIT.code)) throw error

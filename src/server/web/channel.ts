@@ -66,13 +66,13 @@ export class Channel implements Outlet, ResolutionHandler {
 
   /** Whether the client has all that it asked for, apart from live events. */
   get isUpToDate(): boolean {
-    return !this.#prelude && (this.stream?.isUpToDate ?? this.isFinishing)
+    return !this.#prelude && (this.stream?.feed.isUpToDate ?? this.isFinishing)
   }
 
   /** When a poll stops waiting for this channel. Only resolvers and snapshots get more time: a replay may wait forever. */
   get overdueAt(): number {
     const [, , , patienceMs = 0] = this.#entry
-    const askedMs = (this.stream?.needsSnapshot ?? true) ? Math.min(patienceMs, MAX_PATIENCE_MS) : 0
+    const askedMs = (this.stream?.feed.needsSnapshot ?? true) ? Math.min(patienceMs, MAX_PATIENCE_MS) : 0
     return (this.#load?.waitingSince ?? this.#host.startedAt) + Math.max(MIN_PATIENCE_MS, askedMs)
   }
 
@@ -167,12 +167,13 @@ export class Channel implements Outlet, ResolutionHandler {
       if (hasNothingFor(bus, client, source, settings)) endAtOnce('ended')
       else if (source.signal?.aborted) endAtOnce('aborted', source.signal.reason)
       else {
-        const options = subscribeOptionsOf(client, source)
+        const subscribeOptions = subscribeOptionsOf(client, source)
         // Bound, since a closure would keep this scope alive as long as the channel.
         const load = new Load(budget, this.wakeSoon.bind(this, undefined))
         this.#load = load
-        const shared = { load, onError: endpoint.onError && this.#report.bind(this) }
-        this.#start(new EventStream(bus, options, client, settings, bytes, () => this, shared))
+        const onError = endpoint.onError && this.#report.bind(this)
+        const plan = { bus, subscribeOptions, client, settings, bytes, load, onError }
+        this.#start(new EventStream(plan, () => this))
       }
     } catch (error) {
       if (!hasCode(error, LIMIT.code)) throw error
