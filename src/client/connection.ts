@@ -32,7 +32,7 @@ export const OVERDUE_INTERVALS = 1.25
 /** A larger first chunk may have left a proxy only because its buffer was full. That of nginx has 4 KiB, headers included. */
 const MAX_UNBUFFERED_BYTES = 2048
 
-export interface ConnectionPlan extends RequestParams {
+interface ConnectionPlan extends RequestParams {
   readonly isBus: boolean
   /** A response without a byte may be stuck in a proxy, and times out like one without a head. */
   readonly expectsOpening: boolean

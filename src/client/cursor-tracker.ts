@@ -8,7 +8,7 @@
 import { readCursor } from '../protocol/cursor.ts'
 
 /** The data of a resync frame that the client makes itself, since no server announced what is missing. */
-export interface MissingEvents {
+interface MissingEvents {
   /** The bus has another epoch, or an event is larger than `maxBufferSize`. */
   readonly reason: 'epoch_reset' | 'too_large'
   readonly lastDeliveredId?: number

@@ -4,7 +4,7 @@
  */
 
 export { callSafely } from '../util/call-safely.ts'
-export { abortError, abortReason, throwIfAborted } from './abort.ts'
+export { abortReason, throwIfAborted } from './abort.ts'
 export { backoff } from './backoff.ts'
 export type { BaseStream, BlockReader, BlockReports, SseStream } from './base-stream.ts'
 export { onBrowserWake, type WakeReason } from './browser-wake.ts'
@@ -19,24 +19,19 @@ export { HeartbeatMonitor } from './heartbeat.ts'
 export { type EndDetails, isLastFrame } from './last-frame.ts'
 export { BUS_STREAM_OPTIONS, type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
 export { missingApiError, whyCannotFetch } from './platform.ts'
-export { isFinalStatus, isGatewayStatus, type Refusal, readRefusal, retryAfterMsOf } from './refusal.ts'
+export { readRefusal, retryAfterMsOf } from './refusal.ts'
 export { reportInPage, reportSkipped, reportUncaught } from './report.ts'
 export {
   checkRequestHeaders,
   checkUrl,
   isCrossOrigin,
-  isRepeatable,
   plainHeaders,
   StreamRequests,
 } from './requests.ts'
 export {
-  CONNECT_TIMEOUT_MS,
   type FailedAttempt,
-  NOT_FOUND_GRACE_MS,
   RetryPolicy,
-  type RetryPolicyOptions,
   type SseRetry,
 } from './retry-policy.ts'
-export { RetrySchedule } from './retry-schedule.ts'
 export { ResumingStream } from './stream.ts'
 export { type Channel, isRenderingOnServer, openBusStream, pinSource } from './stream-source.ts'

@@ -164,7 +164,7 @@ function checkRequest(name: string, url: string, init?: RequestInit): void {
  * Throws a `TypeError` that names the option where the platform refuses its value. The platform's own errors quote the value,
  * also passwords in URLs and tokens in headers.
  */
-export function checkSendable<T>(name: string, make: () => T): T {
+function checkSendable<T>(name: string, make: () => T): T {
   try {
     return make()
   } catch {

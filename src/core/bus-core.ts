@@ -17,7 +17,7 @@ import type { CheckedBusOptions } from './options.ts'
 import type { EventRing } from './ring.ts'
 
 /** A subscription, as far as its bus needs it. */
-export interface Subscriber {
+interface Subscriber {
   readonly stats: SubscriberStats
   /** Called with each live event that may concern it. */
   offer(event: BusEvent, bytes: number): void

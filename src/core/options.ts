@@ -87,7 +87,7 @@ const SUBSCRIBE_OPTIONS: OptionNames<SubscribeOptions> = {
 const CLOSE_RULES = { drain: { type: 'boolean', default: true } } as const satisfies OptionRules<CloseOptions>
 
 /** The settings of a bus for its subscribers. The options of a subscriber may replace all but `measured`. */
-export interface SubscriberDefaults {
+interface SubscriberDefaults {
   readonly epoch: string
   readonly maxQueued: number
   readonly maxQueuedBytes: number

@@ -72,7 +72,7 @@ export function replayComplete(replayedCount: number, lastReplayedEventId: numbe
 }
 
 /** Who reads a replay. */
-export interface ReplayReader {
+interface ReplayReader {
   readonly hasFilter: boolean
   passes(event: BusEvent): boolean
   /** Called with each gap that the replay finds after it has begun. */

@@ -17,7 +17,7 @@ type Chunk = (BusEvent | undefined)[]
 /** Looks up an event that was in memory when the view was taken, by its id. */
 export type RingView = (id: number) => BusEvent
 
-export interface RingOptions {
+interface RingOptions {
   readonly ringSize: number
   readonly maxRingBytes: number
   readonly maxAgeMs?: number

@@ -68,7 +68,7 @@ export type SchemaEvents<Schemas> = {
 
 export type CheckedSchemas = Readonly<Record<string, StandardSchema>>
 
-export type Validated =
+type Validated =
   | { readonly value: unknown; readonly issues?: undefined }
   | { readonly reason: 'invalid_type' | 'invalid_input'; readonly issues: readonly SchemaIssue[] }
 

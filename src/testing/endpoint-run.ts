@@ -26,7 +26,7 @@ export interface RunContext {
   readonly isStrict?: boolean
 }
 
-export interface BusSettings {
+interface BusSettings {
   readonly ringSize: number
   readonly maxQueued: number
   readonly epoch?: string

@@ -21,7 +21,7 @@ export interface Exchange {
 }
 
 /** A request that the server has parsed. The handler is called separately, so that a race can start at its first `await`. */
-export interface ParsedRequest {
+interface ParsedRequest {
   readonly req: NodeRequest
   readonly res: NodeResponse
   handle(handler: NodeHandler): Exchange

@@ -15,6 +15,7 @@ import { describe, mutantsOf, probeName, ROOT } from './mutations.mjs'
 
 const BUS_TESTS = [
   'test/core/',
+  'test/access/',
   'test/extensions/registry/',
   'test/conformance/event-bus',
   'test/conformance/memory-log',

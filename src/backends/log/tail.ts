@@ -36,7 +36,7 @@ const ENDED_LOG_PRELOAD = 32
 export type Restart = StateResyncRequired['data'] & { readonly lastDeliveredId: number }
 
 /** The bus, as its tail sees it. */
-export interface TailListener {
+interface TailListener {
   onEvent(event: BusEvent, bytes: number, dedupKey: string): void
   onRestart(restart: Restart): void
   /** All events were read, and there will be no more. */

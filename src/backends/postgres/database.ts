@@ -21,7 +21,7 @@ const CLOSE_MS = 1000
 
 const databases = /* @__PURE__ */ new Map<string, Database>()
 
-export interface DatabaseSettings {
+interface DatabaseSettings {
   readonly pool: Pool
   readonly listenPool: Pool
   readonly readOnly: boolean

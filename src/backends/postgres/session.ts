@@ -17,7 +17,7 @@ const CHECK_VALID_MS = 5000
 /** How long a notification may take through a proxy that supports them. */
 const PROBE_MS = 500
 
-export interface SessionOwner {
+interface SessionOwner {
   /** Runs on the connections for requests. */
   readonly query: Query
   readonly isReadOnly: boolean

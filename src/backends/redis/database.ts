@@ -12,7 +12,7 @@ const REPLY_TIMEOUT_MS = 500
 /** Longer where only the reply can tell. */
 const UNTRACED_REPLY_TIMEOUT_MS = 5000
 
-export interface Selection {
+interface Selection {
   /** Undefined if the client has no database of its own, like a cluster client. Its duplicates then decide. */
   readonly database: number | undefined
   readonly warning?: Error | undefined

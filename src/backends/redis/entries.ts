@@ -22,7 +22,7 @@ export function toLogEntry([entryId, [epoch = '', json = '', , dedupKey = '']]: 
   return { id: Number(entryId.slice(2)), epoch, json, dedupKey }
 }
 
-export interface Announcement {
+interface Announcement {
   readonly database: number
   readonly epoch: string
   readonly lastId: number

@@ -6,7 +6,7 @@
 import { Connection, type ConnectionEvents } from './connection.ts'
 import type { Target } from './dialer.ts'
 
-export interface OnDemandHost extends ConnectionEvents {
+interface OnDemandHost extends ConnectionEvents {
   /** The connection was lost while in use, or could not be replaced. Not called after `close`. */
   onLost(error: unknown): void
   redial(): Promise<Target>

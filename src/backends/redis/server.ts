@@ -32,7 +32,7 @@ interface Link {
   blocking?: Connection
 }
 
-export interface ServerHost {
+interface ServerHost {
   dial(): Promise<Target>
   /** Like `dial`, for every connection but the first. The client's settings may have changed since. */
   redial(): Promise<Target>

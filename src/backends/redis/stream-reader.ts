@@ -25,7 +25,7 @@ const STREAMS_PER_MS = 50
 /** Streams, and the ID after which to read each. */
 type Positions = ReadonlyMap<WatchedStream, number>
 
-export interface ReaderHost {
+interface ReaderHost {
   readonly streams: ReadonlyMap<string, WatchedStream>
   /** Sends on the connection for commands. */
   readonly send: Send

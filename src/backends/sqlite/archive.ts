@@ -5,7 +5,7 @@ import { RingReplay } from '../../core/replay.ts'
 import type { EventRing, RingArchive } from '../../core/ring.ts'
 
 /** Returns the next few stored events after an ID, in order, or none if they cannot be read. Never throws. */
-export type ReadStored = (afterId: number) => BusEvent[]
+type ReadStored = (afterId: number) => BusEvent[]
 
 export class Archive implements RingArchive {
   size = 0

@@ -25,7 +25,7 @@ const CLOSE_RETRY_MS = 1000
 export type Durability = 'process' | 'machine'
 
 /** The option `file` or `database`: a path, or an open database. */
-export type FileSource = string | SqliteDatabase
+type FileSource = string | SqliteDatabase
 
 /** Names a file that is open, by what the system calls it. One in memory has its source as its name. */
 type FileId = FileSource

@@ -15,7 +15,7 @@ export interface EventRow {
   readonly time: number | undefined
 }
 
-export interface StoredEvents {
+interface StoredEvents {
   readonly events: BusEvent[]
   /** The time of each event. */
   readonly times: (number | undefined)[]

@@ -138,7 +138,7 @@ function decodeText(bytes: Uint8Array): string {
   }
 }
 
-export interface FileRow {
+interface FileRow {
   readonly version: number
   readonly unsynced: number
   readonly boot: string | null
@@ -146,7 +146,7 @@ export interface FileRow {
   readonly age_ms: number
 }
 
-export interface LogRow {
+interface LogRow {
   readonly log: number
   readonly epoch: string
   readonly has_ended: number

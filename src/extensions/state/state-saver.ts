@@ -17,7 +17,7 @@ const SAVE_EVERY_MS = 1000
  */
 const PAUSE_FACTOR = 20
 
-export interface SavedState<State> {
+interface SavedState<State> {
   /** Returns the present state, or undefined where there is none. */
   read(): PlacedSnapshot<State> | undefined
   save(snapshot: PlacedSnapshot<State>): unknown

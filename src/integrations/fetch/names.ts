@@ -4,7 +4,7 @@ import type { BusLike } from '../../core/bus-like.ts'
 import type { OpenLog } from './options.ts'
 import type { Claim, Run } from './run.ts'
 
-export interface NamedRun {
+interface NamedRun {
   readonly id: string
   readonly owner: string
   /** The run id that clients see. */

@@ -59,7 +59,7 @@ export interface RunReader {
   onNews?(): void
 }
 
-export interface RunOptions {
+interface RunOptions {
   /** The name of this process in the log. */
   readonly processId: string
   /** Other processes read the log. */

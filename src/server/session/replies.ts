@@ -32,7 +32,7 @@ interface QueuedReply extends SessionReply {
   fence: Cursor | undefined
 }
 
-export interface ReplyLimits {
+interface ReplyLimits {
   readonly maxReplies: number
   readonly maxReplyBytes: number
 }

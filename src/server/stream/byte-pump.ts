@@ -359,7 +359,7 @@ export class BytePump implements Writer {
     if (this.#isClosed) return
     const heartbeatIn = this.#endReason ? Infinity : this.#lastWriteAt + this.#heartbeatMs - now()
     const lookIn = this.#isIdle ? Infinity : this.#stallTimeoutMs / LOOKS_PER_STALL
-    this.#cancelTimer = after(Math.ceil(Math.min(heartbeatIn, lookIn)), this.#onTimer.bind(this))
+    this.#cancelTimer = after(Math.max(0, Math.ceil(Math.min(heartbeatIn, lookIn))), this.#onTimer.bind(this))
   }
 
   #onTimer(): void {

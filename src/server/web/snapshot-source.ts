@@ -36,7 +36,7 @@ export function isProjection(option: SnapshotOption): option is ProjectedState {
 /** `'recent'` allows an earlier state of a projection, for a client that will get every event after it. */
 export type Freshness = 'current' | 'recent'
 
-export interface SnapshotRequest {
+interface SnapshotRequest {
   readonly freshness: Freshness
   /** Where the function and the callbacks run. */
   readonly context: AsyncContext

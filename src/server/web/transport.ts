@@ -40,13 +40,13 @@ const TRANSPORT_RULES = {
 } as const satisfies OptionRules<SseTransportOptions>
 
 /** Text that waits to be sent. */
-export interface QueuedText {
+interface QueuedText {
   text: string
   readonly onAccepted: () => void
   readonly onRefused: (error: unknown) => void
 }
 
-export interface OpenTransport {
+interface OpenTransport {
   readonly transport: TransportStream
   /** To be started with a sink. */
   readonly stream: BytePump

@@ -13,7 +13,7 @@ import { cancelledResponse, keyOf, type Message, notification, sessionOf } from 
 import { isExtension, ruleOf } from '../protocol.ts'
 import type { ClientConnection } from './client-connection.ts'
 
-export interface AgentRequestsHost {
+interface AgentRequestsHost {
   readonly permissionTimeoutMs: number
   /** Sends the agent a response on behalf of its clients. */
   respond(response: Message): void

@@ -38,7 +38,7 @@ export interface AgentHost {
   claim(sessionId: string): boolean
 }
 
-export interface Initialized {
+interface Initialized {
   /** The agent that the client has joined, which is not always the one that it asked. */
   readonly agent: Agent
   readonly response: Message

@@ -13,7 +13,7 @@ const FIRST_ASSIGNED_ID = 1_000_000_000
 /** How many timed-out requests are remembered in case their response still arrives. */
 const MAX_TIMED_OUT = 256
 
-export interface ForwardedRequestsHost {
+interface ForwardedRequestsHost {
   readonly openTimeoutMs: number
   /** The agent may be waiting for a client, so its silence about the session proves nothing. */
   isBlocked(sessionId: string | undefined): boolean

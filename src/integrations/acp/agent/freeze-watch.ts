@@ -1,6 +1,6 @@
 import { after } from '../../../util/timer.ts'
 
-export interface FreezeWatchHost {
+interface FreezeWatchHost {
   readonly timeoutMs: number
   /** The agent may be waiting for a client, so its silence proves nothing. */
   isBlocked(): boolean

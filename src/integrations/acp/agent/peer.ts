@@ -14,7 +14,7 @@ import { after } from '../../../util/timer.ts'
 import { limitDepth } from '../depth-limit.ts'
 import { isMessage, isResponse, keyOf, type Message, type MessageStream } from '../messages.ts'
 
-export interface AgentListener {
+interface AgentListener {
   /** The response to `initialize`, before `start` resolves with it. */
   onInitialized(response: Message): void
   /** If a promise is returned, the next message is read once that has settled. */

@@ -44,7 +44,7 @@ import type { AgentSettings } from './settings.ts'
 import type { TranscriptBudget } from './transcript.ts'
 
 /** The agent, as its router sees it. */
-export interface RouterHost {
+interface RouterHost {
   readonly settings: AgentSettings
   readonly budget: TranscriptBudget
   readonly peer: AgentPeer

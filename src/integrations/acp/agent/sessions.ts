@@ -10,7 +10,7 @@ import type { SessionHost } from './session-host.ts'
 /** How many sessions stay live without clients or work. Beyond that, those that were left first are forgotten. */
 const MAX_UNUSED_SESSIONS = 16
 
-export interface SessionsHost extends SessionHost {
+interface SessionsHost extends SessionHost {
   /** Work continues without clients, because their owner can return. */
   readonly outlivesClients: boolean
   /** Sends the agent a notification. */

@@ -16,7 +16,7 @@ import type { ProtocolVersion } from '../versions.ts'
 import { FoldedUpsert, type SessionUpdate, StoredChunk } from './stored-updates.ts'
 
 /** A change to an existing record. A client that has already read that position needs `change` separately. */
-export interface Fold {
+interface Fold {
   readonly position: number
   readonly change: SessionUpdate
 }

@@ -12,7 +12,7 @@ import { PromptEcho } from './prompt-echo.ts'
 const MAX_START_MS = 10_000
 
 /** The session, as its turns see it. */
-export interface TurnsHost {
+interface TurnsHost {
   readonly id: string
   /** Sends a notification to the live clients. */
   broadcast(message: Message, except?: ClientConnection): void

@@ -2,7 +2,7 @@ import { after } from '../../../util/timer.ts'
 import { Watchdog } from '../../../util/watchdog.ts'
 import type { AgentSettings } from './settings.ts'
 
-export interface UnattendedAgent {
+interface UnattendedAgent {
   /** It has work that continues without a user. */
   isWorking(): boolean
   /** It was idle for `agentGraceMs`, or is still working after `maxUnattendedMs`. */

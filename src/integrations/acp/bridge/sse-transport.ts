@@ -17,7 +17,7 @@ import { REPLAY_COMPLETE } from './stream.ts'
  */
 const MAX_BATCH_LENGTH = 16_384
 
-export interface AcpTransport {
+interface AcpTransport {
   /** `send` takes a bus event with its ID, or a message or `REPLAY_COMPLETE` without one. */
   readonly transport: TransportStream
   readonly response: Response

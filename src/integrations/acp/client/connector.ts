@@ -15,7 +15,7 @@ import type { Connected, Connection, ConnectionListener, Transport } from './tra
 const STABLE_CONNECTION_MS = 10_000
 const MAX_FAILED_CONNECTIONS = 4
 
-export interface ConnectorListener extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd'> {
+interface ConnectorListener extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd'> {
   onLost(unacknowledged: readonly Message[]): void
   /** `openRequests`: the IDs of the agent's pending requests that belong to no session. Undefined if the agent is a new one. */
   onReconnected(openRequests: readonly unknown[] | undefined): void

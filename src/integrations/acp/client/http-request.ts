@@ -16,7 +16,7 @@ import { onAbort } from '../../../util/on-abort.ts'
 import { JSON_TYPE } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
 
-export interface Accepted {
+interface Accepted {
   readonly headers: Headers
   /** The response body, if `wantsText` was set. */
   readonly text: string
@@ -51,7 +51,7 @@ export function isHttpError(error: unknown): error is SseHttpError {
   return hasCode(error, 'sse_http_error')
 }
 
-export interface OutgoingRequest {
+interface OutgoingRequest {
   readonly method: string
   readonly headers: Record<string, string>
   readonly body?: string

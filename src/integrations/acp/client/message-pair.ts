@@ -4,7 +4,7 @@ import { wrongType } from '../../../util/check.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { isMessage, type Message, type MessageStream } from '../messages.ts'
 
-export interface PairListener {
+interface PairListener {
   /** The user writes a message. Rejects if it cannot be sent, which fails `writable`. */
   write(message: Message): Promise<void>
   /** The user has closed, cancelled or aborted either end. */

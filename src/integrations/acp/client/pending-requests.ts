@@ -23,7 +23,7 @@ export interface PendingRequest {
 }
 
 /** The `data.code` of an error response that the client creates because no other response will arrive. */
-export type FailureCode = 'gone' | 'session_expired' | 'connection_lost'
+type FailureCode = 'gone' | 'session_expired' | 'connection_lost'
 
 const FAILURE_MESSAGES: Record<FailureCode, string> = {
   gone: 'the session has ended',

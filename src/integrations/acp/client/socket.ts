@@ -31,7 +31,7 @@ export interface WebSocketConstructor {
   new (url: string, options?: any): ClientWebSocket
 }
 
-export interface SocketOptions {
+interface SocketOptions {
   readonly WebSocket: WebSocketConstructor
   readonly url: string
   readonly headers: Record<string, string>
