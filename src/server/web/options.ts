@@ -2,6 +2,7 @@
 
 import type { SubscribeOptions } from '../../core/bus-like.ts'
 import type { AnyEvents, EventOf, Frame } from '../../core/event.ts'
+import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
 import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
@@ -277,7 +278,7 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
   const { cursor, cursorBlocks, data } = checked
   if (cursor !== false) checkPattern('cursor', cursor, /^(epoch|id)$/)
   checkPattern('heartbeatEvent', options.heartbeatEvent, /^[^\r\n\0]+$/)
-  checkPattern('epoch', (options as { epoch?: string }).epoch, /^[\w-]{1,64}$/)
+  checkPattern('epoch', (options as { epoch?: string }).epoch, EPOCH_PATTERN)
   checkSnapshotOption(options)
   checkViewOption(options)
   const { headers, retryMs, ...rest } = options
