@@ -40,12 +40,22 @@ describe.each(Object.entries(CLIENTS))('%s', (_, run) => {
   )
 
   test('resolves a relative URL against location', async () => {
-    const fetch = vi.fn(async (_url: string) => new Response('', { status: 403 }))
+    const urls: string[] = []
+    const fetch = async (url: string) => {
+      urls.push(new Request(url).url)
+      return new Response('', { status: 403 })
+    }
     vi.stubGlobal('location', new URL('http://localhost/app/'))
     vi.stubGlobal('fetch', fetch)
     await run('events')
-    expect(fetch.mock.calls[0]?.[0].split('?')[0]).toBe('http://localhost/app/events')
+    expect(urls[0]?.split('?')[0]).toBe('http://localhost/app/events')
   })
+})
+
+test('resumingFetch gives a mock of fetch the URL as it was written', async () => {
+  vi.stubGlobal('location', new URL('http://localhost/app/'))
+  vi.stubGlobal('fetch', async (url: string) => new Response(url))
+  expect(await (await resumingFetch()('/chat')).text()).toBe('/chat')
 })
 
 test('a bus counts the same bytes without TextEncoder', () => {
