@@ -125,7 +125,7 @@ describe('an entry for every runtime', () => {
         expect.soft(reached.outside, `${entry} ${end}`).toEqual([])
         // The bundled hash function has a method named `process`.
         for (const text of reached.texts) {
-          expect.soft(text.replace(CONTEXT_LOOKUP, '')).not.toMatch(/node:|\bBuffer\b|\bprocess\b(?!\()/)
+          expect.soft(text.replace(OPTIONAL_LOOKUPS, '')).not.toMatch(/node:|\bBuffer\b|\bprocess\b(?!\()/)
         }
       }
     }
@@ -139,8 +139,8 @@ describe('an entry for every runtime', () => {
   })
 })
 
-/** Optional, so it works in every runtime, and no bundler takes it for an import. */
-const CONTEXT_LOOKUP = 'runtime.process?.getBuiltinModule?.("async_hooks")'
+/** They work in every runtime, and no bundler takes them for imports. */
+const OPTIONAL_LOOKUPS = /runtime\.process\?\.getBuiltinModule\?\.\("(async_hooks|timers\/promises)"\)/g
 
 interface ModuleGraph {
   readonly texts: string[]
