@@ -18,7 +18,7 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    * Replays the events after this ID, then `replay_complete`. Default: live events only. If some are no longer
    * retained, `state_resync_required` comes first. 0 asks for every event from the first.
    *
-   * In place of this option and `from`, you can pass or spread the result of `parseCursor`.
+   * In place of this option, you can pass or spread the result of `parseCursor`. `from` then applies only if there is no cursor.
    */
   lastEventId?: number | undefined
   /**

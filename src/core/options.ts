@@ -133,7 +133,7 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
   warnOfMisspelledOptions(options, SUBSCRIBE_OPTIONS)
   const lastEventId =
     option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER) ??
-    (options.from === undefined ? cursorIdIn(options, SUBSCRIBE_OPTIONS) : undefined)
+    cursorIdIn(options, SUBSCRIBE_OPTIONS)
   const { from, signal } = options
   checkSignal(signal)
   const maxBytes = option(options, 'maxQueuedBytes', 'number', bus.maxQueuedBytes)
@@ -145,8 +145,8 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
   const filter = option(options, 'filter', 'function') as Filter | undefined
   return {
     lastEventId,
-    /** How many of the retained events `from` asks for. */
-    last: from === undefined ? undefined : countOf(from, lastEventId),
+    /** How many of the retained events `from` asks for. A cursor takes precedence. */
+    last: from === undefined ? undefined : countOf(from, options.lastEventId),
     /** An epoch without a cursor means nothing. */
     epoch: lastEventId === undefined ? bus.epoch : option(options, 'epoch', 'string', bus.epoch),
     signal,

@@ -39,10 +39,11 @@ export function resuming({ open, busWith, has }: World): void {
       expect(await first).toMatchObject({ id: 2 })
     })
 
-    it('yields to lastEventId and from', async () => {
+    it('yields to lastEventId, and takes precedence over from', async () => {
       const bus = await busWith(3)
-      for (const start of [{ lastEventId: 2 }, { from: { last: 1 } }]) {
-        expect(await read(bus.subscribe({ ...parseCursor('0'), ...start }), 1)).toEqual([3])
+      expect(await read(bus.subscribe({ ...parseCursor('0'), lastEventId: 2 }), 1)).toEqual([3])
+      for (const from of ['earliest', { last: 1 }] as const) {
+        expect(await read(bus.subscribe({ ...parseCursor('1'), from }), 2)).toEqual([2, 3])
       }
     })
 
