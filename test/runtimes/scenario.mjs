@@ -92,7 +92,7 @@ async function resumed(root) {
 }
 
 async function pressed(root) {
-  const bus = new root.EventBus({ epoch: 'e', ringSize: 100 })
+  const bus = new root.EventBus({ epoch: 'e', ringSize: 100, onDiagnostic() {} })
   for (let n = 1; n <= 5; n++) bus.publish({ type: 'tick', data: n })
   const subscription = bus.subscribe({ lastEventId: 0, maxQueued: 2 })
   for (let n = 6; n <= 8; n++) bus.publish({ type: 'tick', data: n })
