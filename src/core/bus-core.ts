@@ -94,7 +94,7 @@ export class BusCore extends ExtensionPoints {
   /** Offers an event to the subscribers that it concerns, after the events that are being fanned out already. */
   deliver(event: BusEvent, bytes: number): void {
     if (this.#isBusy) this.#tasks.push(() => this.#fanOut(event, bytes))
-    // Nobody listens, as while every client is away.
+    // There are no readers, as when every client is disconnected.
     else if (!this.hasReaders) {
       this.fannedOutId = event.id
       this.noteUse()
