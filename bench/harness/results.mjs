@@ -2,16 +2,17 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { benchmarkFiles } from './benchmark.mjs'
 import { chartedRows, toChart } from './chart.mjs'
-import { toPage } from './report.mjs'
+import { toFullResults, toPage } from './report.mjs'
 
-const PAGE = new URL('../../docs/benchmarks.md', import.meta.url)
+const PAGE = new URL('../../docs/internals/benchmarks.md', import.meta.url)
+const FULL_RESULTS = new URL('../results.md', import.meta.url)
 /** Relative to the page. */
 const CHART = 'busy-room.svg'
 /** One row per line, so that a diff shows which were measured again. */
 const STORE = new URL('../results.jsonl', import.meta.url)
 
 /**
- * Replaces the rows of the files that ran without a failure, and regenerates the page and its chart.
+ * Replaces the rows of the files that ran without a failure, and regenerates the pages and the chart.
  * @param {{ machine: string, rows: object[], failed: string[] }} run
  */
 export function writeResults({ machine, rows: measured, failed }) {
@@ -29,4 +30,5 @@ export function writeResults({ machine, rows: measured, failed }) {
   const chart = charted.length > 0 ? CHART : undefined
   if (chart) writeFileSync(new URL(chart, PAGE), toChart(charted))
   writeFileSync(PAGE, toPage({ rows, chart }))
+  writeFileSync(FULL_RESULTS, toFullResults(rows))
 }

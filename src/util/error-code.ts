@@ -1,5 +1,5 @@
 /**
- * The `code` of every error that this package creates. `docs/error-codes.md` gives the cause and remedy of each.
+ * The `code` of every error that this package creates. `docs/reference/errors.md` gives the cause and remedy of each.
  *
  * Errors of `fetch`, of database drivers and of your callbacks are passed on as they are, and may have no code. Two kinds
  * of error have a code that the application chose, which may be any string: a client's error for a `stream_error`

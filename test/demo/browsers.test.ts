@@ -78,21 +78,36 @@ describe.each(BROWSERS)('in $install', ({ install, args, ...options }) => {
     return { page, proxy, shows }
   }
 
-  test('the page of the README catches up after a disconnect and a reload, and reports a restart', async () => {
+  async function startServer(file: string) {
+    const anyPort = join(ROOT, 'test/package/programs/any-port.mjs')
+    const child = spawn(process.execPath, ['--import', anyPort, file], {
+      stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+    })
+    onTestFinished(() => void child.kill())
+    return { child, port: (await once(child, 'message'))[0] as number }
+  }
+
+  test('the EventSource of the README resumes after a disconnect', async () => {
     const fences = fencesOf('README.md', await readFile(join(ROOT, 'README.md'), 'utf8'))
-    const file = join(project().directory, 'server.mjs')
+    const file = join(project().directory, 'readme-server.mjs')
     await writeFile(file, fences.find(({ directive }) => directive.kind === 'serve')?.text ?? '')
-    async function start() {
-      const child = spawn(
-        process.execPath,
-        ['--import', join(ROOT, 'test/package/programs/any-port.mjs'), file],
-        {
-          stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-        },
-      )
-      onTestFinished(() => void child.kill())
-      return { child, port: (await once(child, 'message'))[0] as number }
-    }
+    const proxy = await chaosProxy((await startServer(file)).port)
+    const page = await open(proxy.url)
+    await page.evaluate('window.ids = []; console.log = ({ id }) => ids.push(id); undefined')
+    await page.evaluate(fences.find(({ text }) => text.includes('new EventSource'))?.text ?? '')
+    const ids = async () => (await page.evaluate('ids')) as number[]
+    await untilAsync(async () => (await ids()).length >= 1, 'an event')
+    const before = (await ids()).length
+    proxy.cut()
+    await expect.poll(async () => (await ids()).length, { timeout: 20_000 }).toBeGreaterThan(before + 2)
+    const received = await ids()
+    expect(received).toEqual(received.map((_, n) => (received[0] as number) + n))
+  })
+
+  test('the page without a bundler catches up after a disconnect and a reload, and reports a restart', async () => {
+    const file = join(project().directory, 'server.mjs')
+    await writeFile(file, await readFile(join(ROOT, 'examples/recipes/page-without-bundler.mjs')))
+    const start = () => startServer(file)
     const first = await start()
     const proxy = await chaosProxy(first.port)
     const page = await open(proxy.url)

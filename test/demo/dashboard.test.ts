@@ -1,4 +1,4 @@
-/** The dashboard of docs/dashboard.md, as it stands there: two servers on Redis, and a React page in Chromium. */
+/** The dashboard of docs/guides/live-state.md, as it stands there: two servers on Redis, and a React page in Chromium. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,7 +15,7 @@ import { separateClient } from '../support/redis-bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
 import { describeInBrowser, faultsOf, launchBrowser } from './browser.ts'
 
-const PAGE = 'docs/dashboard.md'
+const PAGE = 'docs/guides/live-state.md'
 const PATIENCE = { timeout: 30_000 }
 
 describeOnRedis('the dashboard of the manual', () => {
@@ -37,7 +37,7 @@ describeOnRedis('the dashboard of the manual', () => {
         await writeFile(path, text)
         if (file.endsWith('/server.ts')) folder = dirname(path)
       }
-      await writeFile(join(folder, 'jobs.ts'), printedWith('live-state.md', '// jobs.ts'))
+      await writeFile(join(folder, 'jobs.ts'), printedWith('guides/live-state.md', '// jobs.ts'))
       const shared = { bundle: true, format: 'esm', jsx: 'automatic', absWorkingDir: folder } as const
       await build({ ...shared, entryPoints: ['page.tsx'], outfile: 'page.js' })
       // In place of `tsx`.

@@ -42,8 +42,8 @@ async function createApp(): Promise<string> {
 }
 
 async function expectQuickStartToRun(app: string): Promise<void> {
-  const quickStart = (await fencesIn('README.md')).find(({ directive }) => directive.kind === 'serve')
-  if (!quickStart) throw new Error('the README has no server')
+  const quickStart = (await fencesIn('docs/start/sse.md')).find(({ text }) => text.includes('/client.js'))
+  if (!quickStart) throw new Error('the manual has no page without a bundler')
   await writeFile(join(app, 'server.mjs'), quickStart.text)
   const { url } = await serve(app, ['server.mjs'])
   expect(await (await fetch(url)).text()).toContain('connectBus')

@@ -1,4 +1,4 @@
-/** The app of docs/nestjs.md, compiled and run with NestJS. */
+/** The app of docs/integrations/nestjs.md, compiled and run with NestJS. */
 
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -30,7 +30,7 @@ describeOnNode24('a NestJS app', () => {
       experimentalDecorators: true,
       emitDecoratorMetadata: true,
     }
-    const [main] = await fencesIn('docs/nestjs.md')
+    const [main] = await fencesIn('docs/integrations/nestjs.md')
     await mkdir(app)
     await writeFile(join(app, 'main.ts'), main?.text ?? '')
     await writeFile(join(app, 'package.json'), JSON.stringify({ type }))

@@ -1,4 +1,4 @@
-/** The files of docs/nextjs.md, built and run as one app. */
+/** The files of docs/integrations/nextjs.md, built and run as one app. */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,8 +15,8 @@ describeOnNode24("the manual's Next.js app", () => {
   let hasBuildOpenedFile: boolean
 
   beforeAll(async () => {
-    const files = await filesIn('docs/nextjs.md')
-    files['lib/create-chat.ts'] = printedWith('ai-sdk.md', '// create-chat.ts')
+    const files = await filesIn('docs/integrations/nextjs.md')
+    files['lib/create-chat.ts'] = printedWith('integrations/ai-sdk.md', '// create-chat.ts')
     app = await buildApp(project(), files, ['app', 'components', 'lib'])
     hasBuildOpenedFile = existsSync(join(app, 'events.db'))
   }, BUILD_MS)

@@ -1,4 +1,4 @@
-/** Streams behind nginx, with the configuration that docs/proxies.md prints. */
+/** Streams behind nginx, with the configuration that docs/production/deploying.md prints. */
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -23,7 +23,7 @@ async function startNginx(upstreamPort: number): Promise<number> {
   const port = await freePort()
   const cwd = mkdtempSync(join(tmpdir(), 'resumable-bus-nginx-'))
   execFileSync('openssl', CERTIFICATE.split(' '), { cwd, stdio: 'ignore' })
-  const server = printedWith('proxies.md', 'proxy_pass')
+  const server = printedWith('production/deploying.md', 'proxy_pass')
     .replace('listen 443', `listen 127.0.0.1:${port}`)
     .replaceAll('127.0.0.1:3000', `127.0.0.1:${upstreamPort}`)
   const paths = TEMPORARY_PATHS.map((name) => `${name}_temp_path ${name};`).join(' ')

@@ -1,4 +1,4 @@
-/** A server that uses the recipes of docs/operations.md, on the backend of `BACKEND_URL`. It is also type-checked as a user's file. */
+/** A server that uses the recipes of docs/production/operations.md, on the backend of `BACKEND_URL`. It is also type-checked as a user's file. */
 export const APP = `
   import { once } from 'node:events'
   import { createServer, type Server } from 'node:http'

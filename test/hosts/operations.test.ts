@@ -1,4 +1,4 @@
-/** The recipes of docs/operations.md as printed, in processes of their own, with the OpenTelemetry SDK and real servers. */
+/** The recipes of docs/production/operations.md as printed, in processes of their own, with the OpenTelemetry SDK and real servers. */
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -63,7 +63,7 @@ async function startCollector() {
 
 /** Runs the printed `curl` command against a stream, and returns what it has printed so far. */
 function curl(url: string, lastEventId: number): () => string {
-  const command = printedWith('operations.md', 'curl -')
+  const command = printedWith('production/operations.md', 'curl -')
     .replace('41', `${lastEventId}`)
     .replace(/http:\S+/, url)
   const child = spawn('sh', ['-c', `exec ${command}`], {
@@ -86,7 +86,7 @@ describeOnNode24('the operations page', () => {
     await link(project(), 'pg', 'redis', '@types/pg', '@types/node', 'undici-types')
     const sdk = 'node_modules/@opentelemetry'
     await symlink(join(import.meta.dirname, sdk), inProject(sdk))
-    const files = { ...(await filesIn('docs/operations.md')), 'app.ts': APP }
+    const files = { ...(await filesIn('docs/production/operations.md')), 'app.ts': APP }
     for (const [path, text] of Object.entries(files)) await writeFile(inProject(path), text)
   })
 

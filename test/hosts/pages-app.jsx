@@ -1,4 +1,4 @@
-/** The page of pages.test.ts. It renders the files of docs/pages.md, and reports what it receives, requests and shows. */
+/** The page of pages.test.ts. It renders the files of docs/guides/pages.md, and reports what it receives, requests and shows. */
 
 import { onlineManager, QueryClient, QueryClientProvider, useQuery } from '@tanstack/react-query'
 import { StrictMode, useEffect, useLayoutEffect, useState } from 'react'

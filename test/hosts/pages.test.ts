@@ -1,4 +1,4 @@
-/** The code of docs/pages.md, in Chromium. */
+/** The code of docs/guides/pages.md, in Chromium. */
 
 import { once } from 'node:events'
 import { copyFile, writeFile } from 'node:fs/promises'
@@ -23,9 +23,9 @@ const RING_SIZE = 2
 
 async function bundle(project: Project): Promise<string> {
   await install(project, 'react', 'react-dom', '@types/react', '@tanstack/react-query', 'vue', 'svelte')
-  const [vue, svelte] = (await fencesIn('docs/pages.md')).filter(({ language }) => language === 'html')
+  const [vue, svelte] = (await fencesIn('docs/guides/pages.md')).filter(({ language }) => language === 'html')
   const files = {
-    ...(await filesIn('docs/pages.md')),
+    ...(await filesIn('docs/guides/pages.md')),
     'Inbox.vue': compileScript(parse(`${vue?.text}`).descriptor, { id: 'inbox', inlineTemplate: true })
       .content,
     'Inbox.svelte': compileSvelte(`${svelte?.text}`, {}).js.code,
@@ -45,7 +45,7 @@ async function bundle(project: Project): Promise<string> {
   return `${outputFiles[0]?.text}`
 }
 
-describeOnNode24('docs/pages.md', () => {
+describeOnNode24('docs/guides/pages.md', () => {
   describeInBrowser('in Chromium', () => {
     const project = usePackedProject()
     const errors: Error[] = []
@@ -162,10 +162,10 @@ describeOnNode24('docs/pages.md', () => {
     }
 
     test('has TypeScript that compiles, and the hook of the tutorial', async () => {
-      const files = await filesIn('docs/pages.md')
+      const files = await filesIn('docs/guides/pages.md')
       const options = ['--strict', '--noEmit', '--skipLibCheck', '--module', 'nodenext', '--jsx', 'react-jsx']
       await typeCheck(project(), ...options, ...Object.keys(files))
-      expect((await filesIn('docs/tutorial.md'))['use-live-query.ts']).toBe(files['use-live-query.ts'])
+      expect((await filesIn('docs/start/tutorial.md'))['use-live-query.ts']).toBe(files['use-live-query.ts'])
     })
 
     describe('useLiveQuery', () => {

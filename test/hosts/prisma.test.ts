@@ -1,4 +1,4 @@
-/** `publishIn` with a generated Prisma client, and the Prisma recipe of docs/postgres.md. */
+/** `publishIn` with a generated Prisma client, and the Prisma recipe of docs/backends/postgres.md. */
 
 import { execFile } from 'node:child_process'
 import { symlink, writeFile } from 'node:fs/promises'
@@ -28,7 +28,7 @@ const FILES = {
       text String
       @@map("messages")
     }`,
-  'say.ts': printedCode('postgres.md', 'say-with-prisma.ts'),
+  'say.ts': printedCode('backends/postgres.md', 'say-with-prisma.ts'),
   'app.ts': `
     import { PrismaPg } from '@prisma/adapter-pg'
     import type { PostgresBus } from 'resumable-bus/postgres'

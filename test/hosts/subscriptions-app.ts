@@ -1,4 +1,4 @@
-/** The files of docs/subscriptions.md, compiled and running as two server processes and a client process. */
+/** The files of docs/integrations/subscriptions.md, compiled and running as two server processes and a client process. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -35,7 +35,7 @@ export async function buildApp(project: Project): Promise<void> {
   for (const name of HOST_PACKAGES) {
     await symlink(join(import.meta.dirname, 'node_modules', name), inProject(`node_modules/${name}`))
   }
-  for (const { directive, line, text } of await fencesIn('docs/subscriptions.md')) {
+  for (const { directive, line, text } of await fencesIn('docs/integrations/subscriptions.md')) {
     if (directive.kind !== 'file') throw new Error(`the code at line ${line} has no file name`)
     await writeFile(inProject(directive.file), text)
   }

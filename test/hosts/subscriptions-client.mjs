@@ -1,4 +1,4 @@
-/** Runs the clients of docs/subscriptions.md, and sends the test what a page would do with their frames. */
+/** Runs the clients of docs/integrations/subscriptions.md, and sends the test what a page would do with their frames. */
 
 import { EventSource } from 'eventsource'
 import * as graphql from './graphql-client.js'

@@ -1,5 +1,5 @@
 /**
- * Runs every server of docs/subscriptions.md in one process. It takes the place of the page's bus.ts, so that each test can have a
+ * Runs every server of docs/integrations/subscriptions.md in one process. It takes the place of the page's bus.ts, so that each test can have a
  * new bus.
  */
 

@@ -1,4 +1,4 @@
-/** Every recipe of docs/subscriptions.md, with its framework's real client, in the same scenarios. */
+/** Every recipe of docs/integrations/subscriptions.md, with its framework's real client, in the same scenarios. */
 
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { usePackedProject } from '../package/support/project.ts'

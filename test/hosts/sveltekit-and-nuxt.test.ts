@@ -1,4 +1,4 @@
-/** The files of docs/sveltekit-and-nuxt.md, built with each framework and driven in Chromium. */
+/** The files of docs/integrations/sveltekit-and-nuxt.md, built with each framework and driven in Chromium. */
 
 import { mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -84,7 +84,7 @@ describeOnNode24('the recipe of the manual', () =>
           if (!name.startsWith('.')) await symlink(join(MODULES, name), inProject(`node_modules/${name}`))
         }
         const sources = Object.entries(files)
-        for (const { directive, text } of await fencesIn('docs/sveltekit-and-nuxt.md')) {
+        for (const { directive, text } of await fencesIn('docs/integrations/sveltekit-and-nuxt.md')) {
           if (directive.kind !== 'file') continue
           if (directive.file === 'chat.ts') sources.push([chat, text])
           else if (printed.test(directive.file)) sources.push([directive.file, text])

@@ -1,4 +1,4 @@
-/** Sets up a reader's project for docs/tutorial.md and docs/pages.md from the packages of this checkout. */
+/** Sets up a reader's project for docs/start/tutorial.md and docs/guides/pages.md from the packages of this checkout. */
 
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'

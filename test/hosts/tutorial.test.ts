@@ -1,4 +1,4 @@
-/** The steps of docs/tutorial.md, in order: each one is installed, type-checked, built and run as the page says. */
+/** The steps of docs/start/tutorial.md, in order: each one is installed, type-checked, built and run as the page says. */
 
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ import { describeOnPostgres, PostgresServer } from '../support/postgres-server.t
 import { describeOnNode24, execute, serve } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
 
-const PAGE = 'docs/tutorial.md'
+const PAGE = 'docs/start/tutorial.md'
 const FILES_BY_LANGUAGE: Record<string, string> = { json: 'tsconfig.json', html: 'index.html' }
 
 const sections = (await readFile(join(ROOT, PAGE), 'utf8')).split(/^## /m)

@@ -52,7 +52,10 @@ describeOnNode24("an application's tests", () => {
       suite(`// @vitest-environment ${name}`, 'await import', clockOf('vi')),
     ])
     const vitest = [installed('vitest/vitest.mjs'), 'run', '--globals', '--maxWorkers=1']
-    const output = await run(vitest, { ...Object.fromEntries(files), ...(await filesIn('docs/testing.md')) })
+    const output = await run(vitest, {
+      ...Object.fromEntries(files),
+      ...(await filesIn('docs/guides/testing.md')),
+    })
     expect(output).toContain(` ${3 * TESTS_WITH_FETCH + 2} passed`)
   })
 

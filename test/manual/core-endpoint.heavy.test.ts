@@ -1,4 +1,4 @@
-/** The endpoint of docs/sse.md, as printed. */
+/** The endpoint of docs/start/sse.md, as printed. */
 
 import type { RequestListener } from 'node:http'
 import { expect, test } from 'vitest'
@@ -9,7 +9,7 @@ import * as sse from '../../src/wire/sse/index.ts'
 import { evaluate, printedWith } from '../support/printed.ts'
 
 const { createHandler } = evaluate<{ createHandler(bus: EventBus): RequestListener }>(
-  printedWith('sse.md', 'createHandler'),
+  printedWith('start/sse.md', 'createHandler'),
   { 'resumable-bus/last-event-id': lastEventId, 'resumable-bus/sse': sse },
 )
 

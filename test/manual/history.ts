@@ -1,4 +1,4 @@
-/** The recipes of docs/history.md, as printed, for any durable backend. */
+/** The recipes of docs/guides/history.md and docs/production/erasure.md, as printed, for any durable backend. */
 
 import { expect, onTestFinished, test } from 'vitest'
 import * as state from '../../src/extensions/state/index.ts'
@@ -13,15 +13,15 @@ const { reduce, projectMessages, eraseUser } = importPrinted<{
   reduce(messages: Message[], event: root.BusEvent): Message[]
   projectMessages(room: root.BusLike): state.Projection<Message[]>
   eraseUser(room: root.BusLike, userId: string): Promise<void>
-}>('history.md', 'erase.ts', { 'resumable-bus/state': state })
+}>('production/erasure.md', 'erase.ts', { 'resumable-bus/state': state })
 
 const { olderMessages } = importPrinted<{
   olderMessages(room: root.BusLike, request: Request): Promise<Response>
-}>('history.md', 'messages-route.ts', { 'resumable-bus': root })
+}>('guides/history.md', 'messages-route.ts', { 'resumable-bus': root })
 
 const { startOver } = importPrinted<{
   startOver(bus: root.BusLike, initial: Message[]): () => Promise<state.Snapshot<Message[]>>
-}>('history.md', 'start-over.ts')
+}>('guides/history.md', 'start-over.ts')
 
 export interface Storage {
   /** Another bus on the same log. */

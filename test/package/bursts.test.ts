@@ -13,16 +13,16 @@ import { CODE, fencesOf, readPages } from './support/readme.ts'
 /** Subscriptions that may keep the default, as `file: call`. Long calls are shortened to their first line. */
 const EXCEPTIONS = [
   // These read one frame, or none.
-  'docs/channels.md: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
+  'docs/guides/channels.md: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
   "src/extensions/registry/registry.ts: rooms.get('kitchen').subscribe()",
   'src/util/error-code.ts: bus.subscribe()',
   // It reads a bus that has ended, and a replay bypasses the queue.
   'src/testing/invariants.ts: bus.subscribe({ lastEventId: 0 })',
   // Their filter passes only ephemeral events, which are not queued.
-  'docs/presence.md: bus.subscribe({',
+  'docs/guides/presence.md: bus.subscribe({',
   'examples/board/presence.mjs: bus.subscribe({',
   // It demonstrates the eviction.
-  "docs/backpressure.md: bus.subscribe({ onEvicted: 'end' })",
+  "docs/start/bus.md: bus.subscribe({ onEvicted: 'end' })",
 ]
 
 /** Tells the `subscribe` of a bus from those of stores, observables and GraphQL clients. */

@@ -12,7 +12,9 @@ const project = usePackedProject()
 const WANTED = [
   /^dist\/[a-z-]+\.(js|cjs|d\.ts|d\.cts)$/,
   /^dist\/[\w-]+-[\w-]{8}\.(js|cjs|d\.ts|d\.cts)$/,
-  /^docs\/([a-z-]+\/)?[a-z-]+\.(md|svg)$/,
+  /^docs\/([a-z-]+\/)?([a-z-]+|README)\.(md|svg)$/,
+  /^examples\/recipes\/([a-z-]+\/)?[\w.-]+\.(ts|tsx|mjs)$/,
+  /^examples\/board\/presence\.mjs$/,
   /^package\.json$/,
   /^README\.md$/,
   /^CHANGELOG\.md$/,

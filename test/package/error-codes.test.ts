@@ -17,7 +17,7 @@ const sources = readSources()
   .map(({ path }) => ({ path, text: read(`src/${path}`).replace(/^\s*(\/\/|\/?\*).*$/gm, '') }))
 
 test('the manual explains every ErrorCode, and no other code', () => {
-  const firstCells = captures(read('docs/error-codes.md'), /^\| (`.*?) \|/gm)
+  const firstCells = captures(read('docs/reference/errors.md'), /^\| (`.*?) \|/gm)
   const explained = new Set(firstCells.flatMap((cell) => captures(cell, /`(\w+)`/g)))
   expect(codes).toContain('invalid_argument')
   expect([...explained].sort()).toEqual([...codes].sort())

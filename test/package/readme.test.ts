@@ -56,16 +56,16 @@ const TYPES = [
 
 /** The programs of these pages need their framework's own build, which test/hosts runs. */
 const HOST_PAGES = [
-  'docs/nextjs.md',
-  'docs/nestjs.md',
-  'docs/subscriptions.md',
-  'docs/tutorial.md',
-  'docs/pages.md',
-  'docs/sveltekit-and-nuxt.md',
+  'docs/integrations/nextjs.md',
+  'docs/integrations/nestjs.md',
+  'docs/integrations/subscriptions.md',
+  'docs/start/tutorial.md',
+  'docs/guides/pages.md',
+  'docs/integrations/sveltekit-and-nuxt.md',
 ]
 
 /** This one imports a generated client, which test/hosts generates. */
-const PRISMA_FILE = 'docs-postgres-md/say-with-prisma.ts'
+const PRISMA_FILE = 'docs-backends-postgres-md/say-with-prisma.ts'
 
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))
@@ -82,10 +82,10 @@ beforeAll(async () => {
     await writeFile(sourceOf(snippet), snippet.text)
     if (snippet.run !== 'no') await writeFile(programOf(snippet), await runnable(snippet))
   }
-  // The dashboard tells its reader to copy this file from another page.
+  // The dashboard tells its reader to copy this file from the top of its page.
   await writeFile(
-    join(project().directory, 'docs-dashboard-md/jobs.ts'),
-    printedWith('live-state.md', '// jobs.ts'),
+    join(project().directory, 'docs-guides-live-state-md/jobs.ts'),
+    printedWith('guides/live-state.md', '// jobs.ts'),
   )
 })
 

@@ -1,4 +1,4 @@
-/** The recipes for frameworks in docs/live-state.md, run as they stand there with the real packages. */
+/** The recipes for frameworks in docs/guides/live-state.md, run as they stand there with the real packages. */
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -8,7 +8,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { copyPrograms, link, ROOT, run, usePackedProject } from './support/project.ts'
 import { fencesOf } from './support/readme.ts'
 
-const PAGE = 'docs/live-state.md'
+const PAGE = 'docs/guides/live-state.md'
 const project = usePackedProject()
 const fences = fencesOf(PAGE, await readFile(join(ROOT, PAGE), 'utf8'))
 

@@ -1,4 +1,4 @@
-/** The `StreamDurability` adapter of docs/client-libraries.md, with TanStack AI's own server functions and client. */
+/** The `StreamDurability` adapter of docs/integrations/ai-sdk.md, with TanStack AI's own server functions and client. */
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ import { until } from '../support/until.ts'
 import { link, ROOT, usePackedProject } from './support/project.ts'
 import { fencesOf } from './support/readme.ts'
 
-const PAGE = 'docs/client-libraries.md'
+const PAGE = 'docs/integrations/ai-sdk.md'
 const project = usePackedProject()
 let recipe: {
   runs: BusRegistry

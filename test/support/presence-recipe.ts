@@ -1,4 +1,4 @@
-/** The recipe of docs/presence.md, evaluated as printed. */
+/** The recipe of docs/guides/presence.md, evaluated as printed. */
 
 import { type BusLike, EventBus } from '../../src/index.ts'
 import type { ChannelSource } from '../../src/server/web/index.ts'
@@ -9,7 +9,7 @@ interface Recipe {
   online: { initial: string[]; reduce(users: string[], event: unknown): string[] }
 }
 
-export const printedFile = (name: string): string => printedCode('presence.md', name)
+export const printedFile = (name: string): string => printedCode('guides/presence.md', name)
 
 /** Each call has its own module state, as a process does. Uses the source, so it needs no build. */
 export function loadRecipe(): Recipe {

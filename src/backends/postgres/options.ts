@@ -28,7 +28,7 @@ export interface PostgresBusOptions extends LogBusOptions {
   /** Goes before `key`. SQL functions take the key with its prefix. Default: none. */
   prefix?: string | undefined
   /**
-   * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Other values
+   * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Positive values
    * below 3000 are raised to 3000. An open bus renews it three times per period, even while it is idle, so a short one costs writes
    * for every open bus. Ignored with `readOnly`.
    */

@@ -24,7 +24,7 @@ export interface RedisBusOptions extends LogBusOptions {
   /** Goes before `key`, and after the client's `keyPrefix`. Default: none. */
   prefix?: string | undefined
   /**
-   * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Other values below 3000 are raised
+   * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Positive values below 3000 are raised
    * to 3000. An open bus renews it three times per period, even without readers, so a short one costs commands for every open bus.
    * Ignored with `readOnly`.
    */

@@ -24,7 +24,7 @@ const modules = {
   'drizzle-orm/pg-core': pgCore,
   'resumable-bus/last-event-id': lastEventId,
 }
-const recipe = <Exports>(file: string) => importPrinted<Exports>('postgres.md', file, modules)
+const recipe = <Exports>(file: string) => importPrinted<Exports>('backends/postgres.md', file, modules)
 const sayWith = (library: string, ...args: unknown[]): Say => {
   const { say } = recipe<{ say(...args: unknown[]): Promise<unknown> }>(`say-with-${library}.ts`)
   return (text) => say(...args, text)
@@ -34,7 +34,7 @@ const writers: Record<string, (pool: pg.Pool, bus: PostgresBus) => Say | Promise
   pg: (pool, bus) => sayWith('pg', pool, bus),
   Drizzle: (pool, bus) => sayWith('drizzle', drizzle(pool), bus),
   async 'a trigger'(pool) {
-    await pool.query(printedSql('postgres.md', 'create function announce_message'))
+    await pool.query(printedSql('backends/postgres.md', 'create function announce_message'))
     return (text) => pool.query('insert into messages (text) values ($1)', [text])
   },
 }
@@ -73,7 +73,7 @@ describeWithDatabases('the recipes of the guide', (databases) => {
     const pool = poolOf(url)
     await pool.query('create table messages (id serial primary key, text text not null)')
     await pool.query(POSTGRES_SCHEMA_SQL)
-    await pool.query(printedSql('postgres.md', 'create function announce_message'))
+    await pool.query(printedSql('backends/postgres.md', 'create function announce_message'))
     await pool.query("insert into messages (text) values ('first')")
     const { bus } = await node(url, { key: 'room:42' })
     expect(await heard(new Follower(bus, { lastEventId: 0 }), 1)).toEqual([{ id: 1, text: 'first' }])

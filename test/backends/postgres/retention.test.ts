@@ -53,7 +53,7 @@ describeWithDatabases('the tables', (databases) => {
       await client.query("select resumable_bus.publish('other', 'said') from generate_series(1, 9100)")
       expect(await rowsOf(url)).toBe(8000 + SPARE)
       await client.query("delete from resumable_bus.logs where key = 'other'")
-      await client.query(printedSql('postgres.md', 'update resumable_bus.settings'))
+      await client.query(printedSql('backends/postgres.md', 'update resumable_bus.settings'))
       for (let n = 0; n < 5; n++) await client.query(SAY_MANY)
       expect(await rowsOf(url)).toBe(100 + SPARE)
     })

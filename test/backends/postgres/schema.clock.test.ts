@@ -161,7 +161,7 @@ describeWithDatabases('the schema', (databases) => {
         `alter default privileges revoke execute on functions from public; ${POSTGRES_SCHEMA_SQL}`,
       )
       const role = await roleOn(url)
-      const grant = printedSql('postgres.md', 'grant usage').replace(/app;$/, role.name)
+      const grant = printedSql('backends/postgres.md', 'grant usage').replace(/app;$/, role.name)
       await expect(open(role.url)).rejects.toMatchObject(DENIED)
 
       await sql(url, grant)

@@ -10,7 +10,7 @@ import { until } from '../../support/until.ts'
 const shared = sharedRedis()
 const count = { initial: 0, reduce: (state: number) => state + 1, storeAs: 'count' }
 
-const guide = readFileSync(new URL('../../../docs/redis.md', import.meta.url), 'utf8')
+const guide = readFileSync(new URL('../../../docs/backends/redis.md', import.meta.url), 'utf8')
 const VIEWER = `${/^ACL SETUSER viewer on >secret (.*)$/m.exec(guide)?.[1]}`.replaceAll('room:', KEY)
 
 /** Every write that changes a key, its expiry or a group counts here. */

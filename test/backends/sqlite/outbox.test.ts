@@ -9,7 +9,7 @@ import { changed, TestDatabase } from '../../support/sqlite-database.ts'
 type Commit = (change: () => { type: string; data: unknown }) => void
 
 const { createOutbox } = importPrinted<{ createOutbox(database: SqliteDatabase, bus: SqliteBus): Commit }>(
-  'sqlite.md',
+  'backends/sqlite.md',
   'outbox.ts',
   { 'resumable-bus/state': state },
 )

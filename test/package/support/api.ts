@@ -10,6 +10,8 @@ export interface Item {
   readonly name: string
   /** `<file>:<line>` of its declaration. Inherited members have that of their base. */
   readonly location: string
+  /** The interface or class that declares a member. */
+  readonly owner: string | undefined
   readonly hover: string
   readonly examples: readonly string[]
   /** It is marked `@internal` or `@deprecated`. */
@@ -67,6 +69,7 @@ function readApi(directory: string, entryFiles: readonly string[]): Export[] {
     return {
       name,
       location: `${relative(directory, file.fileName)}:${line + 1}`,
+      owner: ts.getNameOfDeclaration(declaration.parent as ts.Declaration)?.getText(),
       hover: [ts.displayPartsToString(symbol.getDocumentationComment(checker)), ...notices].join(' ').trim(),
       examples: textsOf('example'),
       isDiscouraged: notices.length > 0,

@@ -11,8 +11,12 @@
  * - `<!-- file board.ts -->`: the fence is this file. It may import the others of its page.
  * - `<!-- continues -->`: the fence belongs to the same file as the fence of code before it.
  * - `<!-- given bus req res -->`: the reader has these variables by then. `GIVEN` has their types.
+ *
+ * A long program is a file in `examples`. A line that links to it counts as its fence if it follows one of these comments,
+ * or `<!-- check -->`, which only compiles it.
  */
 
+import { readFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ROOT } from './project.ts'
@@ -81,7 +85,7 @@ export interface Snippet {
 /** All pages of the manual by their paths. */
 export async function readPages(): Promise<Map<string, string>> {
   const files = await readdir(join(ROOT, 'docs'), { recursive: true })
-  const pages = ['README.md', 'CONTRIBUTING.md', ...files.map((file) => `docs/${file}`)]
+  const pages = ['README.md', 'CONTRIBUTING.md', 'CHANGELOG.md', ...files.map((file) => `docs/${file}`)]
   const texts = pages
     .filter((page) => page.endsWith('.md'))
     .map(async (page) => [page, await readFile(join(ROOT, page), 'utf8')] as const)
@@ -93,7 +97,10 @@ export function fencesOf(page: string, text: string): Fence[] {
   const fences: Fence[] = []
   for (let index = 0; index < lines.length; index++) {
     const open = /^( *)(`{3,}|~{3,})(.*)$/.exec(lines[index] as string)
-    if (open === null) continue
+    if (open === null) {
+      fences.push(...linkedRecipeOf(page, lines, index))
+      continue
+    }
     const [, indent = '', mark = '', info = ''] = open
     const start = index + 1
     while (++index < lines.length && (lines[index] as string).trim() !== mark);
@@ -106,11 +113,23 @@ export function fencesOf(page: string, text: string): Fence[] {
   return fences
 }
 
+function linkedRecipeOf(page: string, lines: readonly string[], index: number): Fence[] {
+  const [, path, extension] = /\]\([./]*(examples\/[^)#]+\.(\w+))[#)]/.exec(lines[index] as string) ?? []
+  if (!path || !extension || commentOf(lines.slice(0, index)) === undefined) return []
+  const text = readFileSync(join(ROOT, path), 'utf8').trimEnd()
+  const language = extension === 'mjs' ? 'js' : extension
+  return [{ page, line: index + 1, language, directive: directiveOf(lines.slice(0, index)), text }]
+}
+
 /** Reads the comment above a fence. There may be blank lines between the two. */
-function directiveOf(above: readonly string[]): Directive {
+function commentOf(above: readonly string[]): string | undefined {
   const line = above.filter((one) => one.trim() !== '').at(-1) ?? ''
-  const text = /^\s*<!--\s*(.*?)\s*-->\s*$/.exec(line)?.[1]
-  if (text === undefined) return { kind: 'check' }
+  return /^\s*<!--\s*(.*?)\s*-->\s*$/.exec(line)?.[1]
+}
+
+function directiveOf(above: readonly string[]): Directive {
+  const text = commentOf(above)
+  if (text === undefined || text === 'check') return { kind: 'check' }
   const [word, ...rest] = text.split(/\s+/)
   if ((word === 'run' || word === 'continues' || word === 'prints') && rest.length === 0)
     return { kind: word }
@@ -196,7 +215,7 @@ function matches(text: string, pattern: RegExp): string[] {
 }
 
 /** The anchors of a page's headings, as GitHub makes them. */
-function anchorsOf(text: string): Set<string> {
+export function anchorsOf(text: string): Set<string> {
   const anchors = new Set<string>()
   for (const [, heading = ''] of proseOf(text).matchAll(/^#+ (.*)$/gm)) {
     const name = heading

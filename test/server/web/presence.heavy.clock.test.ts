@@ -1,4 +1,4 @@
-/** The recipe of docs/presence.md, with real channels and stores. test/demo/board.test.ts runs it on Redis. */
+/** The recipe of docs/guides/presence.md, with real channels and stores. test/demo/board.test.ts runs it on Redis. */
 
 import { readFileSync } from 'node:fs'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
@@ -135,13 +135,9 @@ function exhaustConnections(): void {
 }
 
 describe('the presence recipe', () => {
-  test.each([
-    ['presence.mjs', 'presence.mjs'],
-    ['online.mjs', 'public/online.js'],
-  ])('has the same %s as the board example', (name, path) => {
-    expect(readFileSync(new URL(`../../../examples/board/${path}`, import.meta.url), 'utf8')).toBe(
-      printedFile(name),
-    )
+  test('has the same reducer as the board example', () => {
+    const example = new URL('../../../examples/board/public/online.js', import.meta.url)
+    expect(readFileSync(example, 'utf8')).toBe(printedFile('online.mjs'))
   })
 
   test('lists an arrival immediately, whatever the name', async () => {

@@ -1,4 +1,4 @@
-/* A page as docs/acp.md describes it: it clears its view on `history`, and reopens its session on `state_resync_required`. */
+/* A page as docs/guides/acp.md describes it: it clears its view on `history`, and reopens its session on `state_resync_required`. */
 
 import type * as acp from '../../../../src/integrations/acp/index.ts'
 import type { Message } from '../../../support/acp-agent.ts'

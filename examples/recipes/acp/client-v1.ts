@@ -1,0 +1,82 @@
+import { client, type NewSessionRequest, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
+import { createAcpHttpStream } from 'resumable-bus/acp'
+
+const stream = createAcpHttpStream('/acp', {
+  headers: { authorization: 'Bearer token' },
+  state: sessionStorage,
+})
+const view = document.body.appendChild(document.createElement('pre'))
+
+const app = client({ name: 'mine' })
+app.onRequest('session/request_permission', () => ({ outcome: { outcome: 'cancelled' } })) // ask the user
+app.onNotification('session/update', ({ params: { update } }) => {
+  const isMessage =
+    update.sessionUpdate === 'agent_message_chunk' || update.sessionUpdate === 'user_message_chunk'
+  if (isMessage && update.content.type === 'text') view.append(update.content.text)
+})
+app.onNotification(
+  '_resumable_bus/turn',
+  (params) => params as { state: string },
+  ({ params }) => {
+    view.ariaBusy = `${params.state === 'running'}`
+  },
+)
+app.onNotification(
+  '_resumable_bus/history',
+  (params) => params,
+  () => view.replaceChildren(),
+)
+app.onNotification(
+  '_resumable_bus/state_resync_required',
+  (params) => params,
+  () => void open(),
+)
+app.onNotification(
+  '_resumable_bus/session_expired',
+  (params) => params,
+  () => {
+    view.replaceChildren()
+    report('The agent no longer has that conversation.')
+    void open()
+  },
+)
+
+const { agent, closed } = app.connect(stream)
+void closed.then(() => report('The agent has stopped. Reload the page.'))
+await agent.request('initialize', { protocolVersion: PROTOCOL_VERSION, clientCapabilities: {} })
+let opened: Promise<string>
+void open()
+
+function open(): Promise<string> {
+  opened = loadOrCreate()
+  opened.catch(() => report('The conversation could not be opened.'))
+  return opened
+}
+
+async function loadOrCreate(): Promise<string> {
+  const setup: NewSessionRequest = { cwd: '/home/me/project', mcpServers: [] }
+  const sessionId = stream.sessions.at(-1)
+  if (sessionId) {
+    try {
+      await agent.request('session/load', { ...setup, sessionId })
+      return sessionId
+    } catch (error) {
+      if (stream.sessions.includes(sessionId)) throw error // it still exists
+      report('The agent no longer has the last conversation.')
+    }
+  }
+  return (await agent.request('session/new', setup)).sessionId
+}
+
+function report(problem: string) {
+  view.append(`\n(${problem})\n`)
+  view.ariaBusy = 'false'
+}
+
+export async function ask(text: string) {
+  opened = opened.catch(open) // retry after a temporary failure
+  const sessionId = await opened
+  if (view.ariaBusy === 'true') throw new Error('Wait for the end of the turn') // or the prompt would appear inside its reply
+  view.append(text)
+  await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text }] })
+}

@@ -1,0 +1,55 @@
+// server.ts
+import { randomUUID } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import { setTimeout as delay } from 'node:timers/promises'
+import { createClient } from 'redis'
+import { serveSse } from 'resumable-bus/node'
+import { createRedisBus } from 'resumable-bus/redis'
+import { createProjection } from 'resumable-bus/state'
+import { type JobEvents, jobs } from './jobs.ts'
+
+const port = process.env.PORT ?? '3001'
+const server = `server ${port}` // stable across restarts
+
+const client = createClient({ url: process.env.REDIS_URL ?? 'redis://127.0.0.1:6379' }) // need not be connected
+const bus = await createRedisBus<JobEvents>({ client, key: 'board', onDiagnostic: console.warn })
+const projection = createProjection(bus, { ...jobs, storeAs: 'jobs' })
+await projection.ready
+
+const html =
+  '<!doctype html><meta charset="utf-8"><main></main><script type="module" src="/page.js"></script>'
+createServer(async (req, res) => {
+  if (req.url?.startsWith('/events')) await serveSse(bus, req, res, { snapshot: projection })
+  else if (req.url === '/page.js')
+    res.setHeader('content-type', 'text/javascript').end(await readFile('page.js'))
+  else res.setHeader('content-type', 'text/html').end(html)
+}).listen(Number(port), '127.0.0.1')
+
+let isEnding = false
+async function work(kind: string) {
+  while (!isEnding) {
+    const id = `${server}/${randomUUID()}`
+    await bus.publish({ type: 'started', data: { id, title: `${server}: ${kind}` } })
+    for (let percent = 0; percent < 100 && !isEnding; percent += 10) {
+      await bus.publish({ type: 'progress', data: { id, percent } })
+      await delay(200)
+    }
+    await bus.publish({ type: 'finished', data: { id } })
+  }
+}
+
+// Remove the jobs that this server left behind in a crash.
+for (const id of Object.keys(projection.value)) {
+  if (id.startsWith(`${server}/`)) await bus.publish({ type: 'finished', data: { id } })
+}
+const working = ['import', 'report', 'backup'].map(work) // a 10 s Redis outage rejects these and exits the process
+
+async function end() {
+  isEnding = true
+  await Promise.all(working)
+  await bus.close() // flushes events and ends the streams
+  process.exit()
+}
+process.once('SIGTERM', end)
+process.once('SIGINT', end) // Ctrl-C

@@ -1,0 +1,24 @@
+import { Hono } from 'hono'
+import { streamSSE } from 'hono/streaming'
+import { type BusLike, followBus } from 'resumable-bus'
+import { type Cursor, parseCursor } from 'resumable-bus/last-event-id'
+import { formatSseCursor, formatSseFrame } from 'resumable-bus/sse'
+import { checkEndpoint } from 'resumable-bus/testing'
+
+export const createApp = (bus: BusLike) =>
+  new Hono().get('/events', (context) =>
+    streamSSE(context, async (stream) => {
+      const items = followBus(bus, { cursor: context.req.header('last-event-id') })
+      stream.onAbort(() => void items.return())
+      for await (const { cursor, frame } of items) {
+        const position = parseCursor(cursor) as Cursor
+        // Control frames have no ID, so this block lets a new client resume even before its first event.
+        if (frame.type === 'replay_complete') await stream.write(formatSseCursor(position))
+        await stream.write(formatSseFrame(frame, { epoch: position.epoch }))
+      }
+      // Without this frame, connectBus keeps reconnecting after bus.end().
+      if (bus.ended) await stream.write(formatSseFrame({ v: 1, type: 'stream_ended', data: {} }))
+    }),
+  )
+
+await checkEndpoint((bus) => createApp(bus).fetch, { strict: true }) // in your tests

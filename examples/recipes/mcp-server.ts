@@ -1,0 +1,57 @@
+import { randomUUID } from 'node:crypto'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
+import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
+import { createEventStore } from 'resumable-bus/mcp'
+
+const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
+
+const IDLE_MS = 600_000
+const hosts = ['127.0.0.1', 'localhost', '[::1]']
+const sessions = new Map<
+  string,
+  { user: string; handle(req: IncomingMessage, res: ServerResponse): Promise<void> }
+>()
+const notFound = { jsonrpc: '2.0', id: null, error: { code: -32001, message: 'Session not found' } }
+
+createServer(async (req, res) => {
+  if (!hosts.includes(`${req.headers.host}`.replace(/:\d+$/, ''))) return void res.writeHead(403).end()
+  const user = userOf(req)
+  if (!user) return void res.writeHead(401).end()
+  const id = req.headers['mcp-session-id']
+  const session = sessions.get(`${id}`)
+  if (session?.user === user) return session.handle(req, res)
+  if (!id && req.method === 'POST') return begin(user, req, res)
+  // A 404 tells the client to start a new session.
+  res.writeHead(404, { 'content-type': 'application/json' }).end(JSON.stringify(notFound))
+}).listen(3000, '127.0.0.1')
+
+async function begin(user: string, req: IncomingMessage, res: ServerResponse) {
+  const owned = [...sessions.values()].filter((session) => session.user === user)
+  if (sessions.size >= 100 || owned.length >= 20) return void res.writeHead(503).end()
+  const id = randomUUID()
+  const transport = new StreamableHTTPServerTransport({
+    sessionIdGenerator: () => id,
+    eventStore: createEventStore({ ttlMs: IDLE_MS }), // one per transport
+  })
+
+  // Most clients never send DELETE, so close idle sessions.
+  let open = 0
+  let idle: NodeJS.Timeout | undefined
+  const handle = (req: IncomingMessage, res: ServerResponse) => {
+    clearTimeout(idle)
+    open++
+    res.once('close', () => {
+      const isOpen = transport.sessionId && sessions.has(id) // false after a DELETE or a probe
+      if (--open === 0) idle = setTimeout(() => transport.close(), isOpen ? IDLE_MS : 0)
+    })
+    return transport.handleRequest(req, res)
+  }
+  transport.onclose = () => {
+    clearTimeout(idle)
+    sessions.delete(id)
+  }
+  sessions.set(id, { user, handle }) // before any await, so that concurrent requests count toward the limits
+  await new McpServer({ name: 'mine', version: '1.0.0' }).connect(transport)
+  await handle(req, res)
+}

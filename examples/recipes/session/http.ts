@@ -1,0 +1,69 @@
+import { randomUUID } from 'node:crypto'
+import { createServer, type IncomingMessage } from 'node:http'
+import { EventBus } from 'resumable-bus'
+import { connectSse } from 'resumable-bus/client'
+import { parseCursor } from 'resumable-bus/last-event-id'
+import { sseTransport } from 'resumable-bus/node'
+import { type ResumableSession, SessionRegistry } from 'resumable-bus/session'
+
+const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
+const keyOf = (user: string, id: string) => JSON.stringify([user, id])
+
+const sessions = new SessionRegistry({ maxSessions: 1000 })
+const open = new Map<string, { bus: EventBus; attachTimeout: NodeJS.Timeout }>()
+
+const server = createServer((req, res) => {
+  const user = userOf(req)
+  if (!user) return void res.writeHead(401).end()
+  if (req.method === 'POST' && sessions.size >= 1000) return void res.writeHead(503).end()
+  if (req.method === 'POST') return void res.writeHead(201).end(begin(user))
+  const key = keyOf(user, `${req.url}`.split(/[/?]/)[1] ?? '')
+  if (req.method === 'DELETE') return void res.writeHead(sessions.close(key) ? 204 : 404).end()
+  const session = sessions.get(key)
+  const opened = open.get(key)
+  if (!session || !opened) return void res.writeHead(404).end()
+  const header = req.headers['last-event-id']
+  const cursor = parseCursor(header)
+  if (header && !cursor) return void res.writeHead(400).end() // ignoring it would replay everything
+  const transport = sseTransport(req, res, { epoch: opened.bus.epoch, retryMs: 1000 })
+  // A new page starts from 0.
+  const attached = session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
+  if (attached) clearTimeout(opened.attachTimeout)
+})
+
+function begin(user: string): string {
+  const id = randomUUID()
+  const key = keyOf(user, id)
+  const bus = new EventBus({ onDiagnostic: console.warn })
+  const session = sessions.create({ id: key, bus, graceMs: 30_000, onClose: () => open.delete(key) })
+  open.set(key, { bus, attachTimeout: setTimeout(() => session.close(), 30_000).unref() })
+  void work(bus, session)
+  return id
+}
+
+async function work(bus: EventBus, session: ResumableSession) {
+  const { signal } = session // aborts on cancel() or close()
+  for (const word of ['one', 'two', 'three', 'four']) {
+    if (signal.aborted) return
+    bus.publish({ type: 'chunk', data: word })
+    await new Promise((resolve) => setTimeout(resolve, 20))
+  }
+  session.reply({ done: true }) // resent until acknowledged
+}
+
+// The client.
+server.listen(0, '127.0.0.1', async () => {
+  const { port } = server.address() as { port: number }
+  const url = `http://127.0.0.1:${port}/`
+  const id = await (await fetch(url, { method: 'POST' })).text()
+  const stream = connectSse(url + id)
+  for await (const { data } of stream) {
+    const message = JSON.parse(data)
+    if (message.type === 'chunk') console.log(message.data)
+    if (message.data === 'two') stream.reconnect() // drops the connection, and resumes
+    if (message.done) break
+  }
+  console.log('done')
+  await fetch(url + id, { method: 'DELETE' })
+  server.close().closeAllConnections()
+})

@@ -1,0 +1,72 @@
+import { randomUUID } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
+import { EventBus } from 'resumable-bus'
+import { formatCursor, parseCursor } from 'resumable-bus/last-event-id'
+import { type ResumableSession, SessionRegistry, wsTransport } from 'resumable-bus/session'
+import { WebSocket, WebSocketServer } from 'ws'
+
+const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
+const keyOf = (user: string, id: string | null) => JSON.stringify([user, id])
+
+const sessions = new SessionRegistry({ maxSessions: 1000 })
+const server = new WebSocketServer({ port: 0, host: '127.0.0.1', maxPayload: 65_536 })
+
+server.on('connection', (socket, req) => {
+  socket.on('error', console.warn)
+  const user = userOf(req)
+  if (!user) return socket.close(4000, 'unauthorized')
+  const query = new URLSearchParams(`${req.url}`.split('?')[1])
+  const session =
+    sessions.get(keyOf(user, query.get('session'))) ?? (sessions.size < 1000 && begin(user, socket))
+  if (!session) return socket.close(1013)
+  const cursor = parseCursor(query.get('cursor'))
+  session.attach(wsTransport(socket), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+})
+
+function begin(user: string, socket: WebSocket): ResumableSession {
+  const sessionId = randomUUID()
+  const bus = new EventBus()
+  const cursorOf = (id: number) => formatCursor({ epoch: bus.epoch, id })
+  const session = sessions.create({
+    id: keyOf(user, sessionId),
+    bus,
+    // Control frames such as state_resync_required have no ID.
+    translate: ({ id, type, data }) =>
+      id === undefined ? { type, data } : { word: data, cursor: cursorOf(id) },
+  })
+  // In case the client disconnects before the first event.
+  socket.send(JSON.stringify({ session: sessionId, cursor: cursorOf(bus.lastEventId) }))
+  void work(bus, session)
+  return session
+}
+
+async function work(bus: EventBus, session: ResumableSession) {
+  for (const data of ['one', 'two', 'three']) {
+    bus.publish({ type: 'word', data })
+    await new Promise((resolve) => setTimeout(resolve, 20))
+  }
+  session.reply({ done: true })
+}
+
+// The client.
+let session = ''
+let cursor = ''
+
+function connect() {
+  const { port } = server.address() as { port: number }
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/?session=${session}&cursor=${cursor}`)
+  socket.on('message', (text) => {
+    const message = JSON.parse(`${text}`)
+    session = message.session ?? session
+    cursor = message.cursor ?? cursor
+    if (message.word) console.log(message.word)
+    if (message.word === 'two') socket.terminate()
+    if (message.done) sessions.close(keyOf('demo', session), 'finished') // normally a request to the server
+  })
+  socket.on('close', (code, reason) => {
+    if (code !== 4000) return void setTimeout(connect, 500)
+    console.log(code, `${reason}`)
+    server.close()
+  })
+}
+server.on('listening', connect)

@@ -1,0 +1,26 @@
+import { createServer } from 'node:http'
+import { useServer } from 'graphql-ws/use/ws'
+import { createSchema, createYoga } from 'graphql-yoga'
+import { type FollowedItem, followBus } from 'resumable-bus'
+import { WebSocketServer } from 'ws'
+import { bus } from './bus.js'
+
+const schema = createSchema({
+  typeDefs: `
+    scalar JSON
+    type Item { cursor: String!, frame: JSON! }
+    type Subscription { events(cursor: String): Item! }
+    type Query { ready: Boolean }
+  `,
+  resolvers: {
+    Subscription: {
+      events: {
+        subscribe: (_, { cursor }: { cursor?: string | null }) => followBus(bus, { cursor }),
+        resolve: (item: FollowedItem) => item,
+      },
+    },
+  },
+})
+
+const server = createServer(createYoga({ schema })).listen(3000, '127.0.0.1')
+useServer({ schema }, new WebSocketServer({ server, path: '/graphql' }))

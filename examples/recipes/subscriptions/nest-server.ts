@@ -1,0 +1,24 @@
+import { Controller, Headers, Module, Sse, SseSignal } from '@nestjs/common'
+import { NestFactory } from '@nestjs/core'
+import { followBus } from 'resumable-bus'
+import { catchError, defer, EMPTY, endWith, map, tap } from 'rxjs'
+import { bus } from './bus.js'
+
+@Controller()
+class EventsController {
+  @Sse('events')
+  events(@Headers('last-event-id') cursor: string | undefined, @SseSignal() signal: AbortSignal) {
+    return defer(() => followBus(bus, { cursor, signal })).pipe(
+      map(({ cursor, frame }) => ({ id: cursor, data: frame })),
+      endWith({ type: 'end', data: 'end' }),
+      tap({ error: console.warn }),
+      catchError(() => EMPTY),
+    )
+  }
+}
+
+@Module({ controllers: [EventsController] })
+class AppModule {}
+
+const app = await NestFactory.create(AppModule)
+await app.listen(3000, '127.0.0.1')

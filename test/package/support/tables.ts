@@ -1,0 +1,109 @@
+/*
+ * Writes the manual's tables from the declarations. The table below `<!-- options EventBusOptions -->` has the options of the types
+ * that the comment names, and the one below `<!-- members EventBus -->` has their members.
+ */
+
+import { dirname, relative } from 'node:path'
+import type { Export, Item } from './api.ts'
+import { anchorsOf } from './readme.ts'
+
+const MARKED_TABLE = /^(<!-- (options|members) (.*) -->\n)(?:\n*(?:\|.*(?:\n|$))+)?/gm
+
+/** A sentence ends at a period outside code that a space and no lowercase letter follow. */
+const SENTENCE = /(?:`[^`]*`|[^`])+?(?:\.(?= [^a-z])|$)/g
+
+export interface Table {
+  readonly page: string
+  /** Of its comment in the page. */
+  readonly offset: number
+  readonly anchor: string
+  readonly kind: 'options' | 'members'
+  readonly types: readonly string[]
+  readonly items: readonly Item[]
+}
+
+export function findTables(pages: ReadonlyMap<string, string>, api: readonly Export[]): Table[] {
+  return [...pages].flatMap(([page, text]) =>
+    [...text.matchAll(MARKED_TABLE)].map(({ 2: kind, 3: names = '', index: offset }) => {
+      const types = names.split(' ')
+      const declared = types.flatMap((type) => {
+        const exported = api.find(({ name }) => name === type)
+        if (!exported) throw new Error(`${page}: ${type} is not exported`)
+        return kind === 'options' ? [...exported.options.values()] : exported.members
+      })
+      const listed = declared.filter(
+        ({ name, isDiscouraged }) => !isDiscouraged && /^\w+\.[a-z]\w*$/i.test(name),
+      )
+      const items = [...new Map(listed.map((item) => [nameOf(item), item])).values()]
+      if (items.length === 0) throw new Error(`${page}: ${names} has no ${kind}`)
+      const anchor = [...anchorsOf(text.slice(0, offset))].at(-1) ?? ''
+      return { page, offset, anchor, kind: kind as Table['kind'], types, items }
+    }),
+  )
+}
+
+export function withTables(page: string, text: string, tables: readonly Table[]): string {
+  return text.replace(MARKED_TABLE, (_, comment, _kind, _types, offset) => {
+    const table = tables.find((one) => one.page === page && one.offset === offset) as Table
+    return comment + render(table, tables)
+  })
+}
+
+/** An item that several types share is described once, and the other tables link there. */
+function render(table: Table, tables: readonly Table[]): string {
+  const isOptions = table.kind === 'options'
+  const rows: string[][] = []
+  const shared = new Map<Table, string[]>()
+  for (const item of table.items) {
+    const home = homeOf(item, tables)
+    const name = `\`${nameOf(item)}\``
+    if (home !== table) shared.set(home, [...(shared.get(home) ?? []), name])
+    else rows.push(isOptions ? [name, defaultOf(item), summaryOf(item, 2)] : [name, memberSummaryOf(item)])
+  }
+  for (const [{ page, anchor, types }, names] of shared) {
+    const file = page === table.page ? '' : relative(dirname(table.page), page)
+    rows.push([names.join(', '), ...(isOptions ? [''] : []), `As in [\`${types[0]}\`](${file}#${anchor}).`])
+  }
+  const headers = isOptions ? ['Option', 'Default', 'Description'] : ['Member', 'Description']
+  const line = (cells: string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`
+  return `${line(headers)}|${'---|'.repeat(headers.length)}\n${rows.map(line).join('')}`
+}
+
+/** The table of the type that declares the item, or else the longest one that has it. */
+function homeOf({ location, owner = '' }: Item, tables: readonly Table[]): Table {
+  const holders = tables.filter(({ items }) => items.some((item) => item.location === location))
+  const [longest] = [...holders].sort((a, b) => b.items.length - a.items.length)
+  return holders.find(({ types }) => types.includes(owner)) ?? (longest as Table)
+}
+
+function nameOf({ name }: Item): string {
+  return name.slice(name.indexOf('.') + 1)
+}
+
+function sentencesOf(paragraph: string): string[] {
+  const text = paragraph.replace(/\s+/g, ' ').replace(/\{@link (\S+) ?\}/g, '`$1`')
+  return (text.match(SENTENCE) ?? []).map((sentence) => sentence.trim())
+}
+
+function defaultOf({ hover }: Item): string {
+  const sentence = hover.split('\n\n').flatMap(sentencesOf).find(isDefault) ?? ''
+  return sentence.replace(/^Default: |\.$/g, '')
+}
+
+function summaryOf({ hover }: Item, sentences: number): string {
+  const [paragraph = ''] = hover.split('\n\n')
+  return sentencesOf(paragraph)
+    .filter((sentence) => !isDefault(sentence))
+    .slice(0, sentences)
+    .join(' ')
+}
+
+/** A very short first sentence, such as "For `trim`.", only introduces the second. */
+function memberSummaryOf(item: Item): string {
+  const first = summaryOf(item, 1)
+  return first.split(' ').length < 5 ? summaryOf(item, 2) : first
+}
+
+function isDefault(sentence: string): boolean {
+  return sentence.startsWith('Default: ')
+}

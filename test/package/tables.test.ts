@@ -1,0 +1,27 @@
+/** `npm run docs` updates these snapshots, which are the pages themselves. */
+
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { readSourceApi } from './support/api.ts'
+import { ROOT } from './support/project.ts'
+import { readPages } from './support/readme.ts'
+import { findTables, withTables } from './support/tables.ts'
+
+const api = readSourceApi()
+const pages = await readPages()
+const tables = findTables(pages, api)
+
+test.each([...new Set(tables.map(({ page }) => page))])(
+  'the tables of %s are current: npm run docs',
+  async (page) => {
+    await expect(withTables(page, pages.get(page) as string, tables)).toMatchFileSnapshot(join(ROOT, page))
+  },
+)
+
+test('every option is in a table', () => {
+  const listed = new Set(tables.flatMap(({ items }) => items.map(({ location }) => location)))
+  const missing = api
+    .flatMap(({ options }) => [...options.values()])
+    .filter(({ location, isDiscouraged }) => !isDiscouraged && !listed.has(location))
+  expect(missing.map(({ name }) => name)).toEqual([])
+})
