@@ -1,10 +1,11 @@
-/** The app of docs/integrations/nestjs.md, compiled and run with NestJS. */
+/** The NestJS app of docs/integrations/frameworks.md, compiled and run with NestJS. */
 
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
-import { describeOnNode24, execute, fencesIn, serve } from './support.ts'
+import { printedCode } from '../support/printed.ts'
+import { describeOnNode24, execute, serve } from './support.ts'
 
 describeOnNode24('a NestJS app', () => {
   const project = usePackedProject()
@@ -30,9 +31,8 @@ describeOnNode24('a NestJS app', () => {
       experimentalDecorators: true,
       emitDecoratorMetadata: true,
     }
-    const [main] = await fencesIn('docs/integrations/nestjs.md')
     await mkdir(app)
-    await writeFile(join(app, 'main.ts'), main?.text ?? '')
+    await writeFile(join(app, 'main.ts'), printedCode('integrations/frameworks.md', 'main.ts'))
     await writeFile(join(app, 'package.json'), JSON.stringify({ type }))
     await writeFile(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions }))
     await execute(app, 'node', join(ROOT, 'node_modules/typescript/bin/tsc'))

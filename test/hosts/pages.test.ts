@@ -161,11 +161,10 @@ describeOnNode24('docs/guides/pages.md', () => {
       },
     }
 
-    test('has TypeScript that compiles, and the hook of the tutorial', async () => {
+    test('has TypeScript that compiles', async () => {
       const files = await filesIn('docs/guides/pages.md')
       const options = ['--strict', '--noEmit', '--skipLibCheck', '--module', 'nodenext', '--jsx', 'react-jsx']
       await typeCheck(project(), ...options, ...Object.keys(files))
-      expect((await filesIn('docs/start/tutorial.md'))['use-live-query.ts']).toBe(files['use-live-query.ts'])
     })
 
     describe('useLiveQuery', () => {

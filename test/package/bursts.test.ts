@@ -14,6 +14,7 @@ import { CODE, fencesOf, readPages } from './support/readme.ts'
 const EXCEPTIONS = [
   // These read one frame, or none.
   'docs/guides/channels.md: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
+  'examples/recipes/revoke-access.ts: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
   "src/extensions/registry/registry.ts: rooms.get('kitchen').subscribe()",
   'src/util/error-code.ts: bus.subscribe()',
   // It reads a bus that has ended, and a replay bypasses the queue.

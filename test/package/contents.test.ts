@@ -13,7 +13,7 @@ const WANTED = [
   /^dist\/[a-z-]+\.(js|cjs|d\.ts|d\.cts)$/,
   /^dist\/[\w-]+-[\w-]{8}\.(js|cjs|d\.ts|d\.cts)$/,
   /^docs\/([a-z-]+\/)?([a-z-]+|README)\.(md|svg)$/,
-  /^examples\/recipes\/([a-z-]+\/)?[\w.-]+\.(ts|tsx|mjs)$/,
+  /^examples\/recipes\/([a-z-]+\/)?[\w.+-]+\.(ts|tsx|mjs|svelte|vue|html|yaml|md)$/,
   /^examples\/board\/presence\.mjs$/,
   /^package\.json$/,
   /^README\.md$/,

@@ -57,20 +57,19 @@ const TYPES = [
 /** The programs of these pages need their framework's own build, which test/hosts runs. */
 const HOST_PAGES = [
   'docs/integrations/nextjs.md',
-  'docs/integrations/nestjs.md',
   'docs/integrations/subscriptions.md',
   'docs/start/tutorial.md',
   'docs/guides/pages.md',
   'docs/integrations/sveltekit-and-nuxt.md',
 ]
 
-/** This one imports a generated client, which test/hosts generates. */
-const PRISMA_FILE = 'docs-backends-postgres-md/say-with-prisma.ts'
+/** So do these files: one imports a generated client, and the other has decorators. */
+const HOST_FILES = ['docs-backends-postgres-md/say-with-prisma.ts', 'docs-integrations-frameworks-md/main.ts']
 
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))
 const snippets = snippetsOf(fences).filter(
-  ({ page, file }) => !HOST_PAGES.includes(page) && file !== PRISMA_FILE,
+  ({ page, file }) => !HOST_PAGES.includes(page) && !HOST_FILES.includes(file),
 )
 const project = usePackedProject()
 

@@ -58,11 +58,12 @@ function render(table: Table, tables: readonly Table[]): string {
     const home = homeOf(item, tables)
     const name = `\`${nameOf(item)}\``
     if (home !== table) shared.set(home, [...(shared.get(home) ?? []), name])
-    else rows.push(isOptions ? [name, defaultOf(item), summaryOf(item, 2)] : [name, memberSummaryOf(item)])
+    else rows.push([name, ...(isOptions ? [defaultOf(item)] : []), summaryOf(item)])
   }
-  for (const [{ page, anchor, types }, names] of shared) {
+  for (const [{ page, anchor, types, items }, names] of shared) {
     const file = page === table.page ? '' : relative(dirname(table.page), page)
-    rows.push([names.join(', '), ...(isOptions ? [''] : []), `As in [\`${types[0]}\`](${file}#${anchor}).`])
+    const label = names.length === items.length ? 'All others' : names.join(', ')
+    rows.push([label, ...(isOptions ? [''] : []), `As in [\`${types[0]}\`](${file}#${anchor}).`])
   }
   const headers = isOptions ? ['Option', 'Default', 'Description'] : ['Member', 'Description']
   const line = (cells: string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`
@@ -90,18 +91,12 @@ function defaultOf({ hover }: Item): string {
   return sentence.replace(/^Default: |\.$/g, '')
 }
 
-function summaryOf({ hover }: Item, sentences: number): string {
+/** The first sentence. A very short one, such as "For `trim`.", only introduces the second. */
+function summaryOf({ hover }: Item): string {
   const [paragraph = ''] = hover.split('\n\n')
-  return sentencesOf(paragraph)
-    .filter((sentence) => !isDefault(sentence))
-    .slice(0, sentences)
-    .join(' ')
-}
-
-/** A very short first sentence, such as "For `trim`.", only introduces the second. */
-function memberSummaryOf(item: Item): string {
-  const first = summaryOf(item, 1)
-  return first.split(' ').length < 5 ? summaryOf(item, 2) : first
+  const sentences = sentencesOf(paragraph).filter((sentence) => !isDefault(sentence))
+  const [first = ''] = sentences
+  return first.split(' ').length < 5 ? sentences.slice(0, 2).join(' ') : first
 }
 
 function isDefault(sentence: string): boolean {

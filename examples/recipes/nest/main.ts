@@ -1,13 +1,16 @@
-# NestJS
-
-Put the bus in a provider, and serve it with [`serveSse`](../reference/server.md), which handles replay, heartbeats and backpressure. If you
-need `@Sse()`, use [its recipe](subscriptions.md#nestjs) instead.
-
-<!-- file main.ts -->
-```ts
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { BeforeApplicationShutdown } from '@nestjs/common'
-import { BadRequestException, Body, Controller, Get, Injectable, Module, Post, Req, Res } from '@nestjs/common'
+import {
+  BadRequestException,
+  Body,
+  Controller,
+  Get,
+  Injectable,
+  Module,
+  Post,
+  Req,
+  Res,
+} from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { EventBus } from 'resumable-bus'
 import { serveSse } from 'resumable-bus/node'
@@ -47,14 +50,3 @@ async function main() {
 }
 
 void main()
-```
-
-This compiles as ESM, or as CommonJS with `moduleResolution: node`. With the Fastify adapter, implement `stream` as shown
-[for Fastify](frameworks.md#fastify).
-
-## Shutdown
-
-Call `enableShutdownHooks()`, and **close the bus in `beforeApplicationShutdown`**. `onApplicationShutdown` is too late: it runs after the
-HTTP server closes, and the server waits for open streams.
-
-Stop publishers in `onModuleDestroy`, which runs earlier, so that clients receive their final events.

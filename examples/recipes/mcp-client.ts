@@ -1,0 +1,19 @@
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
+
+export async function connect() {
+  const transport = new StreamableHTTPClientTransport(new URL('http://127.0.0.1:3000/'), {
+    reconnectionOptions: {
+      initialReconnectionDelay: 500,
+      maxReconnectionDelay: 10_000,
+      reconnectionDelayGrowFactor: 1.5,
+      maxRetries: 60, // nine minutes; the server keeps a session for ten
+    },
+  })
+  const client = new Client({ name: 'mine', version: '1.0.0' })
+  client.onerror = (error) => {
+    if ((error as { code?: unknown }).code === 404) void client.close() // pending calls reject; then `connect()` again
+  }
+  await client.connect(transport)
+  return client
+}

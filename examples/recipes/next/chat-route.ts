@@ -1,0 +1,6 @@
+import { chat } from '@/lib/chat'
+import { ownerOf } from '@/lib/create-chat'
+
+export async function POST(request: Request) {
+  return ownerOf(request) ? chat(request) : new Response(null, { status: 401 })
+}

@@ -1,0 +1,42 @@
+import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Hono } from 'hono'
+import { bodyLimit } from 'hono/body-limit'
+import { resumable } from 'resumable-bus/fetch'
+import { toNodeHandler } from 'resumable-bus/node'
+
+// Replace these with your session lookup, database and model.
+const userOf = (request: Request) => request.headers.get('cookie') ?? undefined
+const save = async (text: string, stopped: boolean) => console.log({ text, stopped })
+async function* generate(prompt: string, signal: AbortSignal) {
+  for (const word of prompt.split(' ')) yield await sleep(200, `${word} `, { signal })
+}
+
+async function respond(request: Request) {
+  const prompt = await request.text()
+  const body = new ReadableStream<string>({
+    async start(controller) {
+      let text = ''
+      try {
+        for await (const word of generate(prompt, request.signal)) {
+          text += word
+          controller.enqueue(word)
+        }
+      } finally {
+        await save(text, request.signal.aborted)
+      }
+      controller.close()
+    },
+  })
+  return new Response(body.pipeThrough(new TextEncoderStream()))
+}
+
+const nameOf = (request: Request) => `${userOf(request)} ${new URL(request.url).pathname}`
+const chat = resumable(respond, { ownerOf: userOf, nameOf })
+
+const app = new Hono()
+app.get('/', (c) => c.html('Your page'))
+app.use('/chat/*', async (c, next) => (userOf(c.req.raw) ? next() : c.body(null, 401)))
+app.post('/chat/:id', bodyLimit({ maxSize: 100_000 }), (c) => chat(c.req.raw))
+app.get('/chat/:id', (c) => chat.replay(c.req.raw, nameOf(c.req.raw)))
+export const server = createServer(toNodeHandler((request) => app.fetch(request))).listen(3000, '127.0.0.1')

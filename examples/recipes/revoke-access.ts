@@ -1,0 +1,21 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { EventBus } from 'resumable-bus'
+import { type ChannelSource, serveChannels } from 'resumable-bus/node'
+
+type Chat = { message: { to: string[]; text: string } }
+declare const accessChanges: EventBus<{ changed: { userId: string } }> // publish here after you update the database
+declare function chatOf(userId: string, room: string): Promise<EventBus<Chat> | undefined> // checks the database
+
+export async function serveChats(userId: string, req: IncomingMessage, res: ServerResponse) {
+  const changed = new AbortController()
+  const changes = accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })
+  const recheck = () => changed.abort()
+  changes.next().then(recheck, recheck)
+
+  const resolve = async (room: string): Promise<ChannelSource<Chat> | undefined> => {
+    const bus = await chatOf(userId, room)
+    return bus && { bus, filter: ({ data }) => data.to.includes(userId) }
+  }
+  await serveChannels(resolve, req, res, { signal: changed.signal })
+  await changes.return()
+}

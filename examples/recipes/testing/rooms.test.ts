@@ -1,0 +1,24 @@
+import { BusRegistry } from 'resumable-bus'
+import { sseResponse } from 'resumable-bus/web'
+import { afterEach, expect, test, vi } from 'vitest'
+
+const createRoute = (rooms: BusRegistry) => (request: Request) =>
+  sseResponse(rooms.get(new URL(request.url).pathname.slice(1)), request)
+
+afterEach(() => vi.useRealTimers())
+
+test('replays one room, and releases idle rooms', async () => {
+  vi.useFakeTimers()
+  const rooms = new BusRegistry({ idleMs: 60_000 })
+  rooms.get('lobby').publish({ type: 'said', data: 'Hello' })
+  rooms.get('staff').publish({ type: 'said', data: 'Secret' })
+  rooms.get('lobby').end() // so that the response ends
+
+  const response = await createRoute(rooms)(new Request('http://localhost/lobby?lastEventId=0'))
+  const text = await response.text()
+  expect(text).toContain('Hello')
+  expect(text).not.toContain('Secret')
+
+  await vi.advanceTimersByTimeAsync(180_000)
+  expect(rooms.size).toBe(0)
+})
