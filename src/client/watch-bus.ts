@@ -30,7 +30,7 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
   /** Receives every event once and in order, and no control frames. A promise that it returns is not awaited. */
   onEvent?: ((event: Event) => unknown) | undefined
   /**
-   * Load what you show now: every later change will arrive. Called when the stream has its first position, and after each gap. Not
+   * Called when the stream has its first position, and after each gap. Load what you show then: every later change will arrive. Not
    * called after a resume without a gap, including one from `lastEventId`.
    *
    * If it returns a promise, events wait until that settles, so a slow load cannot overwrite a newer event. If it rejects, events

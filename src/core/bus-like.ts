@@ -55,8 +55,9 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   /** Names the subscriber in diagnostics and in `stats()`. */
   label?: string | undefined
   /**
-   * Called once per event: before a live event is queued, or when the replay reaches a retained one. Rejected events
-   * use no queue space. Must be synchronous: an exception or a promise is reported as `callback_error` and counts as false.
+   * Selects the events to receive, and must be synchronous. Called once per event: before a live event is queued, or when the
+   * replay reaches a retained one. Rejected events use no queue space. An exception or a promise is reported as
+   * `callback_error` and counts as false.
    */
   filter?: ((event: Event) => boolean) | undefined
   /**

@@ -2,7 +2,7 @@
  * Several streams in one response.
  *
  * The request lists its channels as JSON, in the query parameter `channels` or as the body of a POST. The response refers to
- * them by position, so it never contains a name. A marker block with a position selects the channel of the blocks after it.
+ * them by position from 0, so it never contains a name. A marker block with a position selects the channel of the blocks after it.
  * Those are the blocks of an ordinary stream, byte for byte, so an event is encoded once for all clients.
  */
 
@@ -11,7 +11,7 @@ export const CHANNELS_PARAM = 'channels'
 /** In UTF-16 code units. */
 export const MAX_CHANNEL_NAME_LENGTH = 1024
 
-/** One channel of a request. An empty cursor is none. `patienceMs` is how long a poll may wait for its resolver or snapshot. */
+/** An empty cursor is none. `patienceMs`, from 5,000 to 70,000, is how long a poll may wait for the resolver or snapshot. */
 export type ChannelEntry = readonly [
   name: string,
   cursor?: string,

@@ -6,7 +6,7 @@ import { resumingFetch } from 'resumable-bus/fetch'
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
 const transport = new DefaultChatTransport({ api: '/api/chat', fetch: chatFetch })
 
-async function load(id: string, signal?: AbortSignal): Promise<UIMessage[]> {
+export async function load(id: string, signal?: AbortSignal): Promise<UIMessage[]> {
   const response = await fetch(`/api/chat/${encodeURIComponent(id)}`, { signal })
   if (!response.ok) throw new Error(`cannot load the chat: ${response.status}`)
   return response.json()

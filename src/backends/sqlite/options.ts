@@ -37,7 +37,7 @@ export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'start
   /** Milliseconds after a key's last bus closes until its events and stored states are deleted. Default: 0, which means never. */
   ttlMs?: number | undefined
   /**
-   * What committed events survive. Default: `'process'`.
+   * Whether committed events survive a crash of the `'process'`, or also of the `'machine'`. Default: `'process'`.
    *
    * - `'process'`: a process crash. After a machine crash, the latest events may be lost and the epoch changes.
    * - `'machine'`: both, but every transaction waits for the disk, for all buses in the file.

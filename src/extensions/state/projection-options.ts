@@ -24,7 +24,7 @@ export interface ProjectionOptions<State, Event = BusEvent> {
    */
   load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**
-   * Persists the state for `load`; store all three fields. Called one second after an event with the latest state (less often if
+   * Persists `{ data, lastEventId, epoch }` for `load`. Called one second after an event with the latest state (less often if
    * it blocks the event loop), and on close if there are unsaved changes. Calls never overlap. A failure is reported as
    * `callback_error` and retried, except on close. Requires `load`, and cannot be combined with `storeAs`.
    *

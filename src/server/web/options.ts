@@ -76,7 +76,7 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   view?: string | undefined
   /**
-   * The form of event IDs. Default: `'epoch'`.
+   * Whether event IDs have the epoch (`'epoch'`), only the number (`'id'`), or are omitted (`false`). Default: `'epoch'`.
    *
    * - `'epoch'` writes `id: <epoch>:<id>`, so that a bus restart is detected. Parse it with `parseCursor`.
    * - `'id'` writes the number alone. After a restart, a client may skip events without notice.
@@ -154,8 +154,8 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   maxQueuedParam?: string | undefined
   /**
-   * The response when the bus has reached `maxSubscribers`. Not a callback. Both ask the client to retry after about 15
-   * seconds. Default: `'frame'`.
+   * Whether a client beyond `maxSubscribers` is refused with a `'frame'` or a `'status'`. Not a callback. Both ask the client
+   * to retry after about 15 seconds. Default: `'frame'`.
    *
    * - `'frame'`: a 200 with one `stream_error`, whose code is `subscriber_limit_exceeded`.
    * - `'status'`: a 503 with `Retry-After`. A native `EventSource` does not reconnect after it.

@@ -35,7 +35,10 @@ export interface OpenedSession {
   openingEnded(response: Message): void
 }
 
-/** A client that is too slow for the agent's replay gets a gap and asks again. After so many in a row, it gets the transcript. */
+/**
+ * A client that is too slow for the agent's replay gets a gap and asks again. After so many in a row, it gets the transcript
+ * until the next turn ends. Over WebSocket, a gap in any of its sessions counts.
+ */
 const MAX_REPLAYS_WITH_GAPS = 2
 
 /** The agent's replays for one client since the last turn. */
@@ -241,7 +244,7 @@ export class SessionOpener {
     session.openingEnded(response)
   }
 
-  /** A live session continues with what the bridge has, unless the agent has rejected the request's parameters. */
+  /** A live session continues with what the bridge has, unless the agent has rejected the request's parameters (-32602). */
   #agentFailed({ request, history, hadView, isAnnounced }: Opening, response: Message): void {
     const { client } = request
     const { participants, history: retained } = this.#session

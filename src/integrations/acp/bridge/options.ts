@@ -74,8 +74,8 @@ export interface AcpBridgeOptions {
    */
   connectAgent: (context: AgentContext) => MessageStream | Promise<MessageStream>
   /**
-   * Called first for each request; must not read the body. Return a string to accept the request and identify its
-   * owner. An owner's connections share an agent and are inaccessible to others. Return `true` to accept it without an
+   * Accepts a request by returning a string that identifies its owner. Called first for each request, and must not read the
+   * body. An owner's connections share an agent and are inaccessible to others. Return `true` to accept a request without an
    * owner, or a `Response` to send instead. Anything else, including an empty string or an exception, results in a 401.
    *
    * Default: all requests are accepted, and a connection is protected only by its unguessable ID.

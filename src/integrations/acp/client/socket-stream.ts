@@ -25,7 +25,7 @@ export interface AcpWebSocketStreamOptions
     | 'state'
   > {
   /**
-   * The class that opens the sockets. Before Node 22, pass the one from the `ws` package. Default: the global
+   * The class that opens the sockets, which before Node 22 must be that of the `ws` package. Default: the global
    * `WebSocket`.
    */
   WebSocket?: WebSocketConstructor | undefined
