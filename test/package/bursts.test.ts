@@ -13,14 +13,12 @@ import { CODE, fencesOf, readPages } from './support/readme.ts'
 /** Subscriptions that may keep the default, as `file: call`. Long calls are shortened to their first line. */
 const EXCEPTIONS = [
   // These read one frame, or none.
-  'docs/guides/channels.md: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
   'examples/recipes/revoke-access.ts: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
   "src/extensions/registry/registry.ts: rooms.get('kitchen').subscribe()",
   'src/util/error-code.ts: bus.subscribe()',
   // It reads a bus that has ended, and a replay bypasses the queue.
   'src/testing/invariants.ts: bus.subscribe({ lastEventId: 0 })',
-  // Their filter passes only ephemeral events, which are not queued.
-  'docs/guides/presence.md: bus.subscribe({',
+  // Its filter passes only ephemeral events, which are not queued.
   'examples/board/presence.mjs: bus.subscribe({',
   // It demonstrates the eviction.
   "docs/start/bus.md: bus.subscribe({ onEvicted: 'end' })",
@@ -49,8 +47,9 @@ function evictableCallsOf(code: string): string[] {
   return calls
 }
 
+/** Leaves out the programs that a page links to, which are read with the other examples. */
 const fencedCodeOf = (text: string) =>
-  fencesOf('', text).flatMap((fence) => (fence.language in CODE ? fence.text : []))
+  fencesOf('', text).flatMap((fence) => (fence.language in CODE && !fence.recipe ? fence.text : []))
 
 /** The manual, the doc comments of the source, and the example programs. */
 async function readRecipes(): Promise<[file: string, code: string[]][]> {
@@ -70,7 +69,7 @@ function filesIn(folder: string): string[] {
   return readdirSync(join(ROOT, folder), { withFileTypes: true }).flatMap((entry) => {
     const path = `${folder}/${entry.name}`
     if (entry.name === 'node_modules' || entry.name.startsWith('.')) return []
-    return entry.isDirectory() ? filesIn(path) : /\.(m?[jt]s|tsx)$/.test(path) ? path : []
+    return entry.isDirectory() ? filesIn(path) : /\.(m?[jt]s|tsx|svelte|vue)$/.test(path) ? path : []
   })
 }
 

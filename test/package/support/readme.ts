@@ -36,7 +36,6 @@ export const PROSE = ['sh', 'sql', 'text', 'json', 'html', 'http', 'nginx', 'yam
 
 export const GIVEN: Record<string, string> = {
   bus: "declare const bus: import('resumable-bus').EventBus",
-  request: 'declare const request: Request',
   req: "declare const req: import('node:http').IncomingMessage",
   res: "declare const res: import('node:http').ServerResponse",
   server: "declare const server: import('node:http').Server",
@@ -63,6 +62,8 @@ export interface Fence {
   readonly language: string
   readonly directive: Directive
   readonly text: string
+  /** The file in `examples` that has the code, if the page only links to it. */
+  readonly recipe?: string
 }
 
 /** One or more fences that make one file. */
@@ -112,7 +113,9 @@ function linkedRecipeOf(page: string, lines: readonly string[], index: number): 
   if (!path || !extension || commentOf(lines.slice(0, index)) === undefined) return []
   const text = readFileSync(join(ROOT, path), 'utf8').trimEnd()
   const language = extension === 'mjs' ? 'js' : extension
-  return [{ page, line: index + 1, language, directive: directiveOf(lines.slice(0, index)), text }]
+  return [
+    { page, line: index + 1, language, directive: directiveOf(lines.slice(0, index)), text, recipe: path },
+  ]
 }
 
 /** Reads the comment above a fence. There may be blank lines between the two. */
