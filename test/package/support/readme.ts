@@ -36,10 +36,17 @@ export const PROSE = ['sh', 'sql', 'text', 'json', 'html', 'http', 'nginx', 'yam
 
 export const GIVEN: Record<string, string> = {
   bus: "declare const bus: import('resumable-bus').EventBus",
+  subscription: "declare const subscription: import('resumable-bus').Subscription",
+  frame: "declare const frame: import('resumable-bus').Frame",
+  event: "declare const event: import('resumable-bus').BusEvent",
+  request: 'declare const request: Request',
+  signal: 'declare const signal: AbortSignal',
   req: "declare const req: import('node:http').IncomingMessage",
   res: "declare const res: import('node:http').ServerResponse",
   server: "declare const server: import('node:http').Server",
   jobs: 'declare const jobs: { initial: Record<string, { title: string; percent: number }>; reduce: (state: typeof jobs.initial, event: any) => typeof jobs.initial }',
+  projection:
+    "declare const projection: import('resumable-bus/state').Projection<Record<string, { title: string; percent: number }>>",
   store:
     "declare const store: import('resumable-bus/state').StateStore<Record<string, { title: string; percent: number }>>",
   AnswerEvents: 'type AnswerEvents = { text: string; done: void; failed: { reason: string } }',
