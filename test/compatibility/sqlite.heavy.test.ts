@@ -2,6 +2,8 @@ import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { createSqliteBus, type SqliteBus } from '../../src/backends/sqlite/index.ts'
+import { createProjection } from '../../src/extensions/state/index.ts'
+import { readHistory } from '../../src/index.ts'
 import { publishNotes, TestFile } from '../support/sqlite-bus.ts'
 import { changed, TestDatabase } from '../support/sqlite-database.ts'
 import { useVersions } from './rolling-deploy.ts'
@@ -46,6 +48,24 @@ describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
     }
   })
 })
+
+test.each(['behind', 'unsaved'])(
+  'expired events that 2ddedf8 held for a state that is %s reach only its projection',
+  async (key) => {
+    const database = new TestDatabase(join(copyFixtures('2ddedf8'), 'held.sqlite'))
+    onTestFinished(() => database.close())
+    // Without `maxAgeMs`, only the file says that they have expired.
+    const bus = closedAfterTest(createSqliteBus({ ...database.source, key }))
+    expect(await readHistory(bus)).toMatchObject({ events: [], truncated: true, lastEventId: 4 })
+    const sum = createProjection(bus, {
+      initial: 0,
+      reduce: (sum, { data }) => sum + Number(data),
+      storeAs: 'sum',
+    })
+    await sum.ready
+    expect(sum.value).toBe(10)
+  },
+)
 
 /** Moves the times in a closed file back by the limit. */
 function age(file: TestFile): void {

@@ -7,6 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { type BusLike, type Frame, readHistory } from '../../src/index.ts'
 import { resumable } from '../../src/integrations/fetch/index.ts'
+import commit2ddedf8 from './fixtures/2ddedf8/written.json'
 import d4b5b25 from './fixtures/d4b5b25/written.json'
 import e65251c from './fixtures/e65251c/written.json'
 import writtenToPostgres from './fixtures/postgres-v1/written.json'
@@ -171,6 +172,7 @@ export const VERSIONS = [
   },
   { version: 'e65251c', folder: 'e65251c', dump: 'e65251c', stored: e65251c },
   { version: 'd4b5b25', folder: 'd4b5b25', dump: 'd4b5b25', stored: d4b5b25 },
+  { version: '2ddedf8', folder: '2ddedf8', dump: '2ddedf8', stored: commit2ddedf8 },
 ]
 
 export function testBackend(
@@ -179,6 +181,7 @@ export function testBackend(
   load: Load,
 ): void {
   testStoredData(stored[backend], load)
-  if (stored === e65251c || stored === d4b5b25) testRepeatedRequests(stored[backend], load)
-  if (stored === d4b5b25) testHistory(d4b5b25[backend].history, load)
+  const withHistory = [d4b5b25, commit2ddedf8].find((version) => version === stored)
+  if (stored === e65251c || withHistory) testRepeatedRequests(stored[backend], load)
+  if (withHistory) testHistory(withHistory[backend].history, load)
 }

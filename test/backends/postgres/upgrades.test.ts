@@ -26,11 +26,18 @@ import { untilAsync } from '../../support/until.ts'
 const REVISION_1 = readFileSync(new URL('fixtures/revision-1.sql', import.meta.url), 'utf8')
 const REVISION_2 = readFileSync(new URL('fixtures/revision-2.sql', import.meta.url), 'utf8')
 const REVISION_3 = readFileSync(new URL('fixtures/revision-3.sql', import.meta.url), 'utf8')
+/** `POSTGRES_SCHEMA_SQL` of commit 2ddedf8. */
+const REVISION_4 = readFileSync(new URL('fixtures/revision-4.sql', import.meta.url), 'utf8')
 const REVISIONS = [
   [1, REVISION_1],
   [2, REVISION_2],
   [3, REVISION_3],
+  [4, REVISION_4],
 ] as const
+
+const CURRENT_REVISION = Number(/revision constant integer := (\d+)/.exec(POSTGRES_SCHEMA_SQL)?.[1])
+/** The current revision has no upgrade to interrupt or warn of. The other tests fail if it changes without a new number. */
+const OUTDATED = REVISIONS.filter(([revision]) => revision !== CURRENT_REVISION)
 
 const FUNCTIONS = "from pg_proc where pronamespace = 'resumable_bus'::regnamespace"
 const RELATIONS = "from pg_class where relnamespace = 'resumable_bus'::regnamespace"
@@ -87,7 +94,7 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
     expect(await definitionsOf(url)).toEqual(await definitionsOf(await installed(POSTGRES_SCHEMA_SQL)))
   })
 
-  it.each(REVISIONS)(
+  it.each(OUTDATED)(
     '(%s) stays whole if its upgrader is killed, and its events age from the option',
     async (_, text) => {
       const url = await installed(text)
@@ -147,15 +154,18 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
     ).toEqual([])
   })
 
-  it('(3) keeps maxAgeMs, trim and readOnly for a role that cannot upgrade it', async () => {
-    const url = await installed(REVISION_3)
-    const app = await roleOn(url)
-    await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
-    const { bus } = await node(app.url, { maxAgeMs: HOUR })
-    await Promise.all([bus.publish({ type: 'said' }), bus.publish({ type: 'said' })])
-    await bus.trim(1)
-    expect(await pagedIds((await node(app.url, { readOnly: true })).bus)).toEqual([2])
-  })
+  it.each(REVISIONS.slice(2))(
+    '(%s) keeps maxAgeMs, trim and readOnly for a role that cannot upgrade it',
+    async (_, text) => {
+      const url = await installed(text)
+      const app = await roleOn(url)
+      await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+      const { bus } = await node(app.url, { maxAgeMs: HOUR })
+      await Promise.all([bus.publish({ type: 'said' }), bus.publish({ type: 'said' })])
+      await bus.trim(1)
+      expect(await pagedIds((await node(app.url, { readOnly: true })).bus)).toEqual([2])
+    },
+  )
 
   it.each(REVISIONS.slice(0, 2))(
     '(%s) refuses what it lacks without a retry or a new connection, until it is upgraded',
@@ -187,7 +197,7 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
     },
   )
 
-  it.each(REVISIONS)(
+  it.each(OUTDATED)(
     '(%s) serves a role that cannot upgrade it, with one warning, before and after the upgrade',
     async (_, text) => {
       const url = await installed(text)

@@ -4,7 +4,12 @@ import { cp, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { link, type Project, ROOT } from './project.ts'
 
-const FOLDERS = { '5110485': 'consumer', e65251c: 'consumer-e65251c', d4b5b25: 'consumer-d4b5b25' }
+const FOLDERS = {
+  '5110485': 'consumer',
+  e65251c: 'consumer-e65251c',
+  d4b5b25: 'consumer-d4b5b25',
+  '2ddedf8': 'consumer-2ddedf8',
+}
 
 export const FORMATS = [
   { format: 'esm', type: 'module', resolution: 'node16' },
