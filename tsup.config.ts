@@ -69,7 +69,8 @@ export default defineConfig({
   clean: true,
   async onSuccess() {
     for (const name of Object.keys(ownChunks)) {
-      for (const extension of ['js', 'cjs']) rmSync(`dist/${name}.${extension}`)
+      // The demos build only one format.
+      for (const extension of ['js', 'cjs']) rmSync(`dist/${name}.${extension}`, { force: true })
     }
   },
   // Rollup writes the CommonJS: without it, `??` and `?.` become calls of helpers with a closure each.

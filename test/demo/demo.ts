@@ -51,6 +51,23 @@ export function endAll(): void {
   for (const child of running) child.kill('SIGKILL')
 }
 
+/** `url` resolves once the program has printed its address, and rejects if it exits first. */
+export function addressOf(child: ChildProcess) {
+  let output = ''
+  const url = new Promise<string>((resolve, reject) => {
+    const read = (chunk: Buffer) => {
+      output += chunk
+      const found = PUBLISHED_URL.exec(output)
+      if (found) resolve(found[0])
+    }
+    child.stdout?.on('data', read)
+    child.stderr?.on('data', read)
+    child.once('close', (code) => reject(new Error(`the example exited with ${code}:\n${output}`)))
+  })
+
+  return { url, output: () => output }
+}
+
 /** Runs a program and resolves once it has printed its address. */
 export async function startServing(
   command: string,
@@ -67,21 +84,10 @@ export async function startServing(
     })
   })
 
-  let output = ''
-  const url = await new Promise<string>((resolve, reject) => {
-    const read = (chunk: Buffer) => {
-      output += chunk
-      const found = PUBLISHED_URL.exec(output)
-      if (found) resolve(found[0])
-    }
-    child.stdout?.on('data', read)
-    child.stderr?.on('data', read)
-    exited.then((code) => reject(new Error(`the example exited with ${code}:\n${output}`)))
-  })
-
+  const { url, output } = addressOf(child)
   return {
-    url,
-    output: () => output,
+    url: await url,
+    output,
     stop(signal = 'SIGTERM') {
       child.kill(signal)
       return exited

@@ -1,11 +1,22 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
+import { addressOf } from '../demo/demo.ts'
 import { ROOT, usePackedProject } from '../package/support/project.ts'
-import { BUILD_MS, describeOnNode24, execute, fencesIn, serve, temporaryFolder } from './support.ts'
+import {
+  BUILD_MS,
+  describeOnNode24,
+  execute,
+  fencesIn,
+  serve,
+  temporaryFolder,
+  userEnvironment,
+} from './support.ts'
 
 vi.setConfig({ testTimeout: BUILD_MS })
 
@@ -113,5 +124,27 @@ describeOnNode24('installing the package', () => {
     const clone = await createRepository()
     await execute(clone, 'npm', 'ci', '--prefer-offline')
     expect(existsSync(join(clone, 'dist'))).toBe(false)
+  })
+})
+
+describeOnNode24('a fresh clone', () => {
+  test('serves the demo and streams an event at the first `npm start`', async () => {
+    const cwd = join(await temporaryFolder(), 'a clone')
+    await execute(ROOT, 'git', 'clone', '--quiet', await createRepository(), cwd)
+    const env = { ...userEnvironment(), PORT: '0' }
+    const npm = spawn('npm', ['start'], { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] })
+    const closed = once(npm, 'close')
+    onTestFinished(async () => {
+      if (npm.pid && npm.exitCode === null) process.kill(-npm.pid, 'SIGKILL')
+      await closed
+    })
+    const url = await addressOf(npm).url
+
+    expect(await (await fetch(url)).text()).toContain('<title>')
+    const ids: number[] = []
+    for await (const { id } of connectBus(`${url}/events?client=a`, { maxRetries: 0 })) {
+      if (id !== undefined && ids.push(id) === 2) break
+    }
+    expect(ids).toEqual([1, 2])
   })
 })
