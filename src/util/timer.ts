@@ -1,8 +1,13 @@
 /** The longest delay of `setTimeout`. A longer one fires after a millisecond. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** Milliseconds on a monotonic clock. The fake timers of `node:test` advance their own `Date`, but not `performance`. */
-export const now = (): number => ((Date as { isMock?: boolean }).isMock ? Date.now() : performance.now())
+/** Milliseconds on the monotonic clock that timers follow. */
+export const now = (): number => (hasNodeMockTimers() ? Date.now() : performance.now())
+
+/** The mock timers of `node:test` advance its `Date`, but not `performance`. A test may also mock `Date` alone. */
+function hasNodeMockTimers(): boolean {
+  return (Date as { isMock?: boolean }).isMock === true && setTimeout.name !== 'setTimeout'
+}
 
 /**
  * Calls back after any number of milliseconds; `Infinity` is never. The returned function cancels it.

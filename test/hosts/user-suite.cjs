@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 
-/** `entries` has the package's modules by subpath. `clock` has the runner's `fake`, `restore` and `advance`. */
+/** `entries` has the package's modules by subpath. `clock` has the runner's `fake`, `fakeDate`, `restore` and `advance`. */
 module.exports = function userSuite({ test, afterEach, entries, clock }) {
   const { EventBus } = entries['']
   const { watchBus } = entries['/client']
@@ -118,6 +118,22 @@ module.exports = function userSuite({ test, afterEach, entries, clock }) {
       stop()
     },
   }
+
+  test('timers run while only Date is mocked', async () => {
+    clock.fakeDate()
+    // Unreferenced timers alone would let the process exit.
+    const keepAlive = setInterval(() => {}, 1000)
+    const bus = new entries[''].BusRegistry({ idleMs: 1 }).get('room')
+    while (!bus.closed) await new Promise((resolve) => setTimeout(resolve))
+    if (hasFetch) {
+      const chunks = respond(new EventBus(), { heartbeatMs: 1, heartbeatEvent: 'ping' }).body.values()
+      await readUntil(chunks, /event: ping/)
+      await chunks.return()
+      const poll = sseResponse(new EventBus(), new Request('http://localhost/?ssePoll=1'))
+      assert.match(await poll.text(), /done/)
+    }
+    clearInterval(keepAlive)
+  })
 
   afterEach(() => {
     clock.restore()

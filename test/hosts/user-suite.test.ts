@@ -6,12 +6,16 @@ import { beforeAll, expect, test } from 'vitest'
 import { entriesOf, ROOT, usePackedProject } from '../package/support/project.ts'
 import { describeOnNode24, execute, filesIn } from './support.ts'
 
-const TESTS_WITH_FETCH = 21
-const TESTS_WITHOUT_FETCH = 16
+const TESTS_WITH_FETCH = 22
+const TESTS_WITHOUT_FETCH = 17
 
 const installed = (path: string) => join(import.meta.dirname, 'node_modules', path)
-const clockOf = (runner: string) =>
-  `{ fake: ${runner}.useFakeTimers, restore: ${runner}.useRealTimers, advance: ${runner}.advanceTimersByTimeAsync }`
+const FAKE_DATE = {
+  jest: `jest.spyOn(Date, 'now').mockReturnValue(0)`,
+  vi: `vi.useFakeTimers({ toFake: ['Date'] })`,
+}
+const clockOf = (runner: 'jest' | 'vi') =>
+  `{ fakeDate: () => ${FAKE_DATE[runner]}, fake: ${runner}.useFakeTimers, restore: ${runner}.useRealTimers, advance: ${runner}.advanceTimersByTimeAsync }`
 
 describeOnNode24("an application's tests", () => {
   const project = usePackedProject()
@@ -40,7 +44,7 @@ describeOnNode24("an application's tests", () => {
       `jest-${name}.test.cjs`,
       suite(`/** @jest-environment ${name} */`, 'require', clockOf('jest')),
     ])
-    const jest = [installed('jest/bin/jest.js'), '--runInBand', '--transform={}', '--json']
+    const jest = [installed('jest/bin/jest.js'), '--runInBand', '--restoreMocks', '--transform={}', '--json']
     expect(await run(jest, Object.fromEntries(files))).toContain(
       `"numPassedTests":${TESTS_WITH_FETCH + TESTS_WITHOUT_FETCH},`,
     )
@@ -66,6 +70,7 @@ describeOnNode24("an application's tests", () => {
       // Like the other runners, let pending reads start before the clock moves.
       `{
         fake: () => mock.timers.enable(),
+        fakeDate: () => mock.timers.enable({ apis: ['Date'] }),
         restore: () => mock.reset(),
         async advance(ms) {
           await new Promise((resolve) => process.nextTick(resolve))
