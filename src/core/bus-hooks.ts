@@ -152,7 +152,7 @@ export abstract class ExtensionPoints {
     for (const listener of this.#eventListeners) listener(frame)
   }
 
-  /** Calls the callbacks of `onClose`. */
+  /** Calls the callbacks of `onClose`. To be called before queues are discarded, since streams may have deferred their reads. */
   notifyClosed(hadEnded: boolean): void {
     for (const listener of this.#closeListeners) listener(hadEnded)
   }

@@ -216,10 +216,10 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
     if (drain && this.#closed) return
     const hadEnded = drain && this.#ended
     this.#ended = this.#closed = true
+    this.#core.notifyClosed(hadEnded)
     this.#core.closeAll(drain)
     // After `closeAll`, which may have to wait for a fan-out: whoever is behind its queue still needs the ring.
     this.#core.inTurn(() => this.#ring.clear())
-    this.#core.notifyClosed(hadEnded)
   }
 
   /**

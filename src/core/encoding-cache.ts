@@ -137,8 +137,7 @@ export function replaceJson(
 }
 
 /** UTF-8 bytes of an event's JSON; 0 if it has none. */
-export function sizeOf(event: Envelope): number {
-  const cache = cacheOf(event)
+export function sizeOf(event: Envelope, cache: EncodingCache = cacheOf(event)): number {
   try {
     cache.bytes ??= measure(event, cache)
   } catch {

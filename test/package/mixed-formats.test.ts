@@ -42,6 +42,10 @@ describe.each<[string, Direction]>([
     expect(results[direction].serialised).toEqual({ count: 1, asPublished: true })
   })
 
+  test('makes it as promptly when writes are postponed', () => {
+    expect(results[direction].reused).toEqual(['012345'])
+  })
+
   test('makes it at publish where bytes are capped', () => {
     expect(results[direction].serialisedWithByteCap).toEqual({ count: 1, asPublished: true })
   })

@@ -39,12 +39,7 @@ type Handler = (req: http.IncomingMessage, res: http.ServerResponse) => unknown
 const WATCHED = ['close', 'finish', 'error', 'drain', 'end', 'data', 'aborted', 'readable', 'pipe', 'unpipe']
 
 /** What Node itself adds after it has called the handler. */
-const NODES_OWN = new Set([
-  'req end: clearRequestTimeout',
-  'req end: clearIncoming',
-  'socket error: noop',
-  'socket finish: bound onceWrapper',
-])
+const NODES_OWN = new Set(['req end: clearRequestTimeout', 'req end: clearIncoming', 'socket error: noop'])
 
 /**
  * A server on a free port, closed after the test. Each handler must have settled by then, and must have taken all its
@@ -116,8 +111,13 @@ function leakCheck(req: Request, res: Response, readsBody: boolean): () => void 
       ),
     )
   const before = new Set(listeners().map(({ listener }) => listener))
+  // `destroySoon` adds this with `once`, whose wrapper has a different name in each Node version.
+  const { destroy } = req.socket
   return () => {
-    const left = listeners().filter(({ on, listener }) => !before.has(listener) && !NODES_OWN.has(on))
+    const left = listeners().filter(
+      ({ on, listener }) =>
+        !before.has(listener) && !NODES_OWN.has(on) && Reflect.get(listener, 'listener') !== destroy,
+    )
     expect(
       left.map(({ on }) => on),
       'listeners left on request, response or socket',

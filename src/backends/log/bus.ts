@@ -354,8 +354,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     if (drain && this.#closing) return this.#closing
     const hadEnded = drain && this.#ended
     this.#ended = this.#closed = true
-    this.#core.closeAll(drain)
     this.#core.notifyClosed(hadEnded)
+    this.#core.closeAll(drain)
     this.#closing ??= this.#leave()
     return this.#closing
   }

@@ -2,7 +2,7 @@
 
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
-import type { Socket } from 'node:net'
+import type { Server, Socket } from 'node:net'
 import { afterTurn } from '../../util/after-turn.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
@@ -15,6 +15,10 @@ export const CLOSE_TIMEOUT_MS = 500
 export type NodeRequest = IncomingMessage | Http2ServerRequest
 /** A response of `node:http` or `node:http2`: `res` in Express, `ctx.res` in Koa, `reply.raw` in Fastify. */
 export type NodeResponse = ServerResponse | Http2ServerResponse
+
+export function serverOf(req: NodeRequest | undefined): Server | undefined {
+  return (req?.socket as { server?: Server } | undefined)?.server
+}
 
 /** The response is over, or its client has gone. No event will say so again. */
 export function isGone(req: NodeRequest, res: NodeResponse): boolean {
@@ -119,22 +123,21 @@ export function addedFlush(res: NodeResponse): (() => void) | undefined {
   return Object.hasOwn(res, 'flush') && typeof flush === 'function' ? () => flush.call(res) : undefined
 }
 
-/** Ends a response at once. One that is only destroyed would look complete over HTTP/2. */
+/** Ends a response at once, in a way that its client cannot take for a complete one. */
 export function tear(res: NodeResponse): void {
+  const { req, socket, chunkedEncoding } = res as ServerResponse
+  // In HTTP/1.0, which nginx speaks to servers by default, the body ends with the connection, so that is reset if it is plain TCP.
+  // Not by `resetAndDestroy`, which first ends a socket that is still writable.
+  const endsWithConnection = req?.httpVersionMajor < 2 && !chunkedEncoding && !res.hasHeader('content-length')
+  if (endsWithConnection && socket?.remotePort && !('encrypted' in socket)) {
+    Object.assign(socket, { resetAndClosing: true })
+  }
   ;(res as Http2ServerResponse).stream?.close(HTTP2_INTERNAL_ERROR)
   res.destroy()
 }
 
 export function isEventStream(headers: Headers): boolean {
   return /^text\/event-stream/.test(headers.get('content-type') ?? '')
-}
-
-/**
- * Lets a response of HTTP/1.1 end where its connection does, as that of an event stream does anyway. Without the chunked
- * coding, a write takes a fifth less.
- */
-export function endWithConnection(res: NodeResponse): void {
-  if ('useChunkedEncodingByDefault' in res) res.useChunkedEncodingByDefault = false
 }
 
 /** Lists to which CORS middleware and the handler both contribute. */

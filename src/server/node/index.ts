@@ -29,11 +29,11 @@ import {
 import {
   CLOSE_TIMEOUT_MS,
   discardUnreadBody,
-  endWithConnection,
   isGone,
   isPipelined,
   type NodeRequest,
   type NodeResponse,
+  serverOf,
   untilItsTurn,
   writeHead,
 } from './exchange.ts'
@@ -83,6 +83,8 @@ const nodeBytes: Bytes = {
  * Takes Node's `req` and `res`, as provided by Express, Koa (with `ctx.respond = false`) and Fastify (after
  * `reply.hijack()`). Headers already set on `res` are preserved. With Fastify, pass `headers: reply.getHeaders()` to
  * include headers set by plugins. The request body is discarded unless you read it before or right after this call.
+ *
+ * To end one stream, abort its `signal` or call `res.end()`, which first writes up to 1 MiB of queued live events.
  *
  * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
  * client that reads nothing for `stallTimeoutMs` is disconnected.
@@ -220,13 +222,13 @@ export function sseTransport(
 ): TransportStream {
   checkPair(req, res)
   const open = openTransport(options, nodeBytes, CLOSE_TIMEOUT_MS)
-  // A stream ends with its connection, so one that waits for it never begins, and would only hold the slot of its session.
+  // A stream that waits behind another may never begin, and would only hold the slot of its session.
   if (isPipelined(req, res) && transportSockets.has(req.socket)) res.destroy()
   if (isGone(req, res)) open.stream.onClosed()
   else {
     const answer = answerTransport(req, open)
     if (answer.stream && req.socket) transportSockets.add(req.socket)
-    begin(req, res, answer, () => {})
+    begin(req, res, answer, () => transportSockets.delete(req.socket))
   }
   return open.transport
 }
@@ -241,7 +243,8 @@ function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded: 
   const { status, headers, stream, body } = answer
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
-  if ((stream ?? body) && !answer.isPoll) endWithConnection(res)
+  // A client that retries on this connection would keep a closed server open.
+  if (!stream && serverOf(req)?.listening === false) (res as ServerResponse).shouldKeepAlive = false
   writeHead(res, status, headers)
   if (!stream) {
     res.end(body as Uint8Array)

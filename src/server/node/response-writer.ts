@@ -1,10 +1,11 @@
 import { Buffer } from 'node:buffer'
 import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
+import type { Server } from 'node:net'
 import type { Chunk } from '../stream/chunk.ts'
 import { eventLoop } from '../stream/loop-share.ts'
 import { createJoiner } from '../web/join.ts'
-import { addedFlush, type NodeResponse } from './exchange.ts'
+import { addedFlush, type NodeResponse, serverOf } from './exchange.ts'
 
 const buffers = { join: (parts: readonly Uint8Array[], size: number) => Buffer.concat(parts, size) }
 /** Separate from the joiner of the streams: each response would displace the burst that the next one's stream asks for. */
@@ -15,21 +16,27 @@ export class ResponseWriter {
   /** Called after a `blocked` write, when the response has room again and the event loop has time. */
   onReady: (() => void) | undefined
   readonly res: ServerResponse
-  /** The session of HTTP/2. Read at the start, since a stream that has ended does not know it any more. */
-  readonly session: Http2Session | undefined
+  // Read at the start, since a response that has ended does not know them any more.
+  readonly #session: Http2Session | undefined
+  readonly #server: Server | undefined
   readonly #flush: (() => void) | undefined
-  readonly #onDrain = () => eventLoop.enter(() => this.onReady?.())
+  readonly #onDrain: () => void
   #onFinish: (() => void) | undefined
 
-  constructor(res: NodeResponse) {
+  /** Unless `body.isLive`, the response shares the event loop with other backlogs. */
+  constructor(res: NodeResponse, body: { readonly isLive: boolean }) {
     this.res = res as ServerResponse
-    this.session = (res as Http2ServerResponse).stream?.session
+    this.#session = (res as Http2ServerResponse).stream?.session
+    this.#server = serverOf(res.req)
+    this.#onDrain = () => (body.isLive ? this.onReady?.() : eventLoop.enter(() => this.onReady?.()))
     this.#flush = addedFlush(res)
     // One listener for all writes: compression middleware moves it to its own stream, from which it cannot be removed.
     res.on('drain', this.#onDrain)
   }
 
   write(chunk: Chunk): 'ready' | 'blocked' {
+    // The application may have ended the response. Node would emit an error.
+    if (this.res.writableEnded) return 'blocked'
     const isReady = this.res.write('parts' in chunk ? joined(buffers, chunk.parts, chunk.length) : chunk)
     this.#flush?.()
     return isReady ? 'ready' : 'blocked'
@@ -40,6 +47,17 @@ export class ResponseWriter {
     this.#onFinish = onFinish
     this.res.on('finish', onFinish)
     this.res.end()
+  }
+
+  /**
+   * To be called when an event stream has ended. `server.close()` closes only the connections that are idle at that moment, and would
+   * wait for this one. `Connection: close` is no alternative: up to Node 24, `fetch` then takes a truncated body for complete.
+   */
+  closeConnectionAtShutdown(isBusClosed: boolean): void {
+    const isServerClosed = this.#server?.listening === false
+    // An HTTP/2 server may not close idle sessions either.
+    if (this.#session && (isBusClosed || isServerClosed)) this.#session.close()
+    else if (isServerClosed) this.res.req.socket.destroySoon?.()
   }
 
   /** Removes the listeners. */

@@ -1,5 +1,6 @@
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { type NodeRequest, type NodeResponse, onDisconnect, tear } from './exchange.ts'
+import { flushBeforeDestroy, interceptResponse } from './intercept-response.ts'
 import { ResponseWriter } from './response-writer.ts'
 
 /**
@@ -13,7 +14,8 @@ export class NodeSink extends ResponseWriter implements Sink {
 
   /** `onClosed` is called last, when nothing listens to the response any more. */
   constructor(req: NodeRequest, res: NodeResponse, pump: BytePump, onClosed: () => void) {
-    super(res)
+    super(res, pump)
+    interceptResponse(this.res, pump)
     this.onReady = pump.onReady.bind(pump)
     this.#pump = pump
     this.#forgetClient = onDisconnect(req, res, pump.onClosed.bind(pump, 'disconnected'))
@@ -31,6 +33,7 @@ export class NodeSink extends ResponseWriter implements Sink {
   }
 
   abort(): void {
+    flushBeforeDestroy(this.res, this.#pump)
     // HTTP/2 says `aborted` before it has told the client. A response that is destroyed then would never tell it.
     this.#forgetClient()
     tear(this.res)
@@ -41,8 +44,7 @@ export class NodeSink extends ResponseWriter implements Sink {
     this.release()
     // Nothing else ends the response of a client that has gone.
     if (!this.res.writableEnded) this.res.destroy()
-    // HTTP/2 has no `Connection: close`: `server.close()` would wait for the client to leave.
-    if (reason === 'closed') this.session?.close()
+    this.closeConnectionAtShutdown(reason === 'closed')
     this.#onClosed()
   }
 }

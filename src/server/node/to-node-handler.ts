@@ -1,8 +1,7 @@
 /* A fetch handler as a Node handler, which takes the same care of slow and lost clients as a stream of a bus. */
 
 import { Buffer } from 'node:buffer'
-import type { Server, ServerResponse } from 'node:http'
-import type { Socket } from 'node:net'
+import type { ServerResponse } from 'node:http'
 import { bindContext } from '../../util/async-context.ts'
 import { check } from '../../util/check.ts'
 import { hasCode, invalidArgument } from '../../util/errors.ts'
@@ -10,9 +9,9 @@ import { onAbort } from '../../util/on-abort.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
+import { ENDED_BY_SHUTDOWN, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
-import { hasEndedByShutdown } from '../stream/shutdown.ts'
 import { atEndOfTick } from './end-of-tick.ts'
 import {
   addedFlush,
@@ -103,7 +102,7 @@ function isOwnEnd(error: unknown): boolean {
 async function fail(res: ServerResponse, gone: AbortSignal): Promise<void> {
   if (res.headersSent) {
     await untilSent(res, gone)
-    tearVisibly(res)
+    tear(res)
     return
   }
   for (const name of res.getHeaderNames()) res.removeHeader(name)
@@ -140,7 +139,7 @@ async function sendResponse(
   const reader = body?.getReader()
   if (statusText && req.httpVersionMajor < 2) res.statusMessage = statusText
   writeHead(res, status, req.httpVersionMajor < 2 ? headers : withoutHopByHop(headers))
-  if (!reader || req.method === 'HEAD') {
+  if (!body || !reader || req.method === 'HEAD') {
     await reader?.cancel()
     res.end()
     return
@@ -148,14 +147,14 @@ async function sendResponse(
   const isStream = isEventStream(headers)
   res.flushHeaders()
   discardUnreadBody(req)
-  const source = sourceOf(body as ReadableStream)
+  const source = sourceOf(body)
   // A stream that fails, as when it gives up on its client, must not wait for that client to read.
   if (isStream) reader.closed.catch(() => tearSoon(res, gone))
-  const writer = new ResponseWriter(res)
+  const writer = new ResponseWriter(res, { isLive: SELF_PACED in body })
   try {
     if (source) await sendSource(source, writer, gone)
     else await sendBody(reader, writer, gone, isStream)
-    if (!gone.aborted) await endResponse(writer, gone, isStream, hasEndedByShutdown(body as ReadableStream))
+    if (!gone.aborted) await endResponse(writer, gone, isStream, ENDED_BY_SHUTDOWN in body)
   } finally {
     writer.release()
   }
@@ -165,7 +164,7 @@ function tearSoon(res: ServerResponse, gone: AbortSignal): void {
   if (!gone.aborted)
     res.once(
       'close',
-      after(CLOSE_TIMEOUT_MS, () => tearVisibly(res)),
+      after(CLOSE_TIMEOUT_MS, () => tear(res)),
     )
 }
 
@@ -232,19 +231,10 @@ async function endResponse(
   isStream: boolean,
   isBusClosed: boolean,
 ): Promise<void> {
-  const { res, session } = writer
-  const socket = res.socket as (Socket & { server?: Server }) | null
-  const server = socket?.server
-  const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => res.destroy()) : () => {}
+  const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => tear(writer.res)) : () => {}
   await untilDoneOrGone(gone, (done) => writer.end(done))
   cancelTimeout()
-  if (!isStream) return
-  const isServerClosed = server?.listening === false
-  // HTTP/2 has no `Connection: close`: `server.close()` would wait for the client to leave.
-  if (session && (isBusClosed || isServerClosed)) session.close()
-  // `server.close()` closes the connections that are idle then, and would wait for seconds for this one. Not by a header ahead of
-  // the body: up to Node 24, `fetch` then takes a body that is cut off for complete.
-  else if (!session && isServerClosed) socket?.end()
+  if (isStream) writer.closeConnectionAtShutdown(isBusClosed)
 }
 
 /** Resolves when `begin` calls back, or when the client has gone: the callback does not come then. */
@@ -267,15 +257,4 @@ async function untilSent(res: ServerResponse, gone: AbortSignal): Promise<void> 
     res.write('', done)
   })
   cancelTimeout?.()
-}
-
-/**
- * In HTTP/1.0, which nginx speaks to servers by default, the end of the connection is that of the body: a plain end would look
- * complete. So the connection is reset. Not by `resetAndDestroy`, which ends a socket first that can still be written to.
- */
-function tearVisibly(res: ServerResponse): void {
-  const { req, socket, chunkedEncoding } = res
-  const endsWithConnection = req.httpVersionMajor < 2 && !chunkedEncoding && !res.hasHeader('content-length')
-  if (endsWithConnection && socket) Object.assign(socket, { resetAndClosing: true })
-  tear(res)
 }

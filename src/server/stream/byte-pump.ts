@@ -1,15 +1,10 @@
 /*
  * Moves chunks of whole frames from a source to a sink. It knows neither a bus nor a server.
  *
- * - *Open*: it writes while the sink is ready and the source has something. An idle stream gets heartbeats.
- * - *Finishing*: the source is not asked any more. The sink delivers what it was given.
- * - *Closed*: everything was delivered, the client has gone, or the stream was cut off.
- *
- * In each state, a stream whose client takes nothing for `stallTimeoutMs` is cut off. That is judged by what the sink still
+ * In each `Phase`, a stream whose client takes nothing for `stallTimeoutMs` is aborted. That is judged by what the sink still
  * holds: a small heartbeat to a dead peer is always written without an error.
  *
- * Under load, a write waits for its turn: see `LoopShare`. The source is still read whenever it asks, and its chunks are held
- * here, so the wait overflows no subscriber's queue.
+ * Load changes when bytes leave, never which: whatever ends a stream first writes what `PostponedWrites` has held back.
  *
  * A stream with a duration limit finishes with a handover shortly before it, and is cut off when it is reached.
  */
@@ -17,9 +12,10 @@
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after, now } from '../../util/timer.ts'
-import { CHUNK_BYTES, type Chunk } from './chunk.ts'
-import { eventLoop, type Writer } from './loop-share.ts'
+import type { Chunk } from './chunk.ts'
+import { eventLoop } from './loop-share.ts'
 import { limitDuration } from './max-duration.ts'
+import { PostponedWrites } from './postponed-writes.ts'
 
 /**
  * Why a stream ended, as passed to `onClose`.
@@ -55,7 +51,7 @@ export interface Sink {
   unsentBytes(): number
   /** Ends the stream after what was written, then calls `pump.onClosed`. */
   finish(): void
-  /** Ends the stream at once. */
+  /** Ends the stream at once, after `pump.flush` if the client may still be there. */
   abort(): void
   /** The stream is closed: the sink removes its listeners. */
   onClosed(reason: EndReason): void
@@ -63,6 +59,8 @@ export interface Sink {
 
 /** Makes the chunks. */
 export interface Source {
+  /** It has no replay or snapshot to send, so its publisher sets its pace. */
+  readonly isLive?: boolean
   /** The first chunk; may be empty. */
   opening(): Uint8Array
   /** The opening was written. */
@@ -72,6 +70,8 @@ export interface Source {
    * there is. A source that throws ends the stream with `error`.
    */
   next(): Chunk | EndReason | undefined
+  /** Passes to `pump.send` what it has left unread since `pump.wakeAtTurn`. */
+  sendDeferred?(): void
   /** The sink has room for the last chunk. */
   onAccepted?(): void
   /** The chunk for an idle stream; may be empty. */
@@ -94,6 +94,20 @@ export interface DurationLimits {
 /** How many times within `stallTimeoutMs` a pump looks whether its client is stuck. */
 const LOOKS_PER_STALL = 4
 
+/** The most that is taken from a queue, regardless of backpressure, when the application ends a response. */
+const MAX_LAST_BYTES = 2 ** 20
+
+type Phase =
+  | 'open' // It writes while the sink has room and the source has something. An idle stream gets heartbeats.
+  | 'handing-over' // The duration limit is near. The next chunk is the last.
+  | 'finishing' // The source is not asked any more. The sink delivers what it was given.
+  | 'closed' // Everything was delivered, the client has gone, or the stream was aborted.
+
+type SourceState =
+  | 'empty' // It will wake the pump.
+  | 'woken' // It is read in the next microtask.
+  | 'readable' // It is read when the sink has room, or at the stream's turn.
+
 /** One event may wake thousands of pumps, so they share a microtask. */
 let woken: BytePump[] = []
 
@@ -104,41 +118,27 @@ function wakeAll(): void {
   eventLoop.ensureTurn()
 }
 
-export class BytePump implements Writer {
+export class BytePump {
   /** Bytes given to the sink, or held for it. */
   bytes = 0
-  lastTurn = -1
-  /** It waits for its turn to write. */
-  isInLine = false
-  /** Whose line it waits in. Without one, as before the first live event, it never waits. */
-  #room: object | undefined
-  /** What the next write takes, up to `CHUNK_BYTES`. */
-  #held: Uint8Array[] | undefined
-  #heldBytes = 0
-  #isWoken = false
-  #isRunning = false
-  /** The sink is busy with chunks that were held. That is not its client's fault, so the source is read meanwhile. */
-  #isReadingAhead = false
+  #phase: Phase = 'open'
+  #sourceState: SourceState = 'readable'
+  /** The source is being read. A filter or format may publish or end the stream, and so lead here again. */
+  #isReading = false
+  readonly #writes = new PostponedWrites(this)
   readonly #source: Source
   readonly #heartbeatMs: number
   #stallTimeoutMs: number
   readonly #limits: DurationLimits | undefined
   #sink: Sink | undefined
-  #isReady = false
-  /** The source has nothing, and will wake this. */
-  #isWaiting = false
-  /** Set once the stream is finishing. */
+  /** What ended the stream first. */
   #endReason: EndReason | undefined
-  #isClosed = false
   /** When the last chunk was written, or a heartbeat was due. */
   #lastWriteAt = 0
-  /** Whether the client had taken everything when it was last looked at. */
-  #isIdle = true
-  /** When the client last took something, and how many bytes it had by then. */
-  #lastTakenAt = 0
+  /** Since when the client has taken nothing. Undefined if it had everything at the last check. */
+  #stalledSince: number | undefined
   #takenBytes = 0
   #cancelTimer: (() => void) | undefined
-  #isHandoverDue = false
   #cancelDuration: (() => void) | undefined
 
   /**
@@ -154,7 +154,22 @@ export class BytePump implements Writer {
 
   /** The source is not asked any more. Also true once the stream is closed. */
   get isFinishing(): boolean {
-    return this.#endReason !== undefined
+    return this.#phase === 'finishing' || this.#phase === 'closed'
+  }
+
+  /** It waits for its turn to write, and not for its client. */
+  get isInLine(): boolean {
+    return this.#writes.isInLine && this.#writes.hasRoom
+  }
+
+  /** If not, its sink must call `onReady` through `LoopShare.enter` now and then. */
+  get isLive(): boolean {
+    return this.#source.isLive === true
+  }
+
+  /** Whether a chunk that is passed to `send` now would overtake no other, and precede the end. */
+  get canSend(): boolean {
+    return !this.#isReading && this.#writes.sinkState !== 'writing' && !this.isFinishing
   }
 
   /** Writes the opening. The rest follows when the sink is ready. */
@@ -168,49 +183,39 @@ export class BytePump implements Writer {
     }
     this.#limitDuration(this.#limits?.maxDurationMs)
     const opening = this.#source.opening()
-    if (opening.length > 0) this.#send(opening)
+    if (opening.length > 0) this.send(opening)
     // Nothing was written, but a sink that never asks for the first chunk is stuck all the same.
     else this.#expectProgress()
     // Writing may have found that the client has gone.
-    if (this.#isClosed) return
+    if (this.#phase === 'closed') return
     this.#source.onOpened?.()
-    this.#run()
+    this.run()
   }
 
   /** The source has something, or its end. */
   wake(): void {
-    this.#isWaiting = this.#isWoken = false
-    this.#run()
+    this.#sourceState = 'readable'
+    this.run()
   }
 
   /** Like `wake`, in a microtask, since a `publish` must not wait for formats and sockets. `room` stands for the bus of the event. */
   wakeSoon(room?: object): void {
-    this.#room = room ?? this.#room
-    if (this.#isWoken) return
-    this.#isWoken = true
+    if (room) this.#writes.room = room
+    if (this.#sourceState === 'woken') return
+    this.#sourceState = 'woken'
     if (woken.push(this) === 1) runSoon(wakeAll)
   }
 
   /** Like `wake`, just before the next write. Only while it is in line. */
   wakeAtTurn(): void {
-    this.#isWaiting = false
-  }
-
-  onTurn(): void {
-    this.#isWaiting = false
-    this.#run()
-    this.isInLine = false
-    if (!this.#isReady) return
-    this.#flush()
-    this.#run()
+    this.#sourceState = 'readable'
   }
 
   /** The sink takes more. */
   onReady(): void {
-    this.#isReady = true
     this.#source.onAccepted?.()
-    if (this.#held && this.#mayWrite()) this.#flush()
-    this.#run()
+    this.#writes.onSinkReady()
+    this.run()
   }
 
   /** The sink may never learn that its client has gone. Only a client that returns after a handover is known to be there. */
@@ -220,73 +225,117 @@ export class BytePump implements Writer {
 
   /** Everything was delivered, or the client has gone. */
   onClosed(reason: EndReason = 'disconnected'): void {
-    if (this.#isClosed) return
-    this.#isClosed = true
+    if (this.#phase === 'closed') return
+    this.#phase = 'closed'
     this.#endReason ??= reason
-    this.#held = undefined
+    this.#writes.discard()
     this.#cancelTimer?.()
     this.#cancelDuration?.()
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }
 
+  /** Writes what would have been written by now without load. */
+  flush(): void {
+    if (this.canSend) this.#source.sendDeferred?.()
+    this.#writes.flush()
+  }
+
+  /** Like `flush`, and also writes the live events that are queued, such as one that was published in this tick. */
+  flushQueued(): void {
+    this.flush()
+    if (!this.canSend) return
+    const limit = this.bytes + MAX_LAST_BYTES
+    this.#isReading = true
+    while (this.isLive && this.bytes < limit) {
+      const chunk = this.#next()
+      if (typeof chunk !== 'object' || this.isFinishing) break
+      this.send(chunk)
+    }
+    this.#isReading = false
+    this.#writes.flush()
+  }
+
   /** Ends the stream after what was written, and after `last`. */
   finish(reason: EndReason, last?: Uint8Array): void {
-    if (this.isInLine) this.#run()
-    if (this.#endReason) return
-    if (last?.length) this.#send(last)
-    this.#flush()
-    this.#endReason ??= reason
-    if (!this.#isClosed) this.#source.onFinishing()
-    // Writing, or the source, may have cut it off.
-    if (this.#isClosed) return
+    this.flush()
+    if (last?.length && !this.isFinishing) this.send(last)
+    this.#writes.flush()
+    // Also if a write has failed just now.
+    if (this.isFinishing) return
+    this.#phase = 'finishing'
+    this.#endReason = reason
+    this.#source.onFinishing()
+    // The source may have aborted it.
+    if (this.#phase !== 'finishing') return
     this.#expectProgress()
     this.#sink?.finish()
   }
 
   /** Ends the stream at once, also one that is finishing. */
   abort(reason: EndReason): void {
-    if (this.#isClosed) return
+    if (this.#phase === 'closed') return
     this.#endReason ??= reason
     this.#sink?.abort()
     this.onClosed()
   }
 
-  /** From now on, a client that takes nothing for `stallTimeoutMs` is cut off. */
+  /** From now on, a client that takes nothing for `stallTimeoutMs` is disconnected. */
   limitStall(stallTimeoutMs: number): void {
     this.#stallTimeoutMs = stallTimeoutMs
-    this.#takenBytes = this.bytes - this.#heldBytes - (this.#sink?.unsentBytes() ?? 0)
+    this.#takenBytes = this.bytes - this.#writes.heldBytes - (this.#sink?.unsentBytes() ?? 0)
     this.#expectProgress()
   }
 
+  /** Writes a chunk, now or at the stream's turn. A source must check `canSend` first. */
+  send(chunk: Chunk): void {
+    this.bytes += chunk.length
+    this.#writes.send(chunk)
+  }
+
+  /** See `PostponedWrites`. */
+  run(): void {
+    if (this.#isReading) return
+    this.#isReading = true
+    while (this.#sourceState !== 'empty' && this.#writes.hasRoom && !this.isFinishing) {
+      const chunk = this.#next()
+      // Filters and formats are user code, and may have ended the stream.
+      if (this.isFinishing) break
+      if (chunk === undefined) this.#sourceState = 'empty'
+      else if (typeof chunk === 'string') this.finish(chunk)
+      else this.send(chunk)
+    }
+    this.#isReading = false
+  }
+
+  /** See `PostponedWrites`. */
+  writeNow(chunk: Chunk): boolean {
+    if (this.#phase === 'closed') return false
+    this.#lastWriteAt = now()
+    if (this.#stalledSince === undefined) this.#expectProgress()
+    try {
+      const result = (this.#sink as Sink).write(chunk)
+      if (result !== 'blocked') this.#source.onAccepted?.()
+      return result === 'ready'
+    } catch {
+      this.abort('error')
+      return false
+    }
+  }
+
   #limitDuration(ms = Infinity): void {
-    if (ms === Infinity || this.#isClosed) return
+    if (ms === Infinity || this.#phase === 'closed') return
     const onHandover = () => {
-      if (this.isInLine) this.#run()
-      this.#isHandoverDue = true
+      this.flush()
+      if (this.#phase === 'open') this.#phase = 'handing-over'
       this.wake()
     }
     this.#cancelDuration ??= limitDuration(ms, onHandover, () => this.abort('disconnected'))
   }
 
-  #run(): void {
-    // A filter or format may publish, and so lead here again.
-    if (this.#isRunning) return
-    this.#isRunning = true
-    while ((this.#isReady || this.#isReadingAhead) && !this.#isWaiting && !this.#endReason) {
-      const chunk = this.#next()
-      // Filters and formats are user code, and may have ended the stream.
-      if (this.#endReason) break
-      if (chunk === undefined) this.#isWaiting = true
-      else if (typeof chunk === 'string') this.finish(chunk)
-      else this.#send(chunk)
-    }
-    this.#isRunning = false
-  }
-
   #next(): ReturnType<Source['next']> {
     try {
-      if (!this.#isHandoverDue) return this.#source.next()
+      if (this.#phase === 'open') return this.#source.next()
       this.finish('disconnected', this.#source.handover?.())
       return undefined
     } catch (error) {
@@ -296,69 +345,18 @@ export class BytePump implements Writer {
     }
   }
 
-  /** Writes a chunk, or holds it. Holding more than `CHUNK_BYTES` would cost memory and save few system calls. */
-  #send(chunk: Chunk): void {
-    this.bytes += chunk.length
-    if (this.#heldBytes + chunk.length > CHUNK_BYTES) {
-      const wasPostponed = this.#isReady && this.#held !== undefined
-      this.#flush()
-      this.#write(chunk)
-      this.#isReadingAhead = wasPostponed
-    } else if (this.#held || (this.#isReady ? !this.#mayWrite() : this.#isReadingAhead)) this.#hold(chunk)
-    else this.#write(chunk)
-  }
-
-  /** If not, `onTurn` follows. */
-  #mayWrite(): boolean {
-    this.isInLine ||= this.#room !== undefined && !eventLoop.mayWrite(this, this.#room)
-    return !this.isInLine
-  }
-
-  #hold(chunk: Chunk): void {
-    this.#held ??= []
-    this.#heldBytes += chunk.length
-    if ('parts' in chunk) this.#held.push(...chunk.parts)
-    else this.#held.push(chunk)
-  }
-
-  #flush(): void {
-    const parts = this.#held
-    const length = this.#heldBytes
-    if (!parts) return
-    this.#held = undefined
-    this.#heldBytes = 0
-    this.#write(parts.length === 1 ? (parts[0] as Uint8Array) : { parts, length })
-    this.#isReadingAhead = true
-  }
-
-  #write(chunk: Chunk): void {
-    if (this.#isClosed) return
-    this.#lastWriteAt = now()
-    if (this.#isIdle) this.#expectProgress()
-    // Writing may run code that wakes this. The next chunk must come after this one.
-    this.#isReady = this.#isReadingAhead = false
-    try {
-      const result = (this.#sink as Sink).write(chunk)
-      if (result === 'ready') this.#isReady = true
-      if (result !== 'blocked') this.#source.onAccepted?.()
-    } catch {
-      this.abort('error')
-    }
-  }
-
   /** There is something for the client to take. */
   #expectProgress(): void {
-    this.#isIdle = false
-    this.#lastTakenAt = now()
+    this.#stalledSince = now()
     this.#setTimer()
   }
 
   /** The stream has one timer, for whatever is due next. Not a `Watchdog`: a sink reports no progress, and has to be polled. */
   #setTimer(): void {
     this.#cancelTimer?.()
-    if (this.#isClosed) return
-    const heartbeatIn = this.#endReason ? Infinity : this.#lastWriteAt + this.#heartbeatMs - now()
-    const lookIn = this.#isIdle ? Infinity : this.#stallTimeoutMs / LOOKS_PER_STALL
+    if (this.#phase === 'closed') return
+    const heartbeatIn = this.isFinishing ? Infinity : this.#lastWriteAt + this.#heartbeatMs - now()
+    const lookIn = this.#stalledSince === undefined ? Infinity : this.#stallTimeoutMs / LOOKS_PER_STALL
     this.#cancelTimer = after(Math.max(0, Math.ceil(Math.min(heartbeatIn, lookIn))), this.#onTimer.bind(this))
   }
 
@@ -368,12 +366,13 @@ export class BytePump implements Writer {
       this.abort('stalled')
       return
     }
-    if (!this.#endReason && time - this.#lastWriteAt >= this.#heartbeatMs) {
+    if (!this.isFinishing && time - this.#lastWriteAt >= this.#heartbeatMs) {
       this.#lastWriteAt = time
-      const heartbeat = this.#isReady && this.#isWaiting ? this.#source.heartbeat() : undefined
+      const isIdle = this.#writes.sinkState === 'ready' && this.#sourceState === 'empty'
+      const heartbeat = isIdle ? this.#source.heartbeat() : undefined
       if (heartbeat?.length) {
-        this.#send(heartbeat)
-        this.#run()
+        this.send(heartbeat)
+        this.run()
       }
     }
     this.#setTimer()
@@ -381,10 +380,11 @@ export class BytePump implements Writer {
 
   #isStuck(time: number): boolean {
     const unsentBytes = (this.#sink as Sink).unsentBytes()
-    const takenBytes = this.bytes - this.#heldBytes - unsentBytes
-    this.#isIdle = unsentBytes === 0 && this.#isReady && !this.#endReason
-    if (this.#isIdle || takenBytes > this.#takenBytes) this.#lastTakenAt = time
+    const takenBytes = this.bytes - this.#writes.heldBytes - unsentBytes
+    if (unsentBytes === 0 && this.#writes.sinkState === 'ready' && !this.isFinishing)
+      this.#stalledSince = undefined
+    else if (this.#stalledSince === undefined || takenBytes > this.#takenBytes) this.#stalledSince = time
     this.#takenBytes = takenBytes
-    return time - this.#lastTakenAt >= this.#stallTimeoutMs
+    return time - (this.#stalledSince ?? time) >= this.#stallTimeoutMs
   }
 }

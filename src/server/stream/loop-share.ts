@@ -1,7 +1,8 @@
 /*
  * Shares the event loop among all streams of a process, so that requests and timers get their turn. Two kinds of work could hold it:
  *
- * - *A backlog*, such as a replay, whose client takes bytes as fast as they come. Backlogs get a millisecond per turn.
+ * - *A backlog*, such as a replay, whose client takes bytes as fast as they come. Backlogs get a millisecond per turn. Live
+ *   events are never a backlog, or a publisher would outrun clients that keep up.
  * - *Fan-out*, which takes a system call per client. It gets a number of writes per turn. The other streams wait in line, and the
  *   events that arrive meanwhile leave in the same write. Writes are counted and not timed, since runtimes defer the system call.
  */

@@ -22,8 +22,6 @@ export interface SseAnswer {
   readonly status: number
   readonly headers: Headers
   readonly stream?: BytePump
-  /** The stream ends soon, and the next request may reuse its connection. */
-  readonly isPoll?: boolean
   /** The whole body, if there is a reason to tell instead of a stream. */
   readonly body?: Uint8Array | undefined
 }
@@ -118,7 +116,7 @@ export function streamAnswer(
   if (isPoll && request.header('sec-fetch-mode') === 'cors' && !headers.has('timing-allow-origin')) {
     headers.set('timing-allow-origin', '*')
   }
-  return { status: 200, headers, stream, isPoll }
+  return { status: 200, headers, stream }
 }
 
 /** The answer to a request for the stream of a transport. */

@@ -6,11 +6,11 @@
 import { utf8 } from '../../core/encoding-cache.ts'
 import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
+import { ENDED_BY_SHUTDOWN, markBody, SELF_PACED } from '../stream/body-marks.ts'
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { eventLoop } from '../stream/loop-share.ts'
-import { markEndedByShutdown } from '../stream/shutdown.ts'
 import type { Bytes } from './encoder.ts'
 
 export const webBytes: Bytes = { encode: utf8, encodeUnpooled: utf8, join: joinBytes }
@@ -32,6 +32,7 @@ export function responseBody(
   }
   const source = new BodySource(pump, signal)
   source.body = new ReadableStream(source, { highWaterMark: 0 })
+  markBody(source.body, SELF_PACED)
   return source.body
 }
 
@@ -81,7 +82,8 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     else if (this.#bytesInTurn < BYTES_PER_TURN) this.#pump.onReady()
     else {
       this.#bytesInTurn = 0
-      return new Promise<void>((resolve) => eventLoop.enter(resolve)).then(() => this.#pump.onReady())
+      if (this.#pump.isLive) this.#pump.onReady()
+      else return new Promise<void>((resolve) => eventLoop.enter(resolve)).then(() => this.#pump.onReady())
     }
     return undefined
   }
@@ -114,6 +116,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   }
 
   abort(): void {
+    if (this.#hasReader) this.#pump.flush()
     try {
       // Deno prints an error for which no reader is left.
       if (this.#hasReader) this.#controller.error(createError('aborted', 'the stream was aborted'))
@@ -125,7 +128,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
 
   onClosed(reason: EndReason): void {
     this.#forgetSignal?.()
-    if (reason === 'closed' && this.body) markEndedByShutdown(this.body)
+    if (reason === 'closed' && this.body) markBody(this.body, ENDED_BY_SHUTDOWN)
   }
 
   get #isTaken(): boolean {

@@ -29,6 +29,8 @@ export interface ChannelHost {
   readonly startedAt: number
   /** The channel has something to write. */
   schedule(channel: Channel): void
+  /** Writes a chunk out of turn. */
+  send(channel: Channel, chunk: Uint8Array): void
   /** `isOverdue`: the client has had its time to read the rest. */
   onChannelEnded(reason: EndReason, isOverdue: boolean): void
 }
@@ -106,9 +108,13 @@ export class Channel implements Outlet, ResolutionHandler {
     return this.#host.pump.isInLine
   }
 
-  wake(): void {
-    this.#host.schedule(this)
-    this.#host.pump.wake()
+  get canSend(): boolean {
+    return this.#host.pump.canSend && !this.isFinishing
+  }
+
+  send(chunk: Uint8Array): void {
+    this.bytes += chunk.length
+    this.#host.send(this, chunk)
   }
 
   wakeSoon(room?: object): void {

@@ -10,11 +10,14 @@ import type { Subscription } from '../../core/bus-like.ts'
 import { sizeOf } from '../../core/encoding-cache.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'
 import type { BusSubscription } from '../../core/subscription.ts'
+import { runSoon } from '../../util/run-soon.ts'
 
 const MAX_EVENTS = 128
 const MAX_BYTES = 32_768
 
 export class DeferredReads {
+  /** The first event of the current synchronous burst. Without load, no stream would have read it yet either. */
+  firstFreshId = Infinity
   readonly #hooks: BusHooks
   readonly #readAll: () => void
   #stopCounting: (() => void) | undefined
@@ -44,8 +47,12 @@ export class DeferredReads {
   }
 
   #count(frame: Frame): void {
+    if (this.firstFreshId === Infinity && frame.id !== undefined) {
+      this.firstFreshId = frame.id
+      runSoon(() => (this.firstFreshId = Infinity))
+    }
     // This also caches the JSON, so a publisher that changes its object afterwards is not affected by the wait.
-    const bytes = sizeOf(frame as BusEvent)
+    const bytes = sizeOf(frame as BusEvent, this.#hooks.cacheOf(frame))
     this.#bytes += bytes
     if (++this.#events <= MAX_EVENTS && this.#bytes <= MAX_BYTES) return
     this.#events = 1

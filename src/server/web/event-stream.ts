@@ -30,7 +30,7 @@ const OUTAGE = { code: 'backend_unavailable', error: 'the server cannot reach it
 /** What takes the chunks of a stream: the pump of its response, or one channel of a response. */
 export type Outlet = Pick<
   BytePump,
-  'bytes' | 'isFinishing' | 'isInLine' | 'wake' | 'wakeSoon' | 'wakeAtTurn' | 'finish' | 'abort'
+  'bytes' | 'isFinishing' | 'isInLine' | 'canSend' | 'send' | 'wakeSoon' | 'wakeAtTurn' | 'finish' | 'abort'
 >
 
 export class EventStream<Pump extends Outlet> implements Source, PollProgress, FeedListener {
@@ -72,6 +72,10 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
 
   get hasNews(): boolean {
     return this.feed.hasNews
+  }
+
+  get isLive(): boolean {
+    return this.feed.isUpToDate
   }
 
   get isPending(): boolean {
@@ -166,8 +170,16 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   }
 
   /** See `DeferredReads`. */
-  readDeferred(): void {
-    if (this.#hasDeferred) this.pump.wake()
+  sendDeferred(): void {
+    if (!this.#hasDeferred) return
+    this.#hasDeferred = false
+    const { firstFreshId } = this.#streams.deferredReads
+    while (this.pump.canSend && !this.isFull) {
+      const chunk = this.feed.nextBefore(firstFreshId)
+      if (!chunk) break
+      this.pump.send(chunk)
+    }
+    this.pump.wakeSoon()
   }
 
   /** See `OpenStreams`. */
@@ -182,7 +194,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   onBusClose(hadEnded: boolean): void {
     const { closeTimeoutMs } = this.#settings
     this.feed.endedBeforeClose = hadEnded
-    if (this.#hasDeferred) this.pump.wakeSoon()
+    this.sendDeferred()
     const cutOff = () => this.pump.abort('closed')
     if (closeTimeoutMs === 0) cutOff()
     else this.#cancelDeadline ??= after(closeTimeoutMs, cutOff)
@@ -193,6 +205,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
    * client that cannot resume stays, since it might lose events.
    */
   onOutage(): void {
+    this.sendDeferred()
     if (this.#canResume && !this.#bus.ended) this.pump.finish('error')
   }
 
@@ -234,7 +247,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   }
 
   #onAbort(): void {
-    this.readDeferred()
+    this.sendDeferred()
     const frame = errorFrame(this.#settings.signal?.reason)
     this.pump.finish('aborted', frame && this.#bytes.encode(this.feed.countedText(frame)))
   }

@@ -128,15 +128,20 @@ export class FrameFeed {
 
   /** See `Source.next`. */
   next(): Uint8Array | EndReason | undefined {
-    const first = this.peek()
-    if (!first) return this.#takeEphemeral() ?? this.#endReason()
+    return this.nextBefore(Infinity) ?? this.#takeEphemeral() ?? this.#endReason()
+  }
+
+  /** The next chunk of the frames that precede the event with this ID. */
+  nextBefore(id: number): Uint8Array | undefined {
+    const first = this.#peekBefore(id)
+    if (!first) return undefined
     this.#take(first)
     // Most often there is one frame, and no list is made.
-    let next = this.peek()
+    let next = this.#peekBefore(id)
     let size = first.bytes.length
     if (!next || size > MAX_JOINED_BYTES || !joins(size, next)) return first.bytes
     const chunks = [first.bytes]
-    for (; next && joins(size, next); next = this.peek()) {
+    for (; next && joins(size, next); next = this.#peekBefore(id)) {
       this.#take(next)
       chunks.push(next.bytes)
       size += next.bytes.length
@@ -186,6 +191,11 @@ export class FrameFeed {
       this.#upcoming = frame.id === undefined ? this.#encodeControl(frame) : this.#encodeEvent(frame)
     }
     return this.#upcoming
+  }
+
+  #peekBefore(id: number): EncodedFrame | null {
+    const upcoming = this.peek()
+    return id === Infinity || this.subscription.lastDeliveredId < id ? upcoming : null
   }
 
   /** A cursor block, if the stream has such blocks. */

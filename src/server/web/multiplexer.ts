@@ -52,6 +52,10 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     this.#openCount = entries.length
   }
 
+  get isLive(): boolean {
+    return this.#channels.every(({ stream }) => stream?.isLive ?? true)
+  }
+
   get isPending(): boolean {
     return this.#channels.some(({ isPending }) => isPending)
   }
@@ -107,8 +111,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
       if (!chunk) continue
       this.schedule(channel)
       if (channel !== this.#selected) {
-        this.#selected = channel
-        const selector = this.#selectorOf(channel)
+        const selector = this.#select(channel)
         chunks.push(selector)
         size += selector.length
       }
@@ -118,6 +121,15 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     if (chunks.length === 0) return this.#openCount === 0 ? this.#lastEndReason : undefined
     if (chunks.length === 1) return chunks[0]
     return { parts: chunks, length: size }
+  }
+
+  sendDeferred(): void {
+    for (const { stream } of this.#channels) stream?.sendDeferred()
+  }
+
+  send(channel: Channel, chunk: Uint8Array): void {
+    if (channel !== this.#selected) this.pump.send(this.#select(channel))
+    this.pump.send(chunk)
   }
 
   heartbeat(): Uint8Array {
@@ -172,7 +184,10 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     for (const channel of this.#channels) channel.refreshCursor()
   }
 
-  #selectorOf({ position }: Channel): Uint8Array {
+  /** Returns the block that tells the client. */
+  #select(channel: Channel): Uint8Array {
+    const { position } = channel
+    this.#selected = channel
     selectors[position] ??= this.bytes.encodeUnpooled(markerBlock(position))
     return selectors[position]
   }

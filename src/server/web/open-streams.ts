@@ -13,7 +13,7 @@ interface OpenStream {
   onBusClose(hadEnded: boolean): void
   /** The bus has long been without its backend. */
   onOutage(): void
-  readDeferred(): void
+  sendDeferred(): void
   evict(): void
 }
 
@@ -55,7 +55,7 @@ export class OpenStreams {
   private constructor(bus: BusLike, hooks: BusHooks) {
     this.#bus = bus
     this.deferredReads = new DeferredReads(hooks, () => {
-      for (const stream of this.#streams) stream.readDeferred()
+      for (const stream of this.#streams) stream.sendDeferred()
     })
     this.#forgetBus = hooks.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)

@@ -63,6 +63,10 @@ class Poll implements Source {
     this.#wake = wake
   }
 
+  get isLive(): boolean {
+    return this.#source.isLive === true
+  }
+
   opening(): Uint8Array {
     const chunks = [this.#comment(POLL_START), this.#source.opening()] as const
     return this.#bytes.join(chunks, chunks[0].length + chunks[1].length)
@@ -86,6 +90,10 @@ class Poll implements Source {
     }
     this.#isOver = true
     return this.#comment(pollEnd(this.#source.isFull ? 'more' : 'done', openMs))
+  }
+
+  sendDeferred(): void {
+    if (!this.#isOver) this.#source.sendDeferred?.()
   }
 
   heartbeat(): Uint8Array {

@@ -29,6 +29,7 @@ async function mixed(of, adapters) {
     limit: await limit(of, adapters),
     serialised: await serialised(of, adapters, {}),
     serialisedWithByteCap: await serialised(of, adapters, { maxRingBytes: 10_000 }),
+    reused: await reused(of, adapters),
     control: of.root.isControlFrame({ v: 1, type: 'replay_complete', data: {} }),
   }
 }
@@ -86,4 +87,19 @@ async function serialised(of, { web, node }, options) {
   bus.close()
   server.close()
   return { count, asPublished: texts.every((text) => text.includes('"data":{"word":"then"}')) }
+}
+
+/** The distinct values that a crowd sees of an object that the publisher changes in each tick. */
+async function reused(of, { web }) {
+  const bus = new of.root.EventBus()
+  const bodies = Array.from({ length: 300 }, () =>
+    web.sseResponse(bus, new Request('http://localhost/')).text(),
+  )
+  await new Promise(setImmediate)
+  for (const data = { step: 0 }; data.step < 6; data.step++) {
+    bus.publish({ type: 'progress', data })
+    await new Promise(process.nextTick)
+  }
+  bus.end()
+  return [...new Set((await Promise.all(bodies)).map((text) => text.match(/(?<="step":)\d/g).join('')))]
 }

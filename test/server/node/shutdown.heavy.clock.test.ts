@@ -1,9 +1,9 @@
-import type { Server } from 'node:http'
+import type { RequestListener, Server } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
-import { serveChannels, serveSse } from '../../../src/server/node/index.ts'
+import { serveChannels, serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { ended, heard, over } from '../../support/http-client.ts'
+import { ended, heard } from '../../support/http-client.ts'
 import { fakeExchange } from '../../support/http-fakes.ts'
 import { handle } from '../../support/http-fetch-handler.ts'
 import { serve } from '../../support/http-server.ts'
@@ -206,15 +206,53 @@ describe('`bus.close()` ends the response of a client that has stopped reading, 
 })
 
 describe('the end of a stream', () => {
-  it('closes an HTTP/1.1 connection, so that it does not linger as a keep-alive one', async () => {
-    const bus = makeBus()
-    const { server } = await serveWithoutTimeouts(bus)
-    const client = await server.open(keepAlive)
-    await heard(client, (t) => t.cursors.length > 0)
-    bus.close()
-    await over(client)
-    await until(() => client.closed, 'the connection to close')
-    expect(client.ended).toBe(true)
+  type Route = (bus: EventBus, signal: AbortSignal) => RequestListener
+  const routes: Record<string, Route> = {
+    serveSse: (bus, signal) => (req, res) => serveSse(bus, req, res, { signal }),
+    serveChannels: (bus, signal) => (req, res) => serveChannels(() => ({ bus }), req, res, { signal }),
+    sseTransport: (_, signal) => (req, res) => {
+      const transport = sseTransport(req, res)
+      signal.addEventListener('abort', () => transport.close())
+      return transport.closed
+    },
+    toNodeHandler: (bus, signal) => toNodeHandler((request) => sseResponse(bus, request, { signal })),
+  }
+
+  describe.each(Object.entries(routes))('of %s', (_, route) => {
+    const path = '/?channels=[["a"]]'
+
+    it('is the last chunk, and closes the connection of a closed server, even if its client does not', async () => {
+      const stop = new AbortController()
+      const server = await serve(route(makeBus(), stop.signal), { keepAliveTimeout: 600_000 })
+      const client = await server.open({ ...keepAlive, path })
+      expect(client.headers.get('transfer-encoding')).toBe('chunked')
+      expect(client.headers.get('connection')).toBe('keep-alive')
+      client.socket.allowHalfOpen = true
+      const closed = closeServer(server.server as Server)
+      stop.abort()
+      await within(closed, 'server.close()')
+      await ended(client)
+    })
+
+    it('closes the HTTP/2 session of a closed server', async () => {
+      const stop = new AbortController()
+      const server = await serve(route(makeBus(), stop.signal), { http2: true })
+      const client = await http2Open(server.port, { path })
+      const closed = closeServer(server.server as Server)
+      stop.abort()
+      await within(closed, 'server.close()')
+      await ended(client)
+    })
+
+    it('does not look like a dropped connection to fetch, nor the other way round', async () => {
+      const stop = new AbortController()
+      const server = await serve(route(makeBus(), stop.signal))
+      const [dropped, complete] = [await fetch(server.url(path)), await fetch(server.url(path))]
+      ;(await server.exchange()).req.socket.destroy()
+      stop.abort()
+      await expect(dropped.text()).rejects.toThrow('terminated')
+      expect(await complete.text()).toContain('retry:')
+    })
   })
 
   it('comes without a timeout for a hundred clients', async () => {
