@@ -6,7 +6,7 @@ export const now = (): number => (hasNodeMockTimers() ? Date.now() : performance
 
 /** The mock timers of `node:test` advance its `Date`, but not `performance`. A test may also mock `Date` alone. */
 function hasNodeMockTimers(): boolean {
-  return (Date as { isMock?: boolean }).isMock === true && setTimeout.name !== 'setTimeout'
+  return (Date as { isMock?: boolean }).isMock === true && setTimeout.name === 'bound #createTimer'
 }
 
 /**

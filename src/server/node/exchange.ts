@@ -16,8 +16,13 @@ export type NodeRequest = IncomingMessage | Http2ServerRequest
 /** A response of `node:http` or `node:http2`: `res` in Express, `ctx.res` in Koa, `reply.raw` in Fastify. */
 export type NodeResponse = ServerResponse | Http2ServerResponse
 
+const serversThatListened = /* @__PURE__ */ new WeakSet<Server>()
+
+/** Undefined for a server that is handed its sockets, as in a sticky cluster: `listening` would not tell that it was closed. */
 export function serverOf(req: NodeRequest | undefined): Server | undefined {
-  return (req?.socket as { server?: Server } | undefined)?.server
+  const server = (req?.socket as { server?: Server } | undefined)?.server
+  if (server?.listening) serversThatListened.add(server)
+  return server && serversThatListened.has(server) ? server : undefined
 }
 
 /** The response is over, or its client has gone. No event will say so again. */
@@ -129,7 +134,8 @@ export function tear(res: NodeResponse): void {
   // In HTTP/1.0, which nginx speaks to servers by default, the body ends with the connection, so that is reset if it is plain TCP.
   // Not by `resetAndDestroy`, which first ends a socket that is still writable.
   const endsWithConnection = req?.httpVersionMajor < 2 && !chunkedEncoding && !res.hasHeader('content-length')
-  if (endsWithConnection && socket?.remotePort && !('encrypted' in socket)) {
+  const isComplete = res.writableFinished || socket?.writableEnded
+  if (endsWithConnection && !isComplete && socket?.remotePort && !('encrypted' in socket)) {
     Object.assign(socket, { resetAndClosing: true })
   }
   ;(res as Http2ServerResponse).stream?.close(HTTP2_INTERNAL_ERROR)

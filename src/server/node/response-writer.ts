@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http'
 import type { Http2ServerResponse, Http2Session } from 'node:http2'
 import type { Server } from 'node:net'
 import type { Chunk } from '../stream/chunk.ts'
-import { eventLoop } from '../stream/loop-share.ts'
+import { eventLoop, type Paced } from '../stream/loop-share.ts'
 import { createJoiner } from '../web/join.ts'
 import { addedFlush, type NodeResponse, serverOf } from './exchange.ts'
 
@@ -24,11 +24,11 @@ export class ResponseWriter {
   #onFinish: (() => void) | undefined
 
   /** Unless `body.isLive`, the response shares the event loop with other backlogs. */
-  constructor(res: NodeResponse, body: { readonly isLive: boolean }) {
+  constructor(res: NodeResponse, body: Paced) {
     this.res = res as ServerResponse
     this.#session = (res as Http2ServerResponse).stream?.session
     this.#server = serverOf(res.req)
-    this.#onDrain = () => (body.isLive ? this.onReady?.() : eventLoop.enter(() => this.onReady?.()))
+    this.#onDrain = () => eventLoop.enter(() => this.onReady?.(), body)
     this.#flush = addedFlush(res)
     // One listener for all writes: compression middleware moves it to its own stream, from which it cannot be removed.
     res.on('drain', this.#onDrain)

@@ -162,7 +162,7 @@ export class BytePump {
     return this.#writes.isInLine && this.#writes.hasRoom
   }
 
-  /** If not, its sink must call `onReady` through `LoopShare.enter` now and then. */
+  /** See `LoopShare.enter`. */
   get isLive(): boolean {
     return this.#source.isLive === true
   }

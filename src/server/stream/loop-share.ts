@@ -26,13 +26,19 @@ export interface Writer {
   onTurn(): void
 }
 
+/** The body of a response. */
+export interface Paced {
+  /** Its publisher sets its pace, so it must not wait. */
+  readonly isLive: boolean
+}
+
 export class LoopShare {
   readonly #nextTurn: (callback: () => void) => void
   readonly #postponesWrites = !dropsTurns()
   #turn = 0
   /** When the first backlog continued in this turn. */
   #startedAt: number | undefined
-  #backlogs: (() => void)[] = []
+  #backlogs: [callback: () => void, body: Paced | undefined][] = []
   /** The writes in this turn that did not wait, and the streams that made them. */
   #writes = 0
   #writers = 0
@@ -45,15 +51,16 @@ export class LoopShare {
     this.#nextTurn = nextTurn
   }
 
-  /** Continues a backlog: now if there is time left in this turn, else in a later one, in the order of the calls. */
-  enter(callback: () => void): void {
+  /** Continues a backlog: now if there is time left in this turn, else in a later one, in the order of the calls, or once it is live. */
+  enter(callback: () => void, body?: Paced): void {
+    if (body?.isLive) return void callback()
     if (this.#startedAt === undefined) {
       this.#startedAt = now()
       this.#requestTurn()
     }
     if (now() - this.#startedAt < BACKLOG_MS) callback()
     else {
-      this.#backlogs.push(callback)
+      this.#backlogs.push([callback, body])
       this.ensureTurn()
     }
   }
@@ -89,7 +96,7 @@ export class LoopShare {
     this.#writes = this.#writers = 0
     this.#startedAt = undefined
     this.#backlogs = []
-    for (const callback of backlogs) this.enter(callback)
+    for (const [callback, body] of backlogs) this.enter(callback, body)
     this.#serveLines()
     this.ensureTurn()
   }

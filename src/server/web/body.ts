@@ -82,8 +82,9 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     else if (this.#bytesInTurn < BYTES_PER_TURN) this.#pump.onReady()
     else {
       this.#bytesInTurn = 0
-      if (this.#pump.isLive) this.#pump.onReady()
-      else return new Promise<void>((resolve) => eventLoop.enter(resolve)).then(() => this.#pump.onReady())
+      return new Promise<void>((resolve) => eventLoop.enter(resolve, this.#pump)).then(() =>
+        this.#pump.onReady(),
+      )
     }
     return undefined
   }

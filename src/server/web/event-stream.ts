@@ -74,8 +74,9 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
     return this.feed.hasNews
   }
 
+  /** Catching up after a burst can wait, unless the queue has overflowed again: the publisher would then outrun the client. */
   get isLive(): boolean {
-    return this.feed.isUpToDate
+    return this.feed.isUpToDate && (!this.isReplaying || this.feed.subscription.isBehind)
   }
 
   get isPending(): boolean {

@@ -61,3 +61,12 @@ describe('20 MB for one client', () => {
     expect(await turnsDuring(() => read(bus))).toBeGreaterThan(3)
   })
 })
+
+it('catching up after a burst of 20 MB leaves the event loop its turns', async () => {
+  const bus = makeBus()
+  const { req, res } = fakeExchange()
+  const done = serveSse(bus, req, res)
+  publishNotes(bus, COUNT, CHUNK)
+  bus.end()
+  expect(await turnsDuring(() => done)).toBeGreaterThan(3)
+})

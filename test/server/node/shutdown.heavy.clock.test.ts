@@ -1,4 +1,5 @@
-import type { RequestListener, Server } from 'node:http'
+import { once } from 'node:events'
+import { createServer, type RequestListener, type Server } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
 import { serveChannels, serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
@@ -232,6 +233,22 @@ describe('the end of a stream', () => {
       stop.abort()
       await within(closed, 'server.close()')
       await ended(client)
+    })
+
+    it('keeps the connection of a server that is handed its sockets', async () => {
+      const stop = new AbortController()
+      const worker = createServer(route(makeBus(), stop.signal))
+      const primary = await serve(() => {})
+      primary.server
+        .removeAllListeners('connection')
+        .on('connection', (socket) => worker.emit('connection', socket))
+      const [[req], client] = await Promise.all([
+        once(worker, 'request'),
+        primary.open({ ...keepAlive, path }),
+      ])
+      stop.abort()
+      await ended(client)
+      expect(req.socket.writable).toBe(true)
     })
 
     it('closes the HTTP/2 session of a closed server', async () => {

@@ -54,7 +54,7 @@ const ALL_ENDINGS = Object.keys(ENDINGS) as Ending[]
 
 /** Returns each distinct result of the clients: the events and control frames, and how the response ended. */
 async function play(protocol: string, route: Route, size: number, script: (room: Room) => Promise<void>) {
-  const bus = new EventBus({ ringSize: 500, onDiagnostic() {} })
+  const bus = new EventBus({ ringSize: 1000, onDiagnostic() {} })
   const stop = new AbortController()
   const responses: http.ServerResponse[] = []
   const server = (protocol === 'HTTP/2' ? http2.createServer() : http.createServer()) as http.Server
@@ -169,5 +169,19 @@ it.each(Object.entries(ROUTES))(
       expect(bus.stats()).toMatchObject({ warned: 0, evicted: 0 })
     })
     expect(results).toEqual([expect.stringContaining(`${range(1, 1500)},`)])
+  },
+)
+
+it.each(Object.entries(ROUTES))(
+  '%s evicts nobody when each batch of a job overflows the queue',
+  async (_, route) => {
+    const results = await play('HTTP/1.1', route, 100, async ({ bus, publish }) => {
+      for (let batch = 0; batch < 6; batch++) {
+        publish(400, 400)
+        await nextTurn()
+      }
+      bus.end()
+    })
+    for (const received of results) expect(`${received?.match(/\d+/g)}`).toContain(`${range(1, 2400)}`)
   },
 )
