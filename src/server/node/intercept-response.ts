@@ -36,9 +36,10 @@ class Interceptor implements ProxyHandler<Method> {
   }
 
   apply(method: Method, receiver: unknown, args: unknown[]): unknown {
-    if (this.name === 'write') this.#pump.flush()
-    else if (this.name === 'end') this.#pump.flushQueued()
-    else flushBeforeDestroy(this.#res, this.#pump)
+    if (this.name === 'destroy') flushBeforeDestroy(this.#res, this.#pump)
+    else if (this.name === 'end' || this.#pump.hasRoom) this.#pump.flushQueued()
+    // Repeated writes must not move the queue of a slow client into its socket.
+    else this.#pump.flush()
     const hasData = this.name !== 'destroy' && args[0] && typeof args[0] !== 'function'
     return hasData && this.#res.writableEnded ? this.#refuse(args.at(-1)) : method.apply(receiver, args)
   }

@@ -94,7 +94,7 @@ export interface DurationLimits {
 /** How many times within `stallTimeoutMs` a pump looks whether its client is stuck. */
 const LOOKS_PER_STALL = 4
 
-/** The most that is taken from a queue, regardless of backpressure, when the application ends a response. */
+/** The most that is taken from a queue, regardless of backpressure, before the application writes to a response or ends it. */
 const MAX_LAST_BYTES = 2 ** 20
 
 type Phase =
@@ -155,6 +155,11 @@ export class BytePump {
   /** The source is not asked any more. Also true once the stream is closed. */
   get isFinishing(): boolean {
     return this.#phase === 'finishing' || this.#phase === 'closed'
+  }
+
+  /** False under backpressure. */
+  get hasRoom(): boolean {
+    return this.#writes.hasRoom
   }
 
   /** It waits for its turn to write, and not for its client. */

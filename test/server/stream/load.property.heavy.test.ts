@@ -143,18 +143,19 @@ describe.each(['HTTP/1.1', 'HTTP/2'])('over %s', { timeout: PROPERTY_TIMEOUT }, 
     })
   })
 
-  it.each(['serveSse', 'serveChannels'])(
-    '%s delivers an event published right before res.end()',
-    async (name) => {
-      const results = await play(protocol, ROUTES[name] as Route, CROWD, async (room) => {
-        room.publish(1)
-        await nextTurn()
-        room.publish(1)
-        ENDINGS['res.end(text)'](room)
-      })
-      expect(results).toEqual([expect.stringMatching(/1,2,bye,complete$/)])
-    },
-  )
+  it.each([
+    ['serveSse', 'res.end(text)'],
+    ['serveChannels', 'res.end(text)'],
+    ['serveSse', 'res.write(text), res.end()'],
+  ] as const)('%s delivers an event published right before %s', async (name, ending) => {
+    const results = await play(protocol, ROUTES[name] as Route, CROWD, async (room) => {
+      room.publish(1)
+      await nextTurn()
+      room.publish(1)
+      ENDINGS[ending](room)
+    })
+    expect(results).toEqual([expect.stringMatching(/1,2,bye,complete$/)])
+  })
 })
 
 it.each(Object.entries(ROUTES))(
