@@ -5,7 +5,7 @@ import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
 import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
 import { lossOf } from './lost-event.ts'
-import { printDiagnostic } from './print-diagnostic.ts'
+import { printDiagnostic, printLatePublish } from './print-diagnostic.ts'
 import { RingReplay } from './replay.ts'
 import type { EventRing, RingBudget } from './ring.ts'
 
@@ -49,6 +49,7 @@ export abstract class ExtensionPoints {
   #handlers: readonly DiagnosticHandler[]
   /** Its name in a registry. */
   #name: string | undefined
+  #printsLatePublish: boolean | undefined
   #ring: EventRing
   #budget: RingBudget | undefined
   #leaveBudget: (() => void) | undefined
@@ -154,7 +155,15 @@ export abstract class ExtensionPoints {
 
   /** Calls the callbacks of `onClose`. To be called before queues are discarded, since streams may have deferred their reads. */
   notifyClosed(hadEnded: boolean): void {
+    this.#printsLatePublish ??= !hadEnded
     for (const listener of this.#closeListeners) listener(hadEnded)
+  }
+
+  /** A persistent bus drops a publish. If `close()` is the cause, clients would resume after a restart and never learn of it. */
+  dropLatePublish(): undefined {
+    if (!this.#printsLatePublish) return
+    this.#printsLatePublish = false
+    printLatePublish(this.#name)
   }
 
   protected noteUse(): void {

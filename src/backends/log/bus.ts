@@ -438,7 +438,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
 
   async #publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
     if (this.readOnly) throw this.#refuseWrite('publish')
-    if (this.#isEnding) return undefined
+    if (this.#isEnding) return this.#core.dropLatePublish()
     const draft = draftOf(input, true, this.#options.schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isEnding) return undefined

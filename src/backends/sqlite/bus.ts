@@ -113,7 +113,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first.
    */
   override publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
-    if (this.#isOver) return undefined
+    if (this.#isOver) return this.#core.dropLatePublish()
     const draft = draftOf(input, true, this.#schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isOver) return undefined
