@@ -46,6 +46,7 @@ export abstract class ExtensionPoints {
   readonly #closeListeners = new Set<(hadEnded: boolean) => void>()
   readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
   readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
+  #passiveListeners = 0
   #handlers: readonly DiagnosticHandler[]
   /** Its name in a registry. */
   #name: string | undefined
@@ -81,7 +82,7 @@ export abstract class ExtensionPoints {
 
   /** Whether a subscriber or a listener, such as a projection, follows the bus. */
   get hasReaders(): boolean {
-    return this.subscribers.size > 0 || this.#eventListeners.size > 0
+    return this.subscribers.size > 0 || this.#eventListeners.size > this.#passiveListeners
   }
 
   /** Counts the events in memory toward a budget, unless they count toward one already. */
@@ -131,13 +132,14 @@ export abstract class ExtensionPoints {
 
   /**
    * Calls back with each event before subscribers receive it, and with a resync frame if the bus loses events. The callback
-   * must not throw. Returns a function that removes it.
+   * must not throw. Returns a function that removes it. A `passive` listener is not a reader, so the bus can still be idle.
    */
-  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void): () => void {
+  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void, mode?: 'passive'): () => void {
     this.#eventListeners.add(callback)
+    if (mode === 'passive') this.#passiveListeners++
     this.onReadersChange?.()
     return () => {
-      this.#eventListeners.delete(callback)
+      if (this.#eventListeners.delete(callback) && mode === 'passive') this.#passiveListeners--
       this.onReadersChange?.()
     }
   }
