@@ -96,6 +96,7 @@ export class BusCore extends ExtensionPoints {
     if (this.#isBusy) this.#tasks.push(() => this.#fanOut(event, bytes))
     // There are no readers, as when every client is disconnected.
     else if (!this.hasReaders) {
+      this.tellListeners(event)
       this.fannedOutId = event.id
       this.noteUse()
     } else {

@@ -132,7 +132,7 @@ export abstract class ExtensionPoints {
 
   /**
    * Calls back with each event before subscribers receive it, and with a resync frame if the bus loses events. The callback
-   * must not throw. Returns a function that removes it. A `passive` listener is not a reader, so the bus can still be idle.
+   * must not throw. Returns a function that removes it. A `passive` listener lets the bus stay idle, and must not publish.
    */
   onEvent(callback: (frame: BusEvent | StateResyncRequired) => void, mode?: 'passive'): () => void {
     this.#eventListeners.add(callback)
