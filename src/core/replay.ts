@@ -185,7 +185,7 @@ export abstract class Replay implements ReplayRun {
  */
 export class RingReplay extends Replay {
   protected readonly ring: EventRing
-  #view: RingView | undefined
+  protected view: RingView | undefined
   readonly #head: number
   protected readonly epoch: string
 
@@ -200,7 +200,7 @@ export class RingReplay extends Replay {
   ) {
     super(cursor, reader, hasNoCursor)
     this.ring = ring
-    this.#view = ring.view()
+    this.view = ring.view()
     this.#head = ring.lastId
     this.epoch = epoch
     this.unreadResync = resync
@@ -216,7 +216,7 @@ export class RingReplay extends Replay {
   }
 
   protected takeEvent(id: number): BusEvent | undefined {
-    return (this.#view as RingView)(id)
+    return (this.view as RingView)(id)
   }
 
   protected trimmedId(): number {
@@ -226,6 +226,6 @@ export class RingReplay extends Replay {
 
   protected finish(): void {
     this.done = true
-    this.#view = undefined
+    this.view = undefined
   }
 }

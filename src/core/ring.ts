@@ -122,7 +122,15 @@ export class EventRing {
   dropOldest(): void {
     const { bytes } = this
     this.#freeOldest()
-    this.archive?.add(this.#maxBytes < Infinity ? bytes - this.bytes : undefined)
+    this.archive?.add(bytes - this.bytes)
+  }
+
+  /** Takes back the newest archived event. */
+  prepend(event: BusEvent, bytes: number): void {
+    let slot = this.#nextSlot - ++this.size
+    if (slot < 0) slot += this.#ringSize
+    this.#writableChunk(slot)[slot & this.#mask] = event
+    this.bytes += bytes
   }
 
   #deleteOldest(): void {
@@ -225,7 +233,7 @@ export class EventRing {
 export interface RingArchive {
   readonly size: number
   readonly bytes: number
-  add(bytes: number | undefined): void
+  add(bytes: number): void
   dropOldest(): void
   read(afterId: number): BusEvent[]
   events(afterId: number, toId: number): Iterable<BusEvent>

@@ -12,6 +12,7 @@ import { Deadline } from '../../util/deadline.ts'
 import { createError } from '../../util/errors.ts'
 import { printUnhandled, quoted } from '../../util/print-unhandled.ts'
 import { after } from '../../util/timer.ts'
+import type { DeferredWrites } from './deferred-writes.ts'
 import { deleteExpired, dropFromMemory, lastIdOf, statesNeeding } from './delete-events.ts'
 import { errorOf } from './errors.ts'
 import type { OpenLog } from './open-log.ts'
@@ -30,6 +31,7 @@ interface Expiry {
 interface AgingFile {
   readonly name: string
   readonly tables: Tables
+  readonly deferred: DeferredWrites
   readonly logs: ReadonlyMap<string, OpenLog>
   /** Throws if the file does not take them. */
   storeStates(log: OpenLog): void
@@ -57,6 +59,7 @@ export class AgeLimits {
       if (maxAgeMs > 0) this.#tables.capTimes(log, Date.now())
     })
     this.#dueAt = -Infinity
+    this.#setDeadline()
   }
 
   /** For the transaction that inserts a row older than `log.newestTime`. */
@@ -126,6 +129,7 @@ export class AgeLimits {
   }
 
   #expireDueLogs(): void {
+    this.#file.deferred.flush()
     const now = Date.now()
     // Before the transaction, since reading a state runs the user's code.
     const due = this.#tables.dueLogs(now).filter(({ key }) => {

@@ -1,5 +1,6 @@
-/* The oldest events of a ring, which a memory limit has dropped but storage still has. The ring's own limits still count them. */
+/* The oldest events of a ring, which only storage has: a memory limit dropped them, or they were never loaded. The ring's limits count them. */
 
+import { sizeOf } from '../../core/encoding-cache.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'
 import { RingReplay } from '../../core/replay.ts'
 import type { EventRing, RingArchive } from '../../core/ring.ts'
@@ -14,16 +15,19 @@ export class Archive implements RingArchive {
   readonly #ring: EventRing
   /** The bytes of each event, in the last `size` elements. Empty without a byte limit. */
   #sizes: number[] = []
+  readonly #isMeasured: boolean
+  /** The replays that began in the archive of a ring without a memory limit. */
+  #replays: ArchiveReplay[] = []
 
-  constructor(ring: EventRing, read: ReadStored) {
+  constructor(ring: EventRing, isMeasured: boolean, read: ReadStored) {
+    this.#isMeasured = isMeasured
     this.#ring = ring
     this.read = read
   }
 
-  /** Pass `bytes` for all events or for none. */
-  add(bytes: number | undefined): void {
+  add(bytes: number): void {
     this.size++
-    if (bytes === undefined) return
+    if (!this.#isMeasured) return
     this.#sizes.push(bytes)
     this.bytes += bytes
   }
@@ -32,6 +36,29 @@ export class Archive implements RingArchive {
     const sizes = this.#sizes
     this.bytes -= sizes.at(-this.size--) ?? 0
     if (sizes.length > 2 * this.size) this.#sizes = sizes.slice(sizes.length - this.size)
+  }
+
+  track(replay: ArchiveReplay): void {
+    if (this.size === 0 || this.#ring.isWatched) return
+    this.#replays = [...this.#replays, replay].filter(({ needsArchive }) => needsArchive)
+  }
+
+  /**
+   * Without a memory limit, a replay loses nothing to eviction or `close`, however slowly it is read. Call this before either: it loads
+   * the archive if a replay still needs it.
+   */
+  secureReplays(): void {
+    if (this.#replays.length === 0) return
+    const ring = this.#ring
+    const replays = this.#replays.splice(0).filter(({ needsArchive }) => needsArchive)
+    if (replays.length === 0 || ring.isWatched || !ring.archive) return
+    const events = [...this.events(0, Infinity)]
+    // A read has failed. The replays announce the gap if they cannot read it either.
+    if (events.length !== this.size || !ring.archive) return
+    for (const event of events.reverse()) ring.prepend(event, this.#isMeasured ? sizeOf(event) : 0)
+    this.size = this.bytes = 0
+    this.#sizes = []
+    for (const replay of replays) replay.renewView()
   }
 
   /** The archived events with `afterId < id <= toId` that storage has when the iteration reaches them. */
@@ -47,9 +74,26 @@ export class Archive implements RingArchive {
 
 /** Archived events are read when they are needed, and may be gone by then. */
 export class ArchiveReplay extends RingReplay {
-  readonly #firstIdInView = this.ring.firstIdInMemory
+  #firstIdInView = this.ring.firstIdInMemory
   /** The archived events that were read last. */
   #page: readonly BusEvent[] | undefined
+
+  constructor(...parameters: ConstructorParameters<typeof RingReplay>) {
+    super(...parameters)
+    const archive = this.ring.archive as Archive | undefined
+    archive?.track(this)
+  }
+
+  get needsArchive(): boolean {
+    const nextId = this.resync?.data.earliestAvailableId ?? this.position + 1
+    return !this.done && nextId < this.#firstIdInView
+  }
+
+  /** The ring has loaded its archive, and has evicted nothing since this replay began. */
+  renewView(): void {
+    this.view = this.ring.view()
+    this.#firstIdInView = this.ring.firstIdInMemory
+  }
 
   override next(): IteratorResult<Frame, undefined> {
     for (;;) {

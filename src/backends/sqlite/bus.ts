@@ -18,9 +18,13 @@ import { checkTrim, type TrimOptions } from '../../core/trim.ts'
 import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
 import { Archive, ArchiveReplay } from './archive.ts'
 import { olderCopy } from './delete-events.ts'
-import { EventFile } from './event-file.ts'
+import { EventFile, type OpenedLog } from './event-file.ts'
 import type { LogReader, OpenLog } from './open-log.ts'
 import type { CheckedSqliteOptions } from './options.ts'
+import type { LogPage } from './read-log.ts'
+
+/** Characters of JSON that stay in memory when a log is opened. A registry's memory limit is not known yet at that point. */
+const RESTORED_LENGTH = 2 ** 20
 
 /**
  * An `EventBus` whose epoch, IDs, retained events and end are stored in SQLite, so that clients resume after a restart. An event
@@ -37,6 +41,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   readonly #log: OpenLog
   /** This bus's events in memory. */
   readonly #ring: EventRing
+  readonly #archive: Archive
   readonly #core: BusCore
   readonly #isMeasured: boolean
   readonly #schemas: CheckedSchemas | undefined
@@ -51,9 +56,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const file = EventFile.open(source, durability)
     const maxAgeMs = bus.maxAgeMs < Infinity ? bus.maxAgeMs : 0
     if (maxAgeMs > 0 && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
-    const { log, events, times } = file.openLog(key, ttlMs, maxAgeMs)
-    const { epoch, lastId } = log
-    super({ ...bus, epoch, startAfterId: lastId } as EventBusOptions)
+    const { log, firstId, lastId, hasEnded, pages } = openLog(file, key, ttlMs, maxAgeMs)
+    super({ ...bus, epoch: log.epoch, startAfterId: lastId } as EventBusOptions)
     const core = hooksOf(this as BusLike) as BusCore
     const { ring } = core
     core.flush = () => file.queue.settle()
@@ -67,9 +71,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#ttlMs = ttlMs
     this.#hasMaxAge = maxAgeMs > 0
     core.Replay = ArchiveReplay
-    ring.archive = new Archive(ring, (afterId) => this.#readStored(afterId))
-    ring.trim(lastId - events.length)
-    for (const [at, event] of events.entries()) this.#retain(event, times?.[at])
+    ring.archive = this.#archive = new Archive(ring, bus.measured, (afterId) => this.#readStored(afterId))
+    ring.trim(firstId - 1)
     this.#reader = {
       maxAgeMs,
       get earliestId() {
@@ -79,6 +82,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       },
       take: (event, time, isOwn) => {
         if (isOwn === false) this.#received++
+        this.#archive.secureReplays()
         core.deliver(event, this.#retain(event, time))
       },
       trim: (toId) => ring.trim(toId),
@@ -87,7 +91,29 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       report: (diagnostic) => core.report(diagnostic),
     }
     log.readers.add(this.#reader)
-    if (log.hasEnded) super.end()
+    try {
+      this.#restore(pages)
+    } catch (error) {
+      this.close()
+      throw error
+    }
+    if (hasEnded) super.end()
+  }
+
+  /** Passes every event through the ring, whose limits need its size and time, and archives all but the newest. */
+  #restore(pages: Iterable<LogPage>): void {
+    const kept: LogPage[] = []
+    let length = 0
+    for (const page of pages) {
+      for (const [at, event] of page.events.entries()) this.#retain(event, page.times[at])
+      kept.push(page)
+      length += page.length
+      while (length > RESTORED_LENGTH) {
+        const oldest = kept.shift() as LogPage
+        length -= oldest.length
+        while (this.#ring.firstIdInMemory <= oldest.lastId) this.#ring.dropOldest()
+      }
+    }
   }
 
   /** The ID of the last stored event, or 0. Reading it first stores and delivers the events published in this event loop turn. */
@@ -163,12 +189,15 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   }
 
   /**
-   * Like `EventBus.stats`. `received` counts the events of other buses with this key. `backendAvailable` is false while published
-   * events wait for a file that does not take them.
+   * Like `EventBus.stats`. `received` counts the events of other buses with this key. `backendAvailable` is false from a
+   * failed read or write until the file works again, which is checked every second.
    */
   override stats(): BusStats {
+    const stats = super.stats()
+    const { archive, isWatched } = this.#ring
     return {
-      ...super.stats(),
+      ...stats,
+      ringBytes: stats.ringBytes + (archive && !isWatched ? archive.bytes : 0),
       published: this.#published,
       received: this.#received,
       backendAvailable: !this.#file.queue.isFailing,
@@ -188,8 +217,9 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * which is closed with its last bus. Pending events that still cannot be written are lost.
    */
   override close(options: CloseOptions = {}): void {
-    checkCloseOptions(options)
+    const drain = checkCloseOptions(options)
     this.#file.queue.settle()
+    if (drain) this.#archive.secureReplays()
     super.close(options)
     this.#file.closeLog(this.#log, this.#reader, this.#ttlMs)
   }
@@ -239,5 +269,19 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     // Without a time, the event could share that of the last ones, which may be from the file and old.
     this.#ring.append(event, bytes, this.#hasMaxAge ? (time ?? Date.now()) : undefined)
     return bytes
+  }
+}
+
+/** An older copy of the package that opened the file loads the whole log, and may be unable to read archived events. */
+function openLog(file: EventFile, key: string, ttlMs: number, maxAgeMs: number): OpenedLog {
+  if (file.openPaged) return file.openPaged(key, ttlMs, maxAgeMs)
+  const { log, events, times = [] } = file.openLog(key, ttlMs, maxAgeMs)
+  const { lastId, hasEnded } = log
+  return {
+    log,
+    firstId: lastId + 1 - events.length,
+    lastId,
+    hasEnded,
+    pages: [{ events, times, lastId, length: 0 }],
   }
 }

@@ -35,15 +35,22 @@ export class Connection {
     this.#isShared = isShared
   }
 
-  /** Takes the file for this process. Call `release` afterwards, even if this throws. */
-  lock(): void {
+  /** The part of `lock` that works in a transaction: no other process can take the file after it. */
+  reserve(): void {
     this.#withoutWaiting(() => {
-      this.#lockingModeBefore = this.#get('locking_mode')
+      this.#lockingModeBefore ??= this.#get('locking_mode')
       // From here on SQLite keeps each lock that it takes. The system frees them with the process.
       this.#set('locking_mode', 'EXCLUSIVE')
       this.exec(READ)
+    })
+  }
+
+  /** Takes the file for this process. Call `release` afterwards, even if this throws. */
+  lock(): void {
+    this.reserve()
+    this.#withoutWaiting(() => {
       const journalMode = this.#get('journal_mode')
-      this.#journalModeBefore = journalMode
+      this.#journalModeBefore ??= journalMode
       // Takes the write lock. `BEGIN IMMEDIATE` would lock attached databases as well.
       this.exec('BEGIN')
       try {

@@ -64,6 +64,7 @@ function deleteEvents(tables: Tables, log: number, toId: number, lastId: number)
 /** Call it once the deletion is committed. Expired events leave memory even if the file keeps them. */
 export function dropFromMemory(log: OpenLog, toId: number): void {
   log.firstId = Math.max(log.firstId, toId + 1)
+  log.trimCache(Math.max(toId, log.expiredId))
   for (const reader of log.readers) reader.trim?.(Math.max(toId, log.expiredId))
 }
 

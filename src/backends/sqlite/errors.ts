@@ -85,6 +85,11 @@ export function isConnectionBusy(error: unknown): boolean {
   return /within a transaction|statements in progress|table is locked|connection is busy/.test(String(error))
 }
 
+/** Whether a value exceeds SQLite's length limit, which says nothing about the file. */
+export function isTooLarge(error: unknown): boolean {
+  return /too big/.test(String(error))
+}
+
 /** Turns what an SQLite library threw into our error. `name` is what the user calls the file. */
 export function errorOf(error: unknown, name: string): SqliteBusError {
   if (error instanceof SqliteBusError) return error

@@ -6,21 +6,26 @@
 import type { BusEvent } from '../../core/event.ts'
 import type { StoredState } from '../../extensions/snapshot/state-keeper.ts'
 import { createError } from '../../util/errors.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
 import { AgeLimits } from './age-limits.ts'
 import { Connection } from './connection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
+import { DeferredWrites } from './deferred-writes.ts'
 import { lastIdOf, olderCopy, trimLog } from './delete-events.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'
+import { Health } from './health.ts'
 import { LastEvent } from './last-event.ts'
 import { bootId, isSameBoot, uptimeMs } from './machine.ts'
 import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import { parseEvents } from './parse-events.ts'
-import { EXPIRED_TIME, TABLES_VERSION, Tables, UNSAVED_ID } from './tables.ts'
+import { boundsOf, type LogPage, pagesOf } from './read-log.ts'
+import { RowCache } from './row-cache.ts'
+import { type LogRow, TABLES_VERSION, Tables, UNSAVED_ID } from './tables.ts'
 import { WriteQueue } from './write-queue.ts'
 
-const CLOSE_RETRY_MS = 1000
+const RETRY_MS = 1000
 
 export type Durability = 'process' | 'machine'
 
@@ -42,6 +47,16 @@ function openFiles(): Map<FileId, EventFile> {
   return shared[OPEN_FILES]
 }
 
+/** A log as the file has it. Events or an end that wait in the queue reach its readers later. */
+export interface OpenedLog {
+  readonly log: OpenLog
+  readonly firstId: number
+  readonly lastId: number
+  readonly hasEnded: boolean
+  /** The events from `firstId` to `lastId`. Iterating throws `SqliteBusError`. */
+  readonly pages: Iterable<LogPage>
+}
+
 /** Its public members are what another copy of the package can use. */
 export class EventFile {
   /** The name of the file in error messages. */
@@ -58,6 +73,9 @@ export class EventFile {
   /** Undefined where the database is in memory. */
   readonly #lastEvent: LastEvent | undefined
   readonly #ages: AgeLimits
+  readonly #deferred: DeferredWrites
+  readonly #health: Health
+  readonly #cache = new RowCache()
   readonly #logs = new Map<string, OpenLog>()
   /** The age of the file when the machine was started; below 0 where the file is younger. */
   #ageAtBoot = 0
@@ -96,18 +114,23 @@ export class EventFile {
     this.#database = typeof source === 'string' ? openDatabase(source) : source
     this.#connection = new Connection(this.#database, !this.#isOwn)
     this.#tables = new Tables(this.#connection)
-    if (this.#connection.isBusy) throw transactionError(this.name)
+    this.#deferred = new DeferredWrites(this.#connection)
+    this.#health = new Health(this.#tables, this.name)
+    const { isBusy } = this.#connection
     let lastEvent: LastEvent | undefined
     try {
       this.path = pathOf(this.#database)
       this.#checkPath()
-      this.#connection.lock()
+      if (!isBusy) this.#connection.lock()
+      else if (this.#tables.isComplete) this.#connection.reserve()
+      else throw transactionError(this.name)
       if (this.path) lastEvent = new LastEvent(`${this.path}-last`)
       this.#lastEvent = lastEvent
-      this.#begin()
+      this.#begin(isBusy)
       // The file is there now.
       this.#id = idOf(source)
     } catch (error) {
+      this.#deferred.clear()
       lastEvent?.close()
       this.#connection.release()
       this.#closeDatabase()
@@ -116,10 +139,18 @@ export class EventFile {
     this.#ages = new AgeLimits({
       name: this.name,
       tables: this.#tables,
+      deferred: this.#deferred,
       logs: this.#logs,
       storeStates: (log) => this.queue.storeStates(log),
     })
-    this.queue = new WriteQueue(this.#tables, this.#lastEvent, this.#ages, this.name)
+    this.queue = new WriteQueue(
+      this.#tables,
+      this.#lastEvent,
+      this.#ages,
+      this.#deferred,
+      this.#health,
+      this.name,
+    )
     openFiles().set(this.#id, this)
   }
 
@@ -137,62 +168,106 @@ export class EventFile {
   }
 
   /**
-   * Opens the log of a key, and reads its last events, at least those that were in the ring. Whoever opens it adds a reader, and
-   * closes it with that. `maxAgeMs` is that reader's limit, or 0. Throws `SqliteBusError`, and then holds nothing.
-   *
-   * `times` is missing if an older copy of the package opened the file.
+   * Opens the log of a key. Whoever opens it adds a reader, and closes it with that. `maxAgeMs` is that reader's limit, or 0. Throws
+   * `SqliteBusError`, and then holds nothing. Missing if an older copy of the package opened the file.
    */
+  openPaged?(key: string, ttlMs: number, maxAgeMs: number): OpenedLog {
+    return this.#open(key, ttlMs, maxAgeMs, (opened) => opened)
+  }
+
+  /** What older copies of the package have instead of `openPaged`. The oldest return no `times`. */
   openLog(
     key: string,
     ttlMs: number,
     maxAgeMs = 0,
   ): { log: OpenLog; events: BusEvent[]; times?: (number | undefined)[] } {
+    return this.#open(key, ttlMs, maxAgeMs, ({ log, pages: [...pages] }) => {
+      if (this.queue.pendingLog(key)) throw transactionError(this.name)
+      return {
+        log,
+        events: pages.flatMap(({ events }) => events),
+        times: pages.flatMap(({ times }) => times),
+      }
+    })
+  }
+
+  #open<Result>(key: string, ttlMs: number, maxAgeMs: number, read: (opened: OpenedLog) => Result): Result {
     try {
-      this.queue.storeAll()
+      this.queue.prepareRead()
       this.#dropExpired()
       this.#ages.expire()
-      const { log: number, epoch, has_ended, max_age_ms } = this.#tables.openLog(key, ttlMs)
-      const limit = lowestLimit(maxAgeMs, this.#logs.get(key)?.readers)
-      if (limit !== max_age_ms) this.#setLimit(key, number, limit)
-      const { events, times, lastId } = parseEvents(this.#tables.eventsOf(number), epoch)
-      const firstId = lastId + 1 - events.length
-      const heldCount = times.lastIndexOf(EXPIRED_TIME) + 1
-      events.splice(0, heldCount)
-      times.splice(0, heldCount)
-      const log = this.#logs.get(key) ?? {
+      const { log: number, epoch, has_ended } = this.#openRow(key, ttlMs)
+      const known = this.#logs.get(key) ?? this.queue.pendingLog(key)
+      this.#setLimit(key, known, lowestLimit(maxAgeMs, known?.readers))
+      const bounds = boundsOf(this.#tables, number)
+      const { lastId } = bounds
+      const log: OpenLog = known ?? {
         key,
         number,
         epoch,
-        firstId,
-        expiredId: heldCount > 0 ? firstId + heldCount - 1 : 0,
-        lastId,
+        ...bounds,
         maxAgeMs,
         lastMaxAgeMs: maxAgeMs,
-        newestTime: times.at(-1) ?? Infinity,
         earlierEpochs: this.#tables.earlierEpochs(number, lastId),
         hasEnded: has_ended === 1,
         readers: new Set(),
         states: new Set(),
+        trimCache: (toId) => this.#cache.trim(log, toId),
       }
+      if (!known && log.earlierEpochs?.size)
+        this.#deferred.runOrAdd(`epochs ${key}`, () => this.#tables.endEarlierEpochs(number, lastId))
+      const firstId = Math.max(bounds.firstId, bounds.expiredId + 1)
+      const pages = this.#pages(log, firstId - 1, lastId)
+      const result = read({ log, firstId, lastId, hasEnded: has_ended === 1, pages })
       log.lastMaxAgeMs = maxAgeMs
       this.#logs.set(key, log)
       this.#ages.watchHeld(log)
-      return { log, events, times }
-    } catch (error) {
+      return result
+    } catch (cause) {
+      const error = errorOf(cause, this.name)
+      // These concern one key or one moment, not the other buses.
+      if (error.code !== 'file_in_use' && error.code !== 'file_damaged')
+        this.#health.writeFailed(this.#logs.values(), cause)
       this.#closeUnused()
+      throw error
+    }
+  }
+
+  #openRow(key: string, ttlMs: number): LogRow {
+    const open = () => this.#tables.openLog(key, ttlMs)
+    if (!this.#connection.isBusy) return open()
+    const row = this.#tables.findLog(key)
+    // A rollback would take back the epoch of a new log.
+    if (!row) throw transactionError(this.name)
+    this.#deferred.add(`open ${key}`, open)
+    return row
+  }
+
+  *#pages(log: OpenLog, afterId: number, lastId: number): Generator<LogPage> {
+    try {
+      yield* pagesOf(this.#tables, log, afterId, lastId)
+    } catch (error) {
       throw errorOf(error, this.name)
     }
   }
 
-  #setLimit(key: string, number: number, maxAgeMs: number): void {
-    this.#ages.setLimit(number, maxAgeMs)
-    const log = this.#logs.get(key)
-    if (log) {
-      log.maxAgeMs = maxAgeMs
-      log.newestTime = Infinity
-      this.#ages.saveSoon(log)
-    }
+  #setLimit(key: string, log: OpenLog | undefined, maxAgeMs: number): void {
+    this.#deferred.runOrAdd(`limit ${key}`, () => this.#storeLimit(key, maxAgeMs))
+    if (log) this.#applyLimit(log, maxAgeMs)
     this.#ages.expire()
+  }
+
+  #storeLimit(key: string, maxAgeMs: number): void {
+    const row = this.#tables.findLog(key)
+    if (row && row.max_age_ms !== maxAgeMs) this.#ages.setLimit(row.log, maxAgeMs)
+  }
+
+  #applyLimit(log: OpenLog, maxAgeMs: number): void {
+    if (log.maxAgeMs === maxAgeMs) return
+    log.maxAgeMs = maxAgeMs
+    log.newestTime = Infinity
+    this.queue.retime(log)
+    this.#ages.saveSoon(log)
   }
 
   /** Missing if an older copy of the package opened the file. That copy ignores `maxAgeMs`, too. */
@@ -212,20 +287,30 @@ export class EventFile {
   /** The stored events after an ID, up to the end of a row. Throws `SqliteBusError`. Missing if an older copy of the package opened the file. */
   readAfter?(log: OpenLog, afterId: number): BusEvent[] {
     try {
-      const row = this.#tables.rowAfter(log.number, afterId, log.lastId)
-      return row ? parseEvents([row], log.epoch).events.filter(({ id }) => id > afterId) : []
+      const events = this.#cache.get(log, afterId + 1) ?? this.#readRow(log, afterId)
+      return events.filter(({ id }) => id > afterId)
     } catch (error) {
+      this.#health.readFailed(log, () => this.#readRow(log, afterId))
       throw errorOf(error, this.name)
     }
+  }
+
+  #readRow(log: OpenLog, afterId: number): BusEvent[] {
+    const row = this.#tables.rowAfter(log.number, afterId, log.lastId)
+    if (!row) return []
+    const { events } = parseEvents([row], log.epoch)
+    this.#cache.add(log, events, row.json.length)
+    return events
   }
 
   /** Reads a state that was stored, and the events after it. From now on, `state` is stored in its place. */
   keepState(log: OpenLog, state: KeptState): StoredState | undefined {
     try {
-      this.queue.storeAll()
+      this.queue.prepareRead()
       const stored = this.#readState(log, state.name)
       if (stored?.data !== undefined) state.storedId = stored.lastEventId
-      else if (stored && log.maxAgeMs > 0) this.#markUnsaved(log, state.name)
+      else if (stored && log.maxAgeMs > 0)
+        this.#deferred.runOrAdd(`state ${log.number} ${state.name}`, () => this.#markUnsaved(log, state.name))
       log.states.add(state)
       this.#ages.saveSoon(log)
       return stored
@@ -250,10 +335,10 @@ export class EventFile {
     if (!row && log.expiredId > 0) return undefined
     const saved = row?.lastEventId === UNSAVED_ID ? undefined : row
     const lastEventId = saved?.lastEventId ?? 0
-    const stored = parseEvents(this.#tables.eventsOf(log.number), log.epoch)
-    const events = stored.events.filter(({ id }) => id > lastEventId)
+    const { firstId, lastId } = boundsOf(this.#tables, log.number)
     // Events are missing where the log was written to without the projection.
-    if (lastEventId + events.length !== stored.lastId) return undefined
+    if (lastEventId + 1 < firstId || lastEventId > lastId) return undefined
+    const events = eventsOf(this.#pages(log, lastEventId, lastId))
     return { data: saved && JSON.parse(saved.json), lastEventId, events }
   }
 
@@ -269,32 +354,38 @@ export class EventFile {
   closeLog(log: OpenLog, reader: LogReader, ttlMs: number): void {
     this.queue.settle()
     if (!log.readers.delete(reader)) return
-    try {
-      const limit = lowestLimit(log.lastMaxAgeMs, log.readers)
-      if (limit !== log.maxAgeMs && !this.#connection.isBusy) this.#setLimit(log.key, log.number, limit)
-    } catch {
-      // The lower limit of the closed bus stays until the log is next opened.
+    const limit = lowestLimit(log.lastMaxAgeMs, log.readers)
+    if (limit !== log.maxAgeMs) {
+      this.#applyLimit(log, limit)
+      this.#deferred.add(`limit ${log.key}`, () => this.#storeLimit(log.key, limit))
     }
-    if (log.readers.size > 0) return
-    this.#logs.delete(log.key)
-    log.cancelWarning?.()
-    try {
-      if (ttlMs > 0) {
-        this.#tables.expireLog(log.number, this.#age + ttlMs)
-        this.#awaitExpiry()
-      }
-    } catch {
-      // It is closed all the same, and its time begins when the file is next opened.
+    if (log.readers.size === 0) {
+      this.#logs.delete(log.key)
+      log.cancelWarning?.()
+      log.trimCache(Infinity)
+      const expiresAt = this.#age + ttlMs
+      if (ttlMs > 0) this.#deferred.add(`close ${log.key}`, () => this.#expireLog(log, expiresAt))
     }
+    this.#deferred.tryFlush()
     this.#closeUnused()
+    this.#health.leave(log, reader)
+  }
+
+  #expireLog(log: OpenLog, at: number): void {
+    this.#connection.transaction(() => {
+      this.#tables.expireLog(log.number, at)
+      // After a crash, another machine continues from the age that was written last.
+      this.#writeState(this.#isSynced)
+    })
+    this.#awaitExpiry()
   }
 
   get #age(): number {
     return this.#ageAtBoot + uptimeMs()
   }
 
-  /** Takes the file over from the process that had it before. */
-  #begin(): void {
+  /** Takes the file over from the process that had it before. In a transaction of the user, it only reads for now. */
+  #begin(isBusy: boolean): void {
     const tables = this.#tables
     if (!tables.hasUtf8) {
       throw new SqliteBusError('file_unavailable', `${this.name} is encoded as UTF-16, but UTF-8 is required`)
@@ -307,23 +398,27 @@ export class EventFile {
     const boot = bootId()
     const isSame = before !== undefined && isSameBoot(before.boot ?? undefined, boot)
     const mayLackEvents = before && ((before.unsynced && !isSame) || !this.#hasLastEvent())
+    if (isBusy && mayLackEvents) throw transactionError(this.name)
     // SQLite may have put pages of several ages together.
     if (mayLackEvents && !tables.isSound)
       throw createError('file_damaged', 'the database pages are inconsistent', { type: SyntaxError })
-    // While the machine was off, the file did not age.
+    // The uptime of another boot says nothing about the file, which may have just been moved to this machine.
     // Some containers count their own time, and begin anew on a machine that goes on. The file does not get younger by that.
-    const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : 0
-    this.#ageAtBoot = before ? before.age_ms - uptimeBefore : -uptimeMs()
-    this.#connection.transaction(() => {
-      tables.create()
-      tables.addMissingTimes(Date.now())
-      if (mayLackEvents) tables.renewEpochs()
-      tables.expireOpenLogs(this.#age)
-      this.#writeState(false)
+    const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : uptimeMs()
+    this.#ageAtBoot = (before?.age_ms ?? 0) - uptimeBefore
+    this.#deferred.runOrAdd('begin', () => {
+      if (isBusy) this.#connection.lock()
+      this.#connection.transaction(() => {
+        tables.create()
+        tables.addMissingTimes(Date.now())
+        if (mayLackEvents) tables.renewEpochs()
+        tables.expireOpenLogs(this.#age)
+        this.#writeState(false)
+      })
+      if (mayLackEvents || !before) this.#lastEvent?.clear()
+      // This commit has waited for the disk: events that are lost with the machine leave a trace.
+      this.#connection.syncsCommits = false
     })
-    if (mayLackEvents || !before) this.#lastEvent?.clear()
-    // This commit has waited for the disk: events that are lost with the machine leave a trace.
-    this.#connection.syncsCommits = false
   }
 
   /** False where events are missing, or may be: without the file that names the last one, this is not known. */
@@ -338,11 +433,12 @@ export class EventFile {
   /** From now on, each commit waits for the disk, and so does what was committed before. */
   syncCommits(): void {
     if (this.#isSynced) return
-    if (this.#connection.isBusy) throw transactionError(this.name)
     try {
-      this.#connection.syncsCommits = true
-      this.#writeState(true)
-      this.#isSynced = true
+      this.#deferred.runOrAdd('sync', () => {
+        this.#connection.syncsCommits = true
+        this.#writeState(true)
+        this.#isSynced = true
+      })
     } catch (error) {
       this.#closeUnused()
       throw errorOf(error, this.name)
@@ -359,7 +455,14 @@ export class EventFile {
   }
 
   #dropExpired(): void {
-    const expired = this.#tables.expiredLogs(this.#age)
+    // The user may roll the deletion back.
+    if (this.#connection.isBusy) {
+      this.#awaitExpiry(RETRY_MS)
+      return
+    }
+    // Pending writes may reopen a log, and pending events must not outlive theirs.
+    this.#deferred.flush()
+    const expired = this.#tables.expiredLogs(this.#age).filter((log) => !this.queue.hasPending(log))
     if (expired.length > 0) {
       const lastEvent = this.#lastEvent
       if (lastEvent && expired.includes(lastEvent.log)) {
@@ -371,20 +474,22 @@ export class EventFile {
       lastEvent?.write()
       this.#tables.deleteLogs(expired)
     }
-    this.#awaitExpiry()
+    this.#awaitExpiry(this.queue.isFailing ? RETRY_MS : 1)
   }
 
   /** Waits for the log that expires next. */
-  #awaitExpiry(): void {
+  #awaitExpiry(minDelayMs = 1): void {
+    this.#dropExpiredIn(Math.max((this.#tables.nextExpiry ?? Infinity) - this.#age, minDelayMs))
+  }
+
+  #dropExpiredIn(ms: number): void {
     this.#cancelExpiry()
-    const next = this.#tables.nextExpiry
-    if (next === undefined) return
-    this.#cancelExpiry = after(Math.max(next - this.#age, 1), () => {
+    this.#cancelExpiry = after(ms, () => {
       try {
-        // The user may roll it back.
-        if (!this.#connection.isBusy) this.#dropExpired()
-      } catch {
-        // They are dropped when the next log is opened.
+        this.#dropExpired()
+      } catch (error) {
+        printUnhandled('expired keys could not be deleted from SQLite', errorOf(error, this.name))
+        this.#dropExpiredIn(RETRY_MS)
       }
     })
   }
@@ -394,24 +499,28 @@ export class EventFile {
     this.retryClose = undefined
     this.#cancelCloseRetry()
     if (this.#logs.size > 0) return
-    this.#cancelExpiry()
     this.queue.storeRest()
     if (!this.#connection.canRelease) {
       this.retryClose = () => this.#closeUnused()
-      this.#cancelCloseRetry = after(CLOSE_RETRY_MS, this.retryClose)
+      this.#cancelCloseRetry = after(RETRY_MS, this.retryClose)
       // Most transactions and loops are over by the end of the turn.
       if (!isRetry) runSoon(() => this.retryClose?.())
       return
     }
     this.queue.close()
-    this.#ages.stop()
     openFiles().delete(this.#id)
     try {
+      this.#deferred.flush()
       this.#connection.syncsCommits = true
       this.#writeState(true)
     } catch {
       // As if the process had died. The next one finds what is stored.
     }
+    this.#cancelExpiry()
+    this.#ages.stop()
+    this.#deferred.clear()
+    this.#health.clear()
+    this.#cache.clear()
     this.#lastEvent?.close()
     this.#connection.release()
     this.#closeDatabase()
@@ -421,6 +530,10 @@ export class EventFile {
   #closeDatabase(): void {
     if (this.#isOwn) this.#database.close()
   }
+}
+
+function* eventsOf(pages: Iterable<LogPage>): Generator<BusEvent> {
+  for (const { events } of pages) yield* events
 }
 
 /** Every open bus enforces its own limit, whatever a later one has. 0 is none. */

@@ -29,6 +29,8 @@ export interface OpenLog {
   hasEnded: boolean
   readonly readers: Set<LogReader>
   readonly states: Set<KeptState>
+  /** Drops the cached rows that have an event up to this ID. */
+  trimCache(toId: number): void
 }
 
 /** A bus that has a log open. */

@@ -8,7 +8,7 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { checkDatabase, type SqliteDatabase } from './database.ts'
 import type { Durability } from './event-file.ts'
 
-/** What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` for failed commits. */
+/** What `onDiagnostic` receives: the diagnostics of `EventBus`, and `backend_unavailable` and `backend_available` for outages of the file. */
 export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
 
 /**
@@ -18,8 +18,8 @@ export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
  */
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /**
-   * Receives the diagnostics of `EventBus`, `backend_unavailable` when a commit fails after `publish` has returned, and
-   * `backend_available` when a retry succeeds. Exceptions are ignored.
+   * Receives the diagnostics of `EventBus`, `backend_unavailable` when the file cannot be read or written, and
+   * `backend_available` when it works again. Exceptions are ignored.
    */
   onDiagnostic?: BackendDiagnosticCallback | undefined
   /**

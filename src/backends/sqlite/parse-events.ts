@@ -15,7 +15,7 @@ export interface EventRow {
   readonly time: number | undefined
 }
 
-interface StoredEvents {
+export interface StoredEvents {
   readonly events: BusEvent[]
   /** The time of each event. */
   readonly times: (number | undefined)[]
@@ -32,7 +32,7 @@ export function parseEvents(rows: readonly EventRow[], epoch: string): StoredEve
   let lastId: number | undefined
   for (const { row, time } of parsed) {
     for (const event of row) {
-      if (lastId !== undefined && event.id !== lastId + 1) throw damaged(`event ${lastId + 1} is missing`)
+      if (lastId !== undefined && event.id !== lastId + 1) throw missingEvent(lastId + 1)
       lastId = event.id
       if (events.length === 0 && isTombstone(event)) continue
       events.push(Object.freeze(stamp(event.type === '' ? lostEvent(event.id, epoch) : event)))
@@ -84,6 +84,10 @@ function parseRow(json: string): BusEvent[] {
     throw damaged('a row has no events')
   }
   return events
+}
+
+export function missingEvent(id: number): Error {
+  return damaged(`event ${id} is missing`)
 }
 
 function damaged(message: string): Error {

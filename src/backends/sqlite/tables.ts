@@ -28,7 +28,7 @@ const TABLES = `
     unsynced INTEGER NOT NULL,
     -- Names the run of the machine.
     boot TEXT,
-    -- How long that had lasted when this was written, and how old the file was: without the times that the machine was off.
+    -- How long that had lasted when this was written, and how old the file was: without the time between two runs.
     uptime_ms INTEGER NOT NULL,
     age_ms INTEGER NOT NULL
   ) STRICT;
@@ -146,7 +146,7 @@ interface FileRow {
   readonly age_ms: number
 }
 
-interface LogRow {
+export interface LogRow {
   readonly log: number
   readonly epoch: string
   readonly has_ended: number
@@ -184,8 +184,13 @@ export class Tables {
   /** Adds what the file lacks. Call it in a transaction. */
   create(): void {
     this.connection.exec(TABLES)
+    if (!this.isComplete) this.connection.exec(AGE_COLUMNS)
+  }
+
+  /** Whether the file has the columns that were added last, and so all tables. */
+  get isComplete(): boolean {
     const columns = this.connection.all<{ name: string }>('PRAGMA main.table_info(resumable_bus_file)')
-    if (!columns.some(({ name }) => name === 'has_times')) this.connection.exec(AGE_COLUMNS)
+    return columns.some(({ name }) => name === 'has_times')
   }
 
   /** Gives a time to the events that an earlier release has added to logs with a limit. Call it before `writeFile`. */
@@ -228,31 +233,32 @@ export class Tables {
     }
   }
 
-  /** The last event that a log has kept of each earlier epoch. To be called before the log grows past `lastId`. */
+  /** The last event that a log has kept of each earlier epoch. */
   earlierEpochs(log: number, lastId: number): Map<string, number> {
     const rows = this.connection.all<{ epoch: Uint8Array; last_id: number | null }>(
       'SELECT CAST(epoch AS BLOB) AS epoch, last_id FROM main.resumable_bus_epochs WHERE log = ?',
       log,
     )
-    if (rows.some(({ last_id }) => last_id === null)) {
-      this.connection.run(
-        'UPDATE main.resumable_bus_epochs SET last_id = ? WHERE log = ? AND last_id IS NULL',
-        lastId,
-        log,
-      )
-    }
     return new Map(rows.map(({ epoch, last_id }) => [decodeText(epoch), last_id ?? lastId]))
+  }
+
+  /** Records where the earlier epochs end. To be called before the log grows past `lastId`. */
+  endEarlierEpochs(log: number, lastId: number): void {
+    const sql = 'UPDATE main.resumable_bus_epochs SET last_id = ? WHERE log = ? AND last_id IS NULL'
+    this.connection.run(sql, lastId, log)
+  }
+
+  findLog(key: string): LogRow | undefined {
+    const [row] = this.connection.all<LogRow & { epoch: Uint8Array }>(
+      'SELECT log, CAST(epoch AS BLOB) AS epoch, has_ended, ttl_ms, expires_at, max_age_ms FROM main.resumable_bus_logs WHERE key = ?',
+      key,
+    )
+    return row && { ...row, epoch: decodeText(row.epoch) }
   }
 
   /** The log of a key, which is made where there is none. */
   openLog(key: string, ttlMs: number): LogRow {
-    const columns = 'log, CAST(epoch AS BLOB) AS epoch, has_ended, ttl_ms, expires_at, max_age_ms'
-    const read = () =>
-      this.connection.all<LogRow & { epoch: Uint8Array }>(
-        `SELECT ${columns} FROM main.resumable_bus_logs WHERE key = ?`,
-        key,
-      )[0]
-    let row = read()
+    let row = this.findLog(key)
     while (!row) {
       const log = 1 + Math.floor(Math.random() * (LOG_NUMBERS - 1))
       // Does nothing where another log has that number.
@@ -262,7 +268,7 @@ export class Tables {
         key,
         freshEpoch(),
       )
-      row = read()
+      row = this.findLog(key)
     }
     // Most logs have no time to live. Their row is not written again.
     if (row.ttl_ms !== ttlMs || row.expires_at !== null) {
@@ -272,7 +278,7 @@ export class Tables {
         row.log,
       )
     }
-    return { ...row, epoch: decodeText(row.epoch) }
+    return row
   }
 
   endLog(log: number): void {
@@ -390,9 +396,27 @@ export class Tables {
       this.connection.run(sql, EXPIRED_TIME, ...span, EXPIRED_TIME)
   }
 
-  /** The events of a log, as JSON arrays. Later ones may come first, where the log has gone round. */
-  eventsOf(log: number): EventRow[] {
-    return this.#rows(spansOf(log, 0, PLACES - 1), 'ORDER BY place')
+  /** Consecutive rows from `rowAfter` on, up to the one that reaches `bytes`. */
+  rowsAfter(log: number, id: number, lastId: number, bytes: number): EventRow[] {
+    const sql = `
+      WITH RECURSIVE page (place, bytes) AS (
+        SELECT ?, 0
+        UNION ALL
+        SELECT next.place, page.bytes + length(CAST(next.json AS BLOB)) FROM page CROSS JOIN main.resumable_bus_events AS next
+        WHERE next.place = (SELECT min(place) FROM main.resumable_bus_events WHERE place > page.place AND place <= ?) AND page.bytes < ?
+      )
+      SELECT max(place) AS place FROM page`
+    for (const [first, last] of spansOf(log, id + 1, lastId)) {
+      const [end] = this.connection.all<{ place: number }>(sql, first - 1, last, bytes)
+      if (end && end.place >= first) return this.#rows([[first, end.place]], 'ORDER BY place')
+    }
+    return []
+  }
+
+  /** The first row that is not marked as expired, in a log that ends with `lastId`. */
+  firstLiveRow(log: number, lastId: number): EventRow | undefined {
+    const spans = spansOf(log, lowestId(lastId), lastId)
+    return this.#rows(spans, 'AND published_at IS NOT ? ORDER BY place LIMIT 1', EXPIRED_TIME)[0]
   }
 
   /**
@@ -438,6 +462,13 @@ export class Tables {
       this.insertEvents(NO_LOG, id, '[]')
     })
     return { log: NO_LOG, id }
+  }
+
+  /** Commits a row of this length without events, and deletes it. A rollback would not reach the disk. */
+  probe(length: number): void {
+    const sql = 'INSERT OR REPLACE INTO main.resumable_bus_events (place, json) VALUES (?, ?)'
+    this.connection.run(sql, placeOf(NO_LOG, 0), '[]'.padEnd(length))
+    this.deleteEvents(NO_LOG, 0, 0)
   }
 
   /** Whether an event is the last one of a row. */

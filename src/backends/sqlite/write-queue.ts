@@ -15,8 +15,10 @@ import type { StateText } from '../../extensions/snapshot/state-keeper.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
 import type { AgeLimits } from './age-limits.ts'
+import type { DeferredWrites } from './deferred-writes.ts'
 import { deleteExpired, dropFromMemory, lastIdOf } from './delete-events.ts'
 import { errorOf, transactionError } from './errors.ts'
+import type { Health } from './health.ts'
 import type { LastEvent } from './last-event.ts'
 import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import type { Tables } from './tables.ts'
@@ -24,8 +26,6 @@ import type { Tables } from './tables.ts'
 const RETRY_MS = 1000
 /** Characters after which the next event begins a new row. A row is deleted when all its events have left the ring. */
 const MAX_ROW_LENGTH = 65_536
-/** The events of a row share the time of the first, so the others may expire this much too early. */
-const MAX_ROW_MS = 100
 /** Events that have left the ring are deleted when they are this share of those that it keeps. */
 const SPARE_SHARE = 1 / 8
 
@@ -56,6 +56,8 @@ export class WriteQueue {
   readonly #tables: Tables
   readonly #lastEvent: LastEvent | undefined
   readonly #ages: AgeLimits
+  readonly #deferred: DeferredWrites
+  readonly #health: Health
   readonly #fileName: string
   #unstored: Entry[] = []
   /** Stored events that no bus has yet. */
@@ -64,24 +66,52 @@ export class WriteQueue {
   /** The file has taken an event in this turn, so that others may wait for its end. */
   #isTurnOpen = false
   #isFailing = false
-  /** Who was told that the file takes nothing, and is to be told when it does again. */
-  #waiting = new Set<LogReader>()
+  /** Events were stored in a transaction of the user, which may still be open. */
+  #hasJoinedTransaction = false
   #cancelRetry = () => {}
   /** Logs that were ended. The end is stored after what was published. */
   readonly #ending = new Set<OpenLog>()
   /** Logs with new events. Which ones those push out is known when the rings have them. */
   readonly #grown = new Set<OpenLog>()
 
-  constructor(tables: Tables, lastEvent: LastEvent | undefined, ages: AgeLimits, fileName: string) {
+  constructor(
+    tables: Tables,
+    lastEvent: LastEvent | undefined,
+    ages: AgeLimits,
+    deferred: DeferredWrites,
+    health: Health,
+    fileName: string,
+  ) {
     this.#tables = tables
     this.#lastEvent = lastEvent
     this.#ages = ages
+    this.#deferred = deferred
+    this.#health = health
     this.#fileName = fileName
   }
 
-  /** Events or the end of a log wait for a file that does not take them. */
+  /** The file cannot be read or written. Buses of every copy of the package read it here. */
   get isFailing(): boolean {
-    return this.#isFailing
+    return !this.#health.isAvailable
+  }
+
+  /** The log of a key, if its events or its end have yet to be stored. It may have no bus left. */
+  pendingLog(key: string): OpenLog | undefined {
+    return this.#pendingLogs.find((log) => log.key === key)
+  }
+
+  hasPending(logNumber: number): boolean {
+    return this.#pendingLogs.some(({ number }) => number === logNumber)
+  }
+
+  get #pendingLogs(): OpenLog[] {
+    return [...this.#unstored.map(({ log }) => log), ...this.#ending]
+  }
+
+  /** Like `storeAll`, but leaves events waiting for a transaction of the user. Throws if a rollback could undo what a read finds. */
+  prepareRead(): void {
+    if (this.#hasJoinedTransaction || !this.#tables.connection.isBusy) this.storeAll()
+    this.#hasJoinedTransaction = false
   }
 
   /** Takes an event. Throws `SqliteBusError` where it cannot be stored. */
@@ -100,10 +130,18 @@ export class WriteQueue {
       } catch (error) {
         this.#unstored.pop()
         log.lastId = lastId
+        this.#health.writeFailed([log], error, json.length)
         throw errorOf(error, this.#fileName)
       }
     }
     this.#flushAfterTurn()
+  }
+
+  /** The limit of a log has changed. Its pending events need a time exactly if it has one. */
+  retime(log: OpenLog): void {
+    for (const entry of this.#unstored) {
+      if (entry.log === log) entry.time = log.maxAgeMs > 0 ? (entry.time ?? Date.now()) : undefined
+    }
   }
 
   #flushAfterTurn(): void {
@@ -124,7 +162,7 @@ export class WriteQueue {
 
   /** Stores and delivers what was published, and what has ended. Throws where the file does not take it, or could forget it again. */
   storeAll(): void {
-    this.#checkTransaction()
+    this.#prepareWrite()
     if (this.#unstored.length > 0) this.#store()
     this.#flush()
     if (this.#ending.size > 0) this.#endLogs()
@@ -141,6 +179,8 @@ export class WriteQueue {
 
   /** Tries to store what the file has not taken, after its last bus has closed. */
   storeRest(): void {
+    if (this.#pendingLogs.length === 0) return
+    this.#hasJoinedTransaction = true
     try {
       // Also in a transaction of the user, who may close the database right after it.
       if (this.#unstored.length > 0) this.#store()
@@ -169,7 +209,7 @@ export class WriteQueue {
 
   #try(write: () => void): void {
     try {
-      this.#checkTransaction()
+      this.#prepareWrite()
       write()
     } catch (error) {
       this.#fail(error)
@@ -185,11 +225,13 @@ export class WriteQueue {
     this.#recover()
   }
 
-  #checkTransaction(): void {
+  #prepareWrite(): void {
     if (this.#tables.connection.isBusy) throw transactionError(this.#fileName)
+    this.#deferred.flush()
   }
 
   #store(): void {
+    this.#deferred.flush()
     const entries = this.#unstored
     const rows = rowsOf(entries)
     const insertAll = () => {
@@ -214,6 +256,7 @@ export class WriteQueue {
       this.#grown.add(row.log)
       this.#ages.saveSoon(row.log)
     }
+    this.#health.recover('write')
     this.#recover()
   }
 
@@ -236,7 +279,7 @@ export class WriteQueue {
     if (log.readers.size === 0) return
     if (earliestId - log.firstId <= (lastId - earliestId) * SPARE_SHARE) return
     try {
-      this.#checkTransaction()
+      this.#prepareWrite()
       let firstId = earliestId
       for (const state of log.states) firstId = Math.min(firstId, this.#firstAfter(state, log, earliestId))
       if (firstId <= log.firstId) return
@@ -261,10 +304,15 @@ export class WriteQueue {
 
   /** Stores the present state. Returns false where there is none. Throws where the file does not take it. */
   storeState(state: KeptState, log: OpenLog): boolean {
-    this.#checkTransaction()
+    this.#prepareWrite()
     const present = state.read()
     if (present && present.lastEventId !== state.storedId) {
-      this.#writeState(log, state.name, present)
+      try {
+        this.#writeState(log, state.name, present)
+      } catch (error) {
+        this.#health.writeFailed([log], error, present.json.length)
+        throw error
+      }
       state.storedId = present.lastEventId
     }
     return present !== undefined
@@ -286,18 +334,14 @@ export class WriteQueue {
     if (this.#isFailing) return
     this.#isFailing = true
     this.#retryLater()
-    const error = errorOf(cause, this.#fileName)
-    const logs = [...this.#unstored.map(({ log }) => log), ...this.#ending]
-    this.#waiting = new Set(logs.flatMap(({ readers }) => [...readers]))
-    for (const reader of this.#waiting) reader.report({ type: 'backend_unavailable', error })
+    this.#health.queueFailed(this.#pendingLogs, cause)
   }
 
   #recover(): void {
     if (!this.#isFailing) return
     this.#isFailing = false
     this.#cancelRetry()
-    for (const reader of this.#waiting) reader.report({ type: 'backend_available' })
-    this.#waiting.clear()
+    this.#health.recover('queue')
   }
 
   #retryLater(): void {
@@ -327,18 +371,14 @@ function needsSchedule({ log, time }: Row): boolean {
   return time !== undefined && time < log.newestTime
 }
 
-function sharesTime({ time: first }: Row, time: number | undefined): boolean {
-  if (first === undefined || time === undefined) return first === time
-  return time >= first && time < first + MAX_ROW_MS
-}
-
 /** As few rows as possible, since each takes longer than its events. */
 function rowsOf(entries: readonly Entry[]): Row[] {
   const rows: Row[] = []
   const lastRows = new Map<OpenLog, Row>()
   for (const { log, event, json, time } of entries) {
     const row = lastRows.get(log)
-    if (row && row.json.length < MAX_ROW_LENGTH && sharesTime(row, time)) {
+    // A row expires as a whole, so its events must have the same time.
+    if (row && row.json.length < MAX_ROW_LENGTH && row.time === time) {
       row.json += `,${json}`
       row.lastId = event.id
     } else {

@@ -31,8 +31,8 @@ export interface StoredState {
   /** Undefined if nothing was stored yet. */
   readonly data: unknown
   readonly lastEventId: number
-  /** All events after `lastEventId`. */
-  readonly events: readonly BusEvent[]
+  /** All events after `lastEventId`. They are read as they are iterated, once, which may throw. */
+  readonly events: Iterable<BusEvent>
 }
 
 /** A bus that stores projection states on its server, when asked to: a bus on a shared log. */

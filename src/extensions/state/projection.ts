@@ -163,7 +163,11 @@ class BusProjection<State> implements Projection<State> {
     this.epoch = this.#bus.epoch
     this.#lastEventId = lastEventId
     this.#isFollowing = true
-    for (const event of events) this.#onFrame(event)
+    try {
+      for (const event of events) this.#onFrame(event)
+    } catch (error) {
+      this.#fail(error)
+    }
     // Unless the reducer has failed, which must reject `ready`.
     if (this.#isFollowing) this.#follow()
   }
