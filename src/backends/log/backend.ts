@@ -4,6 +4,7 @@ import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after, sleep } from '../../util/timer.ts'
 import { BackendUnavailableError } from './errors.ts'
+import { Health } from './health.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
 
 const FIRST_RETRY_MS = 100
@@ -15,8 +16,15 @@ export function retryDelay(failures: number): number {
   return Math.min(FIRST_RETRY_MS * 2 ** failures, LONGEST_RETRY_MS)
 }
 
+/** What the built-in drivers add to the public contract. */
+export interface Driver extends SharedLog {
+  /** Resolves if an append would be stored now. Stores nothing. */
+  checkWritable?(): Promise<void>
+}
+
 export class Backend {
-  readonly log: SharedLog
+  readonly log: Driver
+  readonly health = new Health()
   readonly timeoutMs: number
   isAvailable = false
   isClosed = false
@@ -99,6 +107,7 @@ export class Backend {
 
   async close(): Promise<void> {
     this.isClosed = true
+    this.health.stop()
     this.setAvailable(false, this.lastError)
     try {
       await this.log.close?.()

@@ -126,8 +126,6 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   #trims: Set<TrimTarget> | undefined
   #published = 0
   #received = 0
-  /** By the last diagnostic about the backend; true before the first one. */
-  #isAvailable = true
   #ended = false
   #closed = false
   #closing: Promise<void> | undefined
@@ -150,6 +148,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     core.outage = tail.outage
     core.isStale = () => tail.isStale
     core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
+    tail.backend.health.onChange = (diagnostic) => core.report(diagnostic)
     tail.listener = {
       onEvent: (event, bytes, dedupKey) => {
         if (!queue.isOwn(dedupKey)) this.#received++
@@ -168,16 +167,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
         this.#finish()
         queue.onEnd()
       },
-      onFollowing: () => {
-        this.#reportAvailable()
-        queue.flushSoon()
-      },
+      onFollowing: () => queue.flushSoon(),
       onBroadcast: (message) => this.#ephemeralRelay().receive(message),
       onRejection: (rejection) => core.report(rejection),
-      onFailure: (error) => {
-        this.#reportUnavailable(error)
-        queue.onFailure(error)
-      },
+      onFailure: (error) => queue.onFailure(error),
     }
   }
 
@@ -338,7 +331,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     this.#ending ??= this.#end().finally(() => {
       this.#ending = undefined
     })
-    this.#ending.catch((error) => this.#reportUnavailable(error))
+    this.#ending.catch((error) => this.#queue.reportLoss(error))
     return this.#ending
   }
 
@@ -396,7 +389,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       ...this.#core.counts,
       published: this.#published,
       received: this.#received,
-      backendAvailable: this.#tail.isHealthy && !this.#queue.isFailing,
+      backendAvailable:
+        this.#tail.backend.health.isAvailable && this.#tail.isHealthy && !this.#queue.isFailing,
       lastEventId,
       earliestAvailableId,
       ringEvents: lastEventId + 1 - earliestAvailableId,
@@ -457,26 +451,12 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       const event = await this.#queue.publish(json)
       if (event === undefined) return undefined
       this.#published++
-      if (this.#tail.isFollowing) this.#reportAvailable()
+      this.#tail.backend.health.onSuccess('store')
       return event as EventOf<Events>
     } catch (error) {
-      this.#reportUnavailable(error)
+      this.#queue.reportLoss(error)
       throw error
     }
-  }
-
-  /** Reported once, after an outage. */
-  #reportAvailable(): void {
-    if (this.#isAvailable) return
-    this.#isAvailable = true
-    this.#core.report({ type: 'backend_available' })
-  }
-
-  /** The backend cannot be reached, or something that was published is lost. Reported once for an outage. */
-  #reportUnavailable(error: unknown): void {
-    if (!this.#isAvailable) return
-    this.#isAvailable = false
-    this.#core.report({ type: 'backend_unavailable', error })
   }
 
   /** `publish` takes no more events. */

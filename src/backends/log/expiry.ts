@@ -20,10 +20,10 @@ export function effectiveTtl(ttlMs: number): number {
 /** Keeps the log of an open bus from expiring. Failures are ignored: after an outage, the next sync renews the log. */
 export class Renewals {
   readonly #ttlMs: number
-  readonly #renew: () => Promise<unknown>
+  readonly #renew: (isLast: boolean) => Promise<unknown>
   #cancel: (() => void) | undefined
 
-  constructor(ttlMs: number, renew: () => Promise<unknown>) {
+  constructor(ttlMs: number, renew: (isLast: boolean) => Promise<unknown>) {
     this.#ttlMs = ttlMs
     this.#renew = renew
   }
@@ -41,17 +41,17 @@ export class Renewals {
     this.#cancel?.()
     // A sync in flight must not start the renewals again.
     this.#cancel = () => {}
-    if (wasStarted) await settlesWithin(LAST_RENEWAL_MS, this.#renewNow())
+    if (wasStarted) await settlesWithin(LAST_RENEWAL_MS, this.#renewNow(true))
   }
 
   #renewLater(): void {
     this.#cancel = after(Math.floor(this.#ttlMs / RENEWALS_PER_TTL), () => {
-      void this.#renewNow()
+      void this.#renewNow(false)
       this.#renewLater()
     })
   }
 
-  #renewNow(): Promise<unknown> {
-    return this.#renew().catch(() => {})
+  #renewNow(isLast: boolean): Promise<unknown> {
+    return this.#renew(isLast).catch(() => {})
   }
 }

@@ -4,13 +4,19 @@ import type { Outage } from '../../core/bus-hooks.ts'
 import { after } from '../../util/timer.ts'
 
 /** Long enough for a restart or a failover to pass unnoticed. */
-const PROLONGED_MS = 10_000
+export const PROLONGED_MS = 10_000
 
 export class OutageTimer implements Outage {
   isProlonged = false
   /** Created on first use: most buses of a process have no stream. */
   #listeners: Set<() => void> | undefined
   #cancel: (() => void) | undefined
+  readonly #owner: { onProlongedOutage(): void }
+
+  /** The owner is told before the listeners. */
+  constructor(owner: { onProlongedOutage(): void }) {
+    this.#owner = owner
+  }
 
   onProlonged(listener: () => void): () => void {
     this.#listeners ??= new Set()
@@ -24,6 +30,7 @@ export class OutageTimer implements Outage {
       this.#cancel = undefined
       this.isProlonged = true
       this.start()
+      this.#owner.onProlongedOutage()
       for (const listener of this.#listeners ?? []) listener()
     })
   }

@@ -27,6 +27,8 @@ const MAX_BATCH_EVENTS = 500
 const MAX_BATCH_LENGTH = 1_000_000
 /** Events that may wait for an unavailable backend. */
 const MAX_WAITING = 10_000
+/** A driver that cannot test a write counts as writable again once none has failed for this long. */
+const ASSUME_WRITABLE_MS = 10_000
 
 interface PendingPublish {
   /** The event without its ID. Undefined for the end of the log. */
@@ -49,6 +51,7 @@ interface Batch {
   confirmedCount: number
   /** The log has trimmed unread events, perhaps these. */
   mayBeTrimmed: boolean
+  reply?: Promise<number | 'epoch' | 'ended'>
 }
 
 export class PublishQueue {
@@ -66,6 +69,7 @@ export class PublishQueue {
   /** Appends that failed in a row, and the last one's error. */
   #failures = 0
   #lastError: unknown
+  #lastLossAt = -Infinity
   #cancelTimer: (() => void) | undefined
   #onIdle: (() => void)[] = []
 
@@ -153,6 +157,25 @@ export class PublishQueue {
     for (const publish of this.#unsent.splice(0)) this.#fail(publish, error)
   }
 
+  /** A publish or the end was rejected. */
+  reportLoss(error: unknown): void {
+    const { backend, isFollowing } = this.#tail
+    this.#lastLossAt = now()
+    if (isFollowing) backend.health.onFailure('store', error, () => this.#checkWritable())
+    else backend.health.onFailure('follow', error)
+  }
+
+  async #checkWritable(): Promise<void> {
+    // A batch in flight is the better test.
+    await this.#batch?.reply
+    const { log, isAvailable } = this.#tail.backend
+    if (!isAvailable || this.#batch) throw this.#lastError
+    if (log.checkWritable) await log.checkWritable()
+    else if (now() - this.#lastLossAt < ASSUME_WRITABLE_MS) throw this.#lastError
+    else await this.#tail.sync()
+    this.#lastError = undefined
+  }
+
   #add(json: string | undefined): Promise<BusEvent | undefined> {
     return new Promise((resolve, reject) => {
       const publish = { json, deadline: now() + this.#options.timeoutMs, resolve, reject }
@@ -204,7 +227,8 @@ export class PublishQueue {
     // A repeat that is rejected says nothing about the first attempt.
     let isUnknown = batch.isRepeat
     try {
-      const result = await this.#append(batch)
+      batch.reply = this.#append(batch)
+      const result = await batch.reply
       this.#lastError = undefined
       if (result !== 'epoch' && result !== 'ended') {
         this.#failures = 0
@@ -217,7 +241,10 @@ export class PublishQueue {
       if (kind === 'fatal') return this.#abandon(batch, error)
       this.#lastError = error
       isUnknown ||= kind === 'unknown'
-      if (backend.isAvailable) await sleep(retryDelay(this.#failures++))
+      if (backend.isAvailable) {
+        backend.health.onRetry('store', error, () => this.#checkWritable())
+        await sleep(retryDelay(this.#failures++))
+      }
     }
     await this.#recover(batch, isUnknown)
   }

@@ -1,5 +1,6 @@
 import type { BusEvent } from '../../core/event.ts'
-import { checkPage, readEntry } from './entries.ts'
+import { readEntry } from './entries.ts'
+import { readEntries } from './read-page.ts'
 import type { LogTail } from './tail.ts'
 
 /** Reads the events with `afterId < id <= toId` for `readHistory`: from memory where possible, and otherwise from the log. */
@@ -9,8 +10,7 @@ export async function readRange(tail: LogTail, afterId: number, toId: number): P
   const lastId = (inMemory[0]?.id ?? toId + 1) - 1
   const events: BusEvent[] = []
   for (let id = afterId; id < lastId; ) {
-    const readPage = async () => checkPage(await backend.log.read(id, lastId), id, lastId)
-    const entries = await backend.confirm('readHistory', readPage)
+    const entries = await backend.confirm('readHistory', () => readEntries(backend, id, lastId))
     for (const entry of entries) {
       const event = readEntry(entry, window)
       if (event.id !== undefined) events.push(event)

@@ -11,9 +11,7 @@ import type { CheckedSubscribeOptions } from '../../core/options.ts'
 import { WAITING } from '../../core/queue.ts'
 import { Replay, type RetainedRange, resyncFor } from '../../core/replay.ts'
 import { onAbort } from '../../util/on-abort.ts'
-import { checkPage, readEntry } from './entries.ts'
 import type { WindowView } from './event-window.ts'
-import type { LogEntry } from './shared-log.ts'
 import type { LogSubscription } from './subscription.ts'
 import type { LogTail } from './tail.ts'
 
@@ -34,8 +32,8 @@ export class LogReplay extends Replay {
   #isUnchecked = false
   /** The bus was closed when events were about to expire, and can no longer find out which. */
   #isRestExpired = false
-  /** Events from the log that are read next. None is missing between them. */
-  #page: BusEvent[] = []
+  /** Consecutive events from the log, shared with other replays. */
+  #page: readonly BusEvent[] = []
   #isWaiting = false
   #forgetSignal = () => {}
   /** Cancels the request in flight. */
@@ -126,9 +124,8 @@ export class LogReplay extends Replay {
 
   protected takeEvent(id: number): BusEvent | undefined {
     if (id >= this.#view.earliestId) return this.#view.event(id)
-    // The replay may have skipped trimmed events since the page was read.
-    while ((this.#page[0]?.id ?? id) < id) this.#page.shift()
-    return this.#page.shift()
+    const first = this.#page[0]
+    return first && this.#page[id - first.id]
   }
 
   protected trimmedId(): number {
@@ -164,30 +161,17 @@ export class LogReplay extends Replay {
   /** Reads the next events from the log, and announces what is missing in front of them. */
   async #loadPage(): Promise<void> {
     const view = this.#view
-    let events: BusEvent[] = []
-    // A page may have nothing but entries of other programs.
-    for (let id = this.position; events.length === 0; ) {
-      const entries = await this.#readPage(id, view.earliestId - 1)
-      if (this.done || this.#error) return
-      const lastEntry = entries.at(-1)
-      if (lastEntry === undefined) break
-      id = lastEntry.id
-      events = entries.flatMap((entry) => {
-        const event = readEntry(entry, view)
-        return event.id === undefined ? [] : event
-      })
-    }
-    const nextId = events[0]?.id ?? view.earliestId
-    if (nextId > this.position + 1) this.skipTo(nextId - 1, view.epoch)
-    // Events after a further gap are read again, after that gap was announced.
-    this.#page = events.filter(({ id }, at) => id === nextId + at)
+    const tail = this.#tail
+    this.#page = []
+    const events = await this.#request((signal) =>
+      tail.pages.load(this.position, view.earliestId - 1, signal),
+    )
+    if (this.done || this.#error) return
+    // There are none if the bus is closed. If a trim has emptied the page meanwhile, `nextFrame` finds where to continue.
+    this.#page = events ?? []
+    const nextId = Math.min(this.#page[0]?.id ?? Infinity, view.earliestId)
+    if (nextId > this.position + 1 && this.trimmedId() <= this.position) this.skipTo(nextId - 1, view.epoch)
     this.#wake()
-  }
-
-  /** Entries after `id`, up to `last`. None if the bus is closed. */
-  async #readPage(id: number, last: number): Promise<readonly LogEntry[]> {
-    const { log } = this.#tail.backend
-    return (await this.#request(async () => checkPage(await log.read(id, last), id, last))) ?? []
   }
 
   /** Retries for as long as the subscriber waits. Resolves with undefined if the bus is closed or the error is fatal. */

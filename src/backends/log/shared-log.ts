@@ -147,7 +147,7 @@ export interface SharedLog {
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
   /**
    * Returns the oldest stored entries with `afterId < id <= toId`, in order; empty if there are none. Any page size works, but
-   * each replay holds its page in memory, so keep it to about 1 MiB or one entry.
+   * replays hold their pages in memory, so keep it to about 1 MiB or one entry.
    */
   read(afterId: number, toId: number): Promise<readonly LogEntry[]>
   /** Marks the log as ended, unless it is gone or has another epoch. Idempotent. */

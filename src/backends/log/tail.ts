@@ -17,9 +17,12 @@ import { after, now } from '../../util/timer.ts'
 import { AgeLimit } from './age-limit.ts'
 import { type Backend, retryDelay } from './backend.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from './entries.ts'
+import { BackendUnavailableError } from './errors.ts'
 import { EventWindow } from './event-window.ts'
 import type { CheckedLogOptions } from './options.ts'
-import { OutageTimer } from './outage.ts'
+import { OutageTimer, PROLONGED_MS } from './outage.ts'
+import { PageCache } from './page-cache.ts'
+import { readPage } from './read-page.ts'
 import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
 import { joinSweep, leaveSweep } from './sweep.ts'
 
@@ -69,10 +72,11 @@ export class LogTail implements LogFollower {
   listener: TailListener | undefined
   /** Set with `maxAgeMs`. */
   readonly expiry: AgeLimit | undefined
-  readonly outage = new OutageTimer()
+  readonly outage: OutageTimer = new OutageTimer(this)
   readonly #options: CheckedLogOptions
   /** Events delivered without yielding. They arrive hundreds at a time, which must not evict a fast subscriber. */
   readonly #burst: number
+  #pages: PageCache | undefined
   #sinceYield = 0
   #hints: LogEntry[] = []
   #pastEpochs: readonly string[] = []
@@ -119,6 +123,15 @@ export class LogTail implements LogFollower {
     return this.isFollowing && this.#failures === 0
   }
 
+  /** The events of this epoch that are older than the window. Created on first use. */
+  get pages(): PageCache {
+    const { epoch, inheritedId } = this.window
+    this.#pages ??= new PageCache((afterId, toId) =>
+      readPage(this.backend, { epoch, inheritedId }, afterId, toId),
+    )
+    return this.#pages
+  }
+
   /** The last event of an epoch that is gone, by the last sync. Nothing would ever trim or expire those of a replaced epoch. */
   trimmedIdOf(epoch: string): number {
     return this.bounds?.epoch === epoch ? this.bounds.firstId - 1 : Infinity
@@ -149,6 +162,17 @@ export class LogTail implements LogFollower {
     this.backend.setAvailable(false, error)
     this.#isInterrupted = true
     this.#stopFollowing(error)
+  }
+
+  onProlongedOutage(): void {
+    const { backend } = this
+    backend.health.onFailure(
+      'follow',
+      new BackendUnavailableError('reading the log', PROLONGED_MS, backend.lastError),
+    )
+    // Without a safety check, nothing else would repeat a refused request.
+    const isChecked = this.#isInSweep && this.#options.checkIntervalMs <= PROLONGED_MS
+    if (backend.isAvailable && !this.isFollowing && !isChecked) this.onChange()
   }
 
   /**
@@ -188,6 +212,7 @@ export class LogTail implements LogFollower {
     this.setIdle(true)
     this.expiry?.stop()
     this.window.ring.clear()
+    this.#pages?.close()
     const closing = this.backend.close()
     this.#updateSweep()
     this.outage.stop()
@@ -278,7 +303,10 @@ export class LogTail implements LogFollower {
       for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
       await this.#readToLastId()
       this.#failures = 0
-      if (this.isFollowing) this.outage.stop()
+      if (this.isFollowing) {
+        this.outage.stop()
+        this.backend.health.onSuccess('follow')
+      }
       this.isStale = false
       this.#caughtUpAt = now()
       if (this.hasEnded) this.listener?.onEnd()
@@ -287,10 +315,15 @@ export class LogTail implements LogFollower {
       const { backend } = this
       backend.lastError = error
       // Only the backend knows which events have expired. Those that have not can be read from it again.
-      if (this.expiry?.isDue) this.window.ring.trim(this.head)
+      if (this.expiry?.isDue) {
+        this.window.ring.trim(this.head)
+        this.#pages?.clear()
+      }
       if (backend.classify(error) === 'fatal') this.#stopFollowing(error)
-      else if (backend.isAvailable)
+      else if (backend.isAvailable) {
         this.#cancelRetry = after(retryDelay(this.#failures++), () => this.onChange())
+        backend.health.onRetry('follow', error)
+      }
       for (const waiter of waiters) waiter.reject(error)
     }
     this.#updateSweep()
@@ -319,6 +352,7 @@ export class LogTail implements LogFollower {
     else if (firstId > this.head + 1) this.#restart('ring_evicted', bounds, firstId)
     this.bounds = bounds
     this.window.ring.trim(firstId - 1)
+    this.#pages?.trim(firstId - 1)
     // Unread events are still delivered, even if they exceed the byte limit.
     this.window.firstRetainedId = Math.max(firstId, Math.min(firstIdWithinBytes, this.head + 1))
     if (this.head === lastId) this.window.dedupKey ||= bounds.lastDedupKey ?? ''
@@ -396,7 +430,11 @@ export class LogTail implements LogFollower {
 
   #restart(reason: Restart['reason'], epoch: EpochBounds, earliestAvailableId: number): void {
     const lastDeliveredId = this.head
-    if (reason === 'epoch_reset') this.#pastEpochs = [...this.#pastEpochs, this.epoch].slice(-MAX_PAST_EPOCHS)
+    if (reason === 'epoch_reset') {
+      this.#pages?.close()
+      this.#pages = undefined
+      this.#pastEpochs = [...this.#pastEpochs, this.epoch].slice(-MAX_PAST_EPOCHS)
+    }
     this.window = new EventWindow(this.#options, epoch, earliestAvailableId - 1)
     this.listener?.onRestart({ reason, lastDeliveredId, earliestAvailableId, epoch: epoch.epoch })
   }
@@ -404,6 +442,7 @@ export class LogTail implements LogFollower {
   #stopFollowing(error: unknown): void {
     this.isFollowing = false
     if (!this.backend.isClosed) this.outage.start()
+    this.backend.health.onFailure('follow', error)
     this.listener?.onFailure(error)
   }
 }

@@ -10,7 +10,7 @@ import { DUE_TIME_REVISION } from './schema.ts'
 
 /** In a busy database, something is always about to expire. */
 const MIN_PAUSE_MS = 1000
-/** For the runs that have no due time to go by. After an outage, open buses also get this long to renew their logs. */
+/** For the runs that have no due time to go by, or follow a failure. After an outage, open buses also get this long to renew their logs. */
 const INTERVAL_MS = 5000
 /** Each holds up publishers of its key until the transaction ends. */
 const LOGS_PER_QUERY = 20
@@ -64,7 +64,7 @@ export class Cleanup {
     this.#state = 'running'
     this.#dueAt = Infinity
     this.#knowsDueTime = false
-    const nextInMs = await this.#deleteExpired().catch(() => Infinity)
+    const nextInMs = await this.#deleteExpired().catch(() => INTERVAL_MS)
     if (this.#state !== 'running') return
     this.#state = 'waiting'
     this.#lastRunAt = now()

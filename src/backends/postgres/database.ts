@@ -4,6 +4,7 @@
  */
 
 import { now, settlesWithin } from '../../util/timer.ts'
+import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Cleanup } from './cleanup.ts'
 import type { Query } from './connection.ts'
 import { isReadOnly } from './errors.ts'
@@ -32,6 +33,8 @@ function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string
 }
 
 export class Database {
+  /** Leaves a connection free, so that a publish does not queue behind the replays of every room. */
+  readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener
@@ -59,6 +62,11 @@ export class Database {
 
   get lacksNotifications(): boolean {
     return this.#listener.lacksNotifications
+  }
+
+  /** The revision of the schema. Valid right after a request. */
+  get revision(): number {
+    return this.#listener.revision
   }
 
   /** Whether the pools still have the settings that its connections use. */

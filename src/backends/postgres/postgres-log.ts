@@ -1,5 +1,7 @@
 /* The `SharedLog` of one bus. Each method is one call of a function in schema.sql. */
 
+import { freshEpoch } from '../../core/options.ts'
+import type { Driver } from '../log/backend.ts'
 import { Renewals } from '../log/expiry.ts'
 import { maxEntriesOf, mayPause } from '../log/options.ts'
 import type {
@@ -11,11 +13,11 @@ import type {
   LogFollower,
   LogPosition,
   LogState,
-  SharedLog,
 } from '../log/shared-log.ts'
 import { Database } from './database.ts'
 import { classify } from './errors.ts'
 import { type CheckedPostgresOptions, checkKey } from './options.ts'
+import { OUTAGE_REVISION } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
 type EventRow = [id: string, epoch: string, json: string, dedupKey: string]
@@ -25,7 +27,7 @@ type ListedStateRow = [name: string, epoch: string, lastEventId: string]
 /** About 3,000 years. PostgreSQL's timestamps end before `Number.MAX_SAFE_INTEGER` milliseconds have passed. */
 const MAX_INTERVAL_MS = 1e14
 
-export class PostgresLog implements SharedLog {
+export class PostgresLog implements Driver {
   readonly classify = classify
   readonly #options: CheckedPostgresOptions
   readonly #renewals: Renewals
@@ -34,15 +36,14 @@ export class PostgresLog implements SharedLog {
   #watcher!: KeyWatcher
   /** The dedup key of this bus's last batch. The bus has those events, and need not read them. */
   #ownBatchKey = ''
+  /** Names this bus in the table `holds`. Set by `sync`, with `ttlMs` and a schema that has that table. */
+  #holder: string | undefined
   #isIdle = true
   #isClosed = false
 
   constructor(options: CheckedPostgresOptions) {
     this.#options = options
-    this.#renewals = new Renewals(options.ttlMs, () =>
-      // Not a `request`: a renewal needs no listening connection.
-      this.#send((database) => database.query('select resumable_bus.renew($1)', [options.key])),
-    )
+    this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(!isLast))
   }
 
   watch(follower: LogFollower): void {
@@ -89,6 +90,12 @@ export class PostgresLog implements SharedLog {
         )
       : this.#json<LogBounds>('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values))
     this.#renewals.start()
+    if (this.#database.revision < OUTAGE_REVISION) this.#holder = undefined
+    else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
+      this.#holder ??= freshEpoch()
+      // The next renewal tries again.
+      await this.#renew(true).catch(() => {})
+    }
     return bounds
   }
 
@@ -108,9 +115,16 @@ export class PostgresLog implements SharedLog {
     return this.#json(sql, epoch, dedupKey, afterId, events.length, events.join('\n'))
   }
 
+  async checkWritable(): Promise<void> {
+    // An earlier revision can only lock the log, with an append to an epoch that does not exist.
+    const call =
+      this.#database.revision < OUTAGE_REVISION ? "append($1, '', '', 0, 0, '')" : 'check_writable($1)'
+    await this.#query(`select resumable_bus.${call}`)
+  }
+
   async read(afterId: number, toId: number): Promise<LogEntry[]> {
     const sql = 'select id, epoch, body, dedup_key from resumable_bus.read($1, $2, $3)'
-    const rows = (await this.#query(sql, afterId, toId)) as EventRow[]
+    const rows = (await this.#database.pageReads.run(() => this.#query(sql, afterId, toId))) as EventRow[]
     return rows.map(([id, epoch, json, dedupKey]) => ({ id: Number(id), epoch, json, dedupKey }))
   }
 
@@ -158,6 +172,16 @@ export class PostgresLog implements SharedLog {
 
   get #mayPause(): boolean {
     return mayPause(this.#isIdle, this.#options.checkIntervalMs)
+  }
+
+  /** Not a `request`: a renewal needs no listening connection. */
+  #renew(isOpen: boolean): Promise<unknown> {
+    const { key } = this.#options
+    return this.#send((database) =>
+      this.#holder
+        ? database.query('select resumable_bus.renew_hold($1, $2, $3)', [key, this.#holder, isOpen])
+        : database.query('select resumable_bus.renew($1)', [key]),
+    )
   }
 
   #join(): void {

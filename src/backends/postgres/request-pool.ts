@@ -1,6 +1,7 @@
 /* The connections on which the buses of a process send their queries. */
 
 import { settlesWithin } from '../../util/timer.ts'
+import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Connection, type Query } from './connection.ts'
 import { closedError, sqlStateOf } from './errors.ts'
 import type { Client, Pool } from './pool.ts'
@@ -8,42 +9,29 @@ import type { Client, Pool } from './pool.ts'
 /** Raised by `refuse_isolation_level` in schema.sql. */
 const NOT_READ_COMMITTED = 'RB001'
 
-interface Waiter {
-  resolve(): void
-  reject(error: unknown): void
-}
-
 export class RequestPool {
   readonly #pool: Pool
   readonly #busyClients = new Set<Client>()
   /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */
-  readonly #waiting: Waiter[] = []
-  #running = 0
+  readonly #limit: ConcurrencyLimit
   #isClosed = false
   /** Set if the default isolation level is stricter. Each query then takes two more round trips. */
   #setsIsolation = false
 
   constructor(pool: Pool) {
     this.#pool = pool
+    this.#limit = new ConcurrencyLimit(pool.options.max)
   }
 
   /** Runs one statement in a transaction of its own. */
   readonly query: Query = async (text, values) => {
     if (this.#isClosed) throw closedError()
-    if (this.#running < this.#pool.options.max) this.#running++
-    else await new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }))
-    try {
-      return await this.#run(text, values)
-    } finally {
-      const next = this.#waiting.shift()
-      if (next) next.resolve()
-      else this.#running--
-    }
+    return this.#limit.run(() => this.#run(text, values))
   }
 
   /** Rejects the queries that have not been sent. */
   rejectWaiting(error: unknown): void {
-    for (const { reject } of this.#waiting.splice(0)) reject(error)
+    this.#limit.rejectWaiting(error)
   }
 
   /** Gives running queries `graceMs` to finish. */

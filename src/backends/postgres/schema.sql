@@ -1,4 +1,4 @@
--- The schema of resumable-bus, version 1, revision 4. One statement, which installs or upgrades it, and otherwise does nothing.
+-- The schema of resumable-bus, version 1, revision 5. One statement, which installs or upgrades it, and otherwise does nothing.
 --
 -- How an event from a transaction gets its ID:
 --   1. publish() inserts it into "pending" and takes no lock, so an open transaction blocks nobody.
@@ -18,7 +18,7 @@
 -- mark, percent sign, backslash, numbered parameter, or name after a single colon.
 do $install$
 declare
-  revision constant integer := 4;
+  revision constant integer := 5;
   -- Null until the schema is installed.
   schema_owner name;
   installed_revision integer;
@@ -176,6 +176,16 @@ create table if not exists resumable_bus.receipts (
   primary key (publisher, key)
 );
 
+-- The buses that have opened a log with a time to live, and have not closed it. Changed only while the row of the log is locked.
+create table if not exists resumable_bus.holds (
+  key text collate "C",
+  holder text collate "C",
+  renewed_at timestamptz not null,
+  -- The expiry that spare() last gave the log.
+  spared_until timestamptz,
+  primary key (key, holder)
+);
+
 -- A row for each log that has ever had a maximum age. It stays when the age is removed, so that the log goes on recording times for
 -- buses that still have the option. Changed only while the row of the log is locked. A foreign key would make the upgrade wait.
 create table if not exists resumable_bus.age_limits (
@@ -243,6 +253,7 @@ begin
   delete from resumable_bus.events where key = log_key;
   delete from resumable_bus.marks where key = log_key;
   delete from resumable_bus.age_limits where key = log_key;
+  delete from resumable_bus.holds where key = log_key;
 end $$;
 
 -- Instead of a foreign key, whose check would slow down every publish.
@@ -411,6 +422,21 @@ begin
   return save(log, after_id + 1);
 end $$;
 
+-- Whether a bus may still have the log open. Not if spare() has extended it, and nothing has renewed it since.
+create or replace function resumable_bus.is_held(log resumable_bus.logs) returns boolean language plpgsql stable as $$
+begin
+  return exists (select from holds where key = log.key and spared_until is distinct from log.expires_at);
+end $$;
+
+-- Extends a locked log that is overdue but held. Its bus has either crashed or been unable to renew it. The extension counts from
+-- now, when the database evidently works, and is longer than a bus takes to reconnect or to renew.
+create or replace function resumable_bus.spare(log resumable_bus.logs) returns resumable_bus.logs language plpgsql as $$
+begin
+  update logs set expires_at = clock_timestamp() + greatest(ttl / 2, interval '20 seconds') where key = log.key returning * into log;
+  update holds set spared_until = log.expires_at where key = log.key;
+  return log;
+end $$;
+
 -- Locks a log until the transaction ends. Creates it if needed, applies the last reset, and numbers its queued events.
 create or replace function resumable_bus.lock_log(log_key text) returns resumable_bus.logs language plpgsql as $$
 declare
@@ -420,6 +446,7 @@ begin
   if not is_read_committed() then perform refuse_isolation_level(); end if;
   perform pg_advisory_xact_lock(1919055219, lock_of(log_key));
   select * into log from logs where key = log_key for update;
+  if log.expires_at < clock_timestamp() and is_held(log) then log := spare(log); end if;
   -- stage() takes events for an ended log that has expired. They belong to its successor.
   -- The flag is tested alone: in one condition with the subquery, it would be planned again on every call.
   if log.ended then
@@ -461,15 +488,17 @@ begin
   return log;
 end $$;
 
--- Deletes expired logs and returns their number. Call it last: it holds its locks out of order, so it must not wait for others.
+-- Deletes or spares overdue logs, and returns their number. Call it last: it holds its locks out of order, so it must not wait for others.
 create or replace function resumable_bus.expire(max_logs integer) returns integer language plpgsql as $$
 declare
-  deleted integer;
+  log resumable_bus.logs;
+  handled integer := 0;
 begin
-  delete from logs where key = any (array(
-    select key from logs where expires_at < statement_timestamp() order by expires_at limit max_logs for update skip locked));
-  get diagnostics deleted = row_count;
-  return deleted;
+  for log in select * from logs where expires_at < statement_timestamp() order by expires_at limit max_logs for update skip locked loop
+    if is_held(log) then perform spare(log); else delete from logs where key = log.key; end if;
+    handled := handled + 1;
+  end loop;
+  return handled;
 end $$;
 
 -- Without sequential scans here and below: plans are cached while the tables are still small, and under SERIALIZABLE, a scan of
@@ -536,7 +565,9 @@ create or replace function resumable_bus.stage(log_key text, event_json text) re
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off as $$
 begin
   perform refuse_readers();
-  if exists (select from logs where key = log_key and ended and (expires_at < clock_timestamp()) is not true) then return false; end if;
+  if exists (select from logs where key = log_key and ended and (expires_at < clock_timestamp() and not is_held(logs)) is not true) then
+    return false;
+  end if;
   insert into pending (key, body) values (log_key, event_json);
   insert into transactions default values on conflict do nothing;
   return true;
@@ -773,7 +804,7 @@ begin
     log.epoch := current_epoch(log.epoch);
     log.inherited_id := log.last_id;
   end if;
-  if log.epoch <> seen_epoch and log.expires_at < statement_timestamp() then return 'null'; end if;
+  if log.epoch <> seen_epoch and log.expires_at < statement_timestamp() and not is_held(log) then return 'null'; end if;
   log.first_id := first_id_younger(log, age_limit);
   return json_build_object(
     'epoch', log.epoch, 'inheritedId', log.inherited_id, 'firstId', log.first_id, 'lastId', log.last_id, 'ended', log.ended,
@@ -909,6 +940,39 @@ begin
   update logs set expires_at = clock_timestamp() + ttl where key = log_key;
   -- For idle processes that do not use ms_until_due(). After an outage, other buses first need time to renew theirs.
   if is_on_time and is_read_committed() then perform expire(20); end if;
+end $$;
+
+-- Renews a log, and records whether the calling bus still has it open.
+create or replace function resumable_bus.renew_hold(log_key text, bus text, is_open boolean) returns void
+language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+declare
+  lifetime interval;
+begin
+  perform refuse_readers();
+  if not is_read_committed() then perform refuse_isolation_level(); end if;
+  select ttl into lifetime from logs where key = log_key for no key update;
+  if not found then return; end if;
+  if is_open then
+    insert into holds values (log_key, bus, clock_timestamp()) on conflict (key, holder) do update set renewed_at = excluded.renewed_at;
+  end if;
+  -- Also those of buses that have crashed.
+  delete from holds where key = log_key and (holder = bus and not is_open or renewed_at + lifetime < clock_timestamp());
+  perform renew(log_key);
+end $$;
+
+-- Raises the error that an append would, and stores nothing. The batch fills more than a page, so that a full disk refuses it.
+create or replace function resumable_bus.check_writable(log_key text) returns void
+language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+declare
+  line constant text := json_build_object('v', 1, 'type', 'probe', 'data', repeat('x', 1500));
+  log resumable_bus.logs;
+begin
+  perform refuse_readers();
+  log := lock_log(log_key);
+  perform append(log_key, log.epoch, random_name(), log.last_id, 8, repeat(line || chr(10), 7) || line);
+  raise sqlstate 'RB002';
+exception when sqlstate 'RB002' then
+  return;
 end $$;
 
 create or replace function resumable_bus.broadcast(payloads text[]) returns void

@@ -11,11 +11,13 @@ export const POSTGRES_SCHEMA_SQL: string = sql
 
 /** See the header of schema.sql. */
 const SCHEMA_VERSION = 1
-export const SCHEMA_REVISION = 4
+export const SCHEMA_REVISION = 5
 /** The first revision with the functions for `maxAgeMs`, `trim` and `readOnly`. */
 export const HISTORY_REVISION = 3
 /** The first revision that says when something expires. */
 export const DUE_TIME_REVISION = 4
+/** The first revision that knows which logs are open, and can test a write. */
+export const OUTAGE_REVISION = 5
 
 const HOW_TO_UPGRADE = 'Run POSTGRES_SCHEMA_SQL as its owner'
 

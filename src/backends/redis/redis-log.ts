@@ -1,6 +1,7 @@
 /* The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
 
 import { captureContext } from '../../util/async-context.ts'
+import type { Driver } from '../log/backend.ts'
 import { Renewals } from '../log/expiry.ts'
 import type {
   InspectedLog,
@@ -11,12 +12,11 @@ import type {
   LogFollower,
   LogPosition,
   LogState,
-  SharedLog,
 } from '../log/shared-log.ts'
 import { selectionOf } from './database.ts'
 import { Deployment, type Member } from './deployment.ts'
 import { broadcastPrefix, type PageReply, toLogEntry } from './entries.ts'
-import { classify, type RedisRefusal } from './errors.ts'
+import { classify, messageOf, type RedisRefusal } from './errors.ts'
 import type { CheckedRedisOptions } from './options.ts'
 import { scripts } from './scripts.ts'
 import { RedisStates } from './states.ts'
@@ -35,7 +35,7 @@ type BoundsReply = [
   hasLost: number,
 ]
 
-export class RedisLog implements SharedLog {
+export class RedisLog implements Driver {
   readonly classify = classify
   readonly #options: CheckedRedisOptions
   readonly #renewals: Renewals
@@ -49,7 +49,7 @@ export class RedisLog implements SharedLog {
 
   constructor(options: CheckedRedisOptions) {
     this.#options = options
-    this.#renewals = new Renewals(options.ttlMs, () => this.#renew())
+    this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(isLast))
   }
 
   watch(follower: LogFollower): void {
@@ -127,14 +127,19 @@ export class RedisLog implements SharedLog {
     return reply === 'epoch' || reply === 'ended' ? reply : Number(reply)
   }
 
+  /** No entry can have this ID, but Redis first checks its memory, disk, replicas and permissions. */
+  async checkWritable(): Promise<void> {
+    const { key } = this.#options
+    await this.#deployment.send(key, ['XADD', key, 'NOMKSTREAM', '0-0', 'probe', '']).catch((error) => {
+      if (!messageOf(error).startsWith('ERR The ID specified')) throw error
+    })
+  }
+
   async read(afterId: number, toId: number): Promise<LogEntry[]> {
     const { key, readOnly } = this.#options
-    const [, pages] = (await this.#deployment.run(
-      scripts().read,
-      [key],
-      [`0-${toId}`, `0-${afterId}`],
-      readOnly,
-    )) as PageReply
+    const read = () => this.#deployment.run(scripts().read, [key], [`0-${toId}`, `0-${afterId}`], readOnly)
+    const server = this.#deployment.serverOf(key)
+    const [, pages] = (await (server ? server.pageReads.run(read) : read())) as PageReply
     const entries = pages[0]?.[1] ?? []
     this.#link?.reader.inspect(this.#stream, entries)
     return entries.map(toLogEntry)
@@ -240,9 +245,9 @@ export class RedisLog implements SharedLog {
     return new RedisStates(this.#deployment, this.#options)
   }
 
-  #renew(): Promise<unknown> {
+  #renew(isLast: boolean): Promise<unknown> {
     const { key, ttlMs } = this.#options
-    this.#states.renew()
+    this.#states.renew(isLast)
     return this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`])
   }
 

@@ -6,6 +6,7 @@
 
 import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
+import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Connection } from './connection.ts'
 import { type Address, databaseAt, type Target } from './dialer.ts'
 import { broadcastPrefix, parseAnnouncement } from './entries.ts'
@@ -19,6 +20,8 @@ import type { WatchedStream } from './watched-stream.ts'
 
 const FIRST_PAUSE_MS = 50
 const LONGEST_PAUSE_MS = 1000
+/** A reply takes up to 1 MiB of the server's `maxmemory` until it is read, and delays the publishes behind it. */
+const MAX_PAGE_READS = 4
 
 /** The connections of one attempt. */
 interface Link {
@@ -45,6 +48,7 @@ interface ServerHost {
 }
 
 export class RedisServer {
+  readonly pageReads = new ConcurrencyLimit(MAX_PAGE_READS)
   readonly streams = new Map<string, WatchedStream>()
   /** Undefined for the server that the user's client leads to. */
   readonly address: Address | undefined

@@ -20,12 +20,15 @@ export class RedisStates {
   readonly #deployment: Deployment
   readonly #key: string
   readonly #ttlMs: number
+  readonly #ttlAfterCloseMs: number
   readonly #readOnly: boolean
 
   constructor(deployment: Deployment, { key, ttlMs, readOnly }: CheckedRedisOptions) {
     this.#deployment = deployment
     this.#key = key
-    this.#ttlMs = ttlMs && ttlMs + TTL_MARGIN_MS
+    // When an outage begins, the stream may be a whole renewal period ahead.
+    this.#ttlMs = ttlMs && ttlMs + Math.max(TTL_MARGIN_MS, Math.ceil(ttlMs / 2))
+    this.#ttlAfterCloseMs = ttlMs + TTL_MARGIN_MS
     this.#readOnly = readOnly
   }
 
@@ -74,8 +77,9 @@ export class RedisStates {
   }
 
   /** Never rejects: a user who stores no states may have no permission for these keys. */
-  renew(): void {
-    for (const hash of this.#hashes()) this.#run(hash, 'renew', this.#ttlMs).catch(() => {})
+  renew(isLast = false): void {
+    const ttlMs = isLast ? this.#ttlAfterCloseMs : this.#ttlMs
+    for (const hash of this.#hashes()) this.#run(hash, 'renew', ttlMs).catch(() => {})
   }
 
   /** Empty for a user who may not read the hash. */

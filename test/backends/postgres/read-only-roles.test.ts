@@ -29,6 +29,8 @@ const WRITES = {
   append: "append('k', 'e', 'a.1', 0, 1, '{}')",
   end_log: "end_log('k', 'e')",
   renew: "renew('k')",
+  renew_hold: "renew_hold('k', 'bus', true)",
+  check_writable: "check_writable('k')",
   broadcast: "broadcast('{x}')",
   save_state: "save_state('k', 'n', 'e', 1, '1', 0, '')",
 }
