@@ -3,7 +3,7 @@
 import { hooksOf } from '../../access/hooks.ts'
 import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
@@ -23,11 +23,14 @@ export interface PortRequest extends EventPattern {
   readonly id: string | number
 }
 
-/** An event as `bridgePort` posts it: one message for each of the peer's subscriptions that matches. */
+/**
+ * An event as `bridgePort` posts it: one message for each of the peer's subscriptions that matches. After a gap, every
+ * subscription gets a message with the `type` and `data` of a `state_resync_required` frame.
+ */
 export interface PortMessage {
   /** The `id` of the `PortRequest` that matched. */
   readonly subscription: string | number
-  /** The event's ID on the bus. */
+  /** The event's ID on the bus. For a gap, the ID after which events continue. */
   readonly id: number
   readonly system: string | undefined
   readonly type: string
@@ -78,6 +81,9 @@ export interface PortBridge {
  *
  * The bridge takes one subscriber slot, however many subscriptions the peer has. It posts inside `publish` and queues
  * nothing, so it is never evicted. Ports have no backpressure: close the port if the peer stalls.
+ *
+ * A bus on Redis or PostgreSQL can miss events during an outage. Each of the peer's subscriptions then gets a
+ * `state_resync_required` message, whatever its patterns.
  *
  * It ends on `close()`, when the bus ends, and on the port's `close` or the worker's `exit` event. In browsers without
  * those events, call `close()`.
@@ -132,10 +138,15 @@ class Bridge implements PortBridge {
   constructor(bus: BusLike, port: PortLike, label: string | undefined) {
     this.#port = port
     this.#hooks = hooksOf(bus)
-    this.#subscription = listen(bus, parseEventPattern({}), (event) => this.#post(event), label)
+    this.#subscription = listen(
+      bus,
+      parseEventPattern({}),
+      (event) => this.#post(event, this.#names.find(event)),
+      label,
+    )
     this.#listen('addEventListener', 'on')
     port.start?.()
-    onEnd(this.#subscription, this.close)
+    onEnd(this.#subscription, this.close, (gap) => this.#postGap(gap))
   }
 
   get closed(): boolean {
@@ -152,10 +163,15 @@ class Bridge implements PortBridge {
     for (const [type, listener] of this.#listeners) this.#port[method]?.(type, listener as never)
   }
 
-  #post(event: BusEvent): void {
+  /** The missing events may have matched any subscription. */
+  #postGap(gap: StateResyncRequired): void {
+    this.#post({ ...gap, id: gap.data.earliestAvailableId - 1 }, [...this.#patterns.keys()])
+  }
+
+  #post(event: BusEvent, subscriptions: Iterable<unknown>): void {
     const { id, system, type, path, data } = event
     try {
-      for (const subscription of this.#names.find(event)) {
+      for (const subscription of subscriptions) {
         const message = { subscription, id, system, type, path, ...(data !== undefined && { data }) }
         this.#port.postMessage(message)
       }
