@@ -12,7 +12,9 @@ export async function connect() {
   })
   const client = new Client({ name: 'mine', version: '1.0.0' })
   client.onerror = (error) => {
-    if ((error as { code?: unknown }).code === 404) void client.close() // pending calls reject; then `connect()` again
+    // 404: the session is gone. 400: so are messages that this client missed, and their stream cannot resume.
+    const { code } = error as { code?: unknown }
+    if (code === 404 || code === 400) void client.close() // pending calls reject; then `connect()` again
   }
   await client.connect(transport)
   return client

@@ -4,8 +4,7 @@ import type { Cursor } from '../../protocol/cursor.ts'
 import { after } from '../../util/timer.ts'
 import { replayFailure } from './errors.ts'
 
-/** The part of a bus that a store uses. */
-export type MessageBus = Pick<BusLike, 'epoch' | 'publish' | 'subscribe'> & {
+export type MessageBus = BusLike & {
   /** Only on a bus that other processes publish on. Resolves when this process has read what was there at the call. */
   catchUp?(): Promise<void>
 }

@@ -1,8 +1,8 @@
 /*
  * The event store: keeps the messages of an MCP transport on a bus. Each is an event that names its namespace and its stream.
  *
- * Whether a client can go on from an id is decided as for any cursor: the event after it is still on the bus, or it is not.
- * If not, the id is unknown. So no replay begins with a gap.
+ * A client can resume from an ID if every later message of its stream is known to be on the bus. Otherwise the ID is unknown, so no
+ * replay begins with a gap.
  */
 
 import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
@@ -10,6 +10,7 @@ import type { Cursor } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
 import { toJson } from '../../util/json-depth.ts'
+import { type DroppedMessages, droppedMessagesOf, MESSAGE_TYPE } from './dropped-messages.ts'
 import { EventRejectedError, replayFailure } from './errors.ts'
 import { formatEventId, type MessageAddress, parseEventId } from './event-id.ts'
 import { type MessageBus, MessageReader } from './message-reader.ts'
@@ -28,9 +29,9 @@ export interface EventStore {
    */
   storeEvent(streamId: string, message: object): Promise<string>
   /**
-   * Resolves with the message's stream ID if all later messages are retained, otherwise with undefined. Rejects with
-   * `code: 'backend_unavailable'` if the bus delivers nothing for 30,000 ms. Errors from the bus's `subscribe`
-   * propagate.
+   * Resolves with the message's stream ID if all later messages of that stream are known to be retained, otherwise
+   * with undefined. Rejects with `code: 'backend_unavailable'` if the bus delivers nothing for 30,000 ms. Errors from
+   * the bus's `subscribe` propagate.
    */
   getStreamIdForEventId(eventId: string): Promise<string | undefined>
   /**
@@ -50,14 +51,13 @@ export interface ReplayTarget {
   send(eventId: string, message: object): Promise<void>
 }
 
-const TYPE = 'mcp_message'
-
 /** How many ids are remembered between `getStreamIdForEventId` and their replay, which the SDK asks for at once. */
 const MAX_FOUND = 64
 
 export class BusEventStore implements EventStore {
   readonly #bus: MessageBus
   readonly #namespace: string
+  readonly #dropped: DroppedMessages
   /** The last message that this store has put on the bus. */
   #head: Cursor = { id: 0 }
   /** Ids that `getStreamIdForEventId` has found, and that were not replayed yet. */
@@ -65,6 +65,7 @@ export class BusEventStore implements EventStore {
 
   constructor(bus: MessageBus, namespace: string) {
     this.#bus = bus
+    this.#dropped = droppedMessagesOf(bus)
     this.#namespace = namespace
   }
 
@@ -75,7 +76,7 @@ export class BusEventStore implements EventStore {
     const namespace = this.#namespace
     // Read before publishing: if the bus is recreated meanwhile, the id is an old one and unknown, but never a wrong one.
     const { epoch } = this.#bus
-    const event = await this.#bus.publish({ type: TYPE, data, namespace, stream })
+    const event = await this.#bus.publish({ type: MESSAGE_TYPE, data, namespace, stream })
     if (!event) throw new EventRejectedError()
     const { id } = event
     if (epoch !== this.#head.epoch || id > this.#head.id) this.#head = { id, epoch }
@@ -102,6 +103,7 @@ export class BusEventStore implements EventStore {
       return ''
     }
     const { reader, ...address } = found
+    let lastRead: MessageAddress = address
     try {
       for (;;) {
         let frame = reader.poll()
@@ -111,10 +113,10 @@ export class BusEventStore implements EventStore {
           frame = await reader.next()
           if (!frame) throw replayGap()
         }
-        if (frame.type === 'state_resync_required') throw replayGap()
-        if (this.#isOf(address.stream, frame) && !isPriming(frame.data)) {
-          await replay.send(formatEventId({ ...address, number: frame.id }), copyOf(frame.data) as object)
-        }
+        if (frame.type === 'state_resync_required' && !this.#isHarmlessGap(lastRead, frame)) throw replayGap()
+        if (!this.#isOf(address.stream, frame)) continue
+        lastRead = { ...address, number: frame.id }
+        if (!isPriming(frame.data)) await replay.send(formatEventId(lastRead), copyOf(frame.data) as object)
       }
     } finally {
       reader.close()
@@ -136,7 +138,7 @@ export class BusEventStore implements EventStore {
     while (first?.type === 'replay_complete' && !reader.hasReached(this.#head)) first = await reader.next()
     if (
       first !== undefined &&
-      (this.#isOf(stream, first) ? first.id === number : hasJustLeft(number, first))
+      (this.#isOf(stream, first) ? first.id === number : this.#isHarmlessGap(address, first))
     ) {
       return { ...address, reader }
     }
@@ -144,16 +146,19 @@ export class BusEventStore implements EventStore {
     return undefined
   }
 
-  #isOf(stream: string, frame: Frame): frame is BusEvent {
-    return frame.type === TYPE && frame.namespace === this.#namespace && frame.stream === stream
+  /** Whether the frame reports a gap that contains no later message of this one's stream. */
+  #isHarmlessGap(message: MessageAddress, frame: Frame): boolean {
+    if (frame.type !== 'state_resync_required') return false
+    const { reason, earliestAvailableId } = frame.data as StateResyncRequired['data']
+    if (reason !== 'ring_evicted') return false
+    return (
+      earliestAvailableId === message.number + 1 || this.#dropped.isLastBefore(earliestAvailableId, message)
+    )
   }
-}
 
-/** Whether the message is the last one that has left the ring, so that nothing after it is missing. */
-function hasJustLeft(number: number, frame: Frame): boolean {
-  if (frame.type !== 'state_resync_required') return false
-  const { reason, earliestAvailableId } = frame.data as StateResyncRequired['data']
-  return reason === 'ring_evicted' && earliestAvailableId === number + 1
+  #isOf(stream: string, frame: Frame): frame is BusEvent {
+    return frame.type === MESSAGE_TYPE && frame.namespace === this.#namespace && frame.stream === stream
+  }
 }
 
 /** Whether it is the empty message that the SDK stores to give a client an id before there is a message. */

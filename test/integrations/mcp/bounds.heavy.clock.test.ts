@@ -19,7 +19,9 @@ describe('the caps', () => {
     const ids = await Promise.all(numbers(1, 100_000).map((n) => store.storeEvent(`stream ${n}`, note(n))))
     expect(bus.stats()).toMatchObject({ published: 100_001, ringEvents: 8000, subscribers: [] })
     expect(bus.stats().ringBytes).toBeLessThan(16_777_216)
-    expect(await isUnknown(store, ids.at(-8002) as string)).toBe(true)
+    // The last IDs of 10,000 more streams are remembered.
+    expect(await isUnknown(store, ids.at(-18_000) as string)).toBe(false)
+    expect(await isUnknown(store, ids.at(-18_001) as string)).toBe(true)
     expect(await store.getStreamIdForEventId(ids.at(-8000) as string)).toBe('stream 92001')
   })
 
@@ -50,6 +52,18 @@ describe('the caps', () => {
     expect((await replay(wide, second)).notes).toEqual(['x'])
     expect((await busOf(wide)).stats().ringEvents).toBe(2)
   })
+
+  it.each([{ ringSize: 5 }, { maxBytes: 2000 }])(
+    'let a quiet stream outlast finished requests: %o',
+    async (options) => {
+      const store = createEventStore(options)
+      const [id = ''] = await storeNotes(store, 'quiet', 1)
+      for (const n of numbers(1, 10_100))
+        await store.storeEvent(`${n}`, { jsonrpc: '2.0', id: n, result: {} })
+      await storeNotes(store, 'quiet', 2)
+      expect((await replay(store, id)).notes).toEqual([2])
+    },
+  )
 
   it('are no caps on replays at a time', async () => {
     const store = createEventStore()
@@ -91,7 +105,7 @@ describe('with ttlMs', () => {
       vi.advanceTimersByTime(300)
     }
     // They are 1800, 1500, 1200, 900, 600 and 300 old.
-    expect(await isUnknown(store, ids[1] as string)).toBe(true)
+    expect(await isUnknown(store, ids[0] as string)).toBe(true)
     expect(await replay(store, ids[2] as string)).toMatchObject({ stream: 'odd', notes: [5], ids: [ids[4]] })
     expect(await replay(store, ids[3] as string)).toMatchObject({ stream: 'even', notes: [6], ids: [ids[5]] })
     const [next] = await storeNotes(store, 'odd', 7)
@@ -110,6 +124,27 @@ describe('with ttlMs', () => {
     expect(vi.getTimerCount()).toBe(0)
     // The one by which this looks.
     expect((await busOf(store)).stats().ringEvents).toBe(1)
+  })
+
+  it("a quiet stream resumes after another stream's messages have expired", async () => {
+    const store = createEventStore({ ttlMs: 1000 })
+    const [id = ''] = await storeNotes(store, 'quiet', 1)
+    await storeNotes(store, 'busy', 2, 3)
+    vi.advanceTimersByTime(5000)
+    expect(await replay(store, id)).toMatchObject({ stream: 'quiet', notes: [] })
+    await storeNotes(store, 'quiet', 4)
+    expect((await replay(store, id)).notes).toEqual([4])
+    vi.advanceTimersByTime(1000)
+    expect(await isUnknown(store, id)).toBe(true)
+  })
+
+  it("a replay continues while another stream's messages expire", async () => {
+    const store = createEventStore({ ttlMs: 1000 })
+    const [id = ''] = await storeNotes(store, 'quiet', 1, 2)
+    await storeNotes(store, 'busy', 3, 4)
+    vi.advanceTimersByTime(600)
+    await storeNotes(store, 'quiet', 5)
+    expect((await replay(store, id, () => vi.advanceTimersByTime(600))).notes).toEqual([2, 5])
   })
 
   it('looking what is old leaves no subscriber behind', async () => {

@@ -36,6 +36,44 @@ describeOnRedis('an event store on a Redis bus', () => {
     expect((await replay(there, first as string)).notes).toEqual(numbers(1, 9))
   })
 
+  test('resumes a quiet stream on either node, until a later message of that stream is dropped', async () => {
+    const server = await RedisServer.start()
+    const one = await node(server.url, { ringSize: 3 })
+    const other = await node(server.url, { ringSize: 3 })
+    const here = createEventStore({ namespace: NAMESPACE, bus: one.bus })
+    const there = createEventStore({ namespace: NAMESPACE, bus: other.bus })
+    const busy = createEventStore({ namespace: 'busy', bus: other.bus })
+    const fillRing = async (): Promise<void> => {
+      for (const n of numbers(1, 5)) {
+        await storeNotes(busy, 's', n)
+        await one.bus.catchUp()
+      }
+    }
+    const [id = ''] = await storeNotes(here, 's', 1)
+    await fillRing()
+    await storeNotes(there, 's', 2)
+    for (const store of [here, there]) expect((await replay(store, id)).notes).toEqual([2])
+    await fillRing()
+    for (const store of [here, there]) expect(await isUnknown(store, id)).toBe(true)
+  })
+
+  test('refuses an ID on a node that never saw the dropped messages', async () => {
+    const server = await RedisServer.start()
+    const { bus } = await node(server.url, { ringSize: 3 })
+    const client = meddled(
+      server.url,
+      (args, send) => send(args),
+      () => false,
+    )
+    const behind = await node(server.url, { ringSize: 3, client })
+    const here = createEventStore({ namespace: NAMESPACE, bus })
+    const there = createEventStore({ namespace: NAMESPACE, bus: behind.bus })
+    const [id = ''] = await storeNotes(there, 's', 1)
+    await storeNotes(here, 's', 2)
+    await Promise.all(numbers(1, 5000).map((n) => storeNotes(here, 'busy', n)))
+    expect(await isUnknown(there, id)).toBe(true)
+  })
+
   test('keeps namespaces on one bus apart', async () => {
     const server = await RedisServer.start()
     const { bus } = await node(server.url)

@@ -147,9 +147,9 @@ describe('a replay', () => {
         const ids: string[] = []
         for (const [n, stream] of streams.entries()) ids.push(...(await storeNotes(store, stream, n)))
         for (const [n, id] of ids.entries()) {
-          const known = n + 1 >= streams.length - ringSize
-          expect(await store.getStreamIdForEventId(id)).toBe(known ? streams[n] : undefined)
           const later = [...streams.keys()].filter((other) => other > n && streams[other] === streams[n])
+          const known = later.every((other) => other >= streams.length - ringSize)
+          expect(await store.getStreamIdForEventId(id)).toBe(known ? streams[n] : undefined)
           if (known) {
             const ofLater = later.map((other) => ids[other])
             expect(await replay(store, id)).toMatchObject({ stream: streams[n], notes: later, ids: ofLater })

@@ -44,12 +44,15 @@ describe('an id is unknown', () => {
     expect(await isUnknown(store, ids[1] as string)).toBe(true)
   })
 
-  it('once a message of another stream after it has, since nobody knows whose that was', async () => {
+  it('once a later message of its own stream has, whatever other streams have lost', async () => {
     const store = createEventStore({ ringSize: 2 })
     const [quiet = ''] = await storeNotes(store, 'quiet', 1)
     await storeNotes(store, 'busy', 2, 3)
     expect(await replay(store, quiet)).toMatchObject({ stream: 'quiet', ids: [] })
     await storeNotes(store, 'busy', 4)
+    expect(await isUnknown(store, quiet)).toBe(false)
+    await storeNotes(store, 'quiet', 5)
+    await storeNotes(store, 'busy', 6, 7)
     expect(await isUnknown(store, quiet)).toBe(true)
   })
 
