@@ -1,14 +1,22 @@
 /** So that a page is right again within a second after the path is back. */
 const PROBE_EVERY_MS = 700
 
+/** Sends a request without side effects, and resolves with the response if there is one. */
+type Probe = (signal: AbortSignal) => Promise<Response | undefined>
+
+/** Any response will do, so another origin need not allow the request. */
+export function headProbe(url: string): Probe {
+  return (signal) => fetch(url, { method: 'HEAD', mode: 'no-cors', cache: 'no-store', signal })
+}
+
 /**
- * Asks the server for nothing (HEAD), again and again, and calls back once when it answers. The returned function ends that.
+ * Probes the server repeatedly, and calls back once when it responds. The returned function ends that.
  *
  * This is for a path that has gone silent. A request that was sent into the silence stays unanswered when the path is back, and
  * a browser may also send it over an old connection that is dead as well. A probe takes no place on the server, and costs it
  * little where it is slow.
  */
-export function onPathAlive(url: string, callback: () => void): () => void {
+export function onPathAlive(send: Probe, callback: () => void): () => void {
   let probe: AbortController | undefined
   const stop = () => {
     clearInterval(timer)
@@ -19,11 +27,9 @@ export function onPathAlive(url: string, callback: () => void): () => void {
     probe?.abort()
     probe = new AbortController()
     const { signal } = probe
-    // Any answer will do, so another origin need not allow it.
-    const init: RequestInit = { method: 'HEAD', mode: 'no-cors', cache: 'no-store', signal }
-    fetch(url, init).then(
-      () => {
-        if (signal.aborted) return
+    send(signal).then(
+      (response) => {
+        if (!response || signal.aborted) return
         stop()
         callback()
       },

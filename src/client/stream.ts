@@ -21,7 +21,7 @@ import { type BudgetShare, type joinBudget, SLOW_POLL_MS, UNLIMITED } from './co
 import { SseHttpError } from './errors.ts'
 import type { EndDetails } from './last-frame.ts'
 import { type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
-import { onPathAlive } from './path-probe.ts'
+import { headProbe, onPathAlive } from './path-probe.ts'
 import type { Polling } from './polling.ts'
 import type { StreamRequests } from './requests.ts'
 import { RetryPolicy } from './retry-policy.ts'
@@ -210,7 +210,7 @@ export class ResumingStream<T> extends BaseStream<T> {
     // Another server may take a HEAD for a GET, and begin to work for it.
     const mayProbe = this.#kind.isBus && this.#requests.canBeProbed && !connection.isLongPoll
     if (!mayProbe || !this.#retries.schedule.isPathInDoubt) return () => {}
-    return onPathAlive(this.#requests.url, () => {
+    return onPathAlive(headProbe(this.#requests.url), () => {
       this.#retries.schedule.isPathInDoubt = false
       connection.replace()
     })

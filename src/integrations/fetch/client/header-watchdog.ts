@@ -12,6 +12,7 @@ import { after, now } from '../../../util/timer.ts'
 import type { Settings } from './options.ts'
 import type { Reply } from './reply.ts'
 import type { RunRequests } from './requests.ts'
+import { sendProbed } from './send-probed.ts'
 
 /** 64 kbit/s. A slower upload is restarted, with twice the time for each retry. */
 const MIN_UPLOAD_BYTES_PER_MS = 8
@@ -79,7 +80,7 @@ async function watch(
 async function untilReachable(requests: RunRequests, settings: Settings, signal: AbortSignal): Promise<void> {
   const retries = new RetryPolicy(settings.retry)
   while (!signal.aborted) {
-    const reply = await requests.ping(signal)
+    const reply = await sendProbed(requests, (signal) => requests.ping(signal), signal)
     if (reply.response || signal.aborted) return
     if (!(await retries.wait(reply, signal))) throw reply.error
   }

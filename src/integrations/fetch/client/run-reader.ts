@@ -8,6 +8,7 @@ import { BodyDecoder } from './body-decoder.ts'
 import type { Settings } from './options.ts'
 import { isFinalRefusal, responseError } from './reply.ts'
 import type { RunRequests } from './requests.ts'
+import { sendProbed } from './send-probed.ts'
 
 /** A connection that is silent for this long may be dead, and is replaced. */
 const IDLE_TIMEOUT_MS = 15_000
@@ -69,9 +70,18 @@ export class RunReader {
 
   async #resume(disconnect: FailedAttempt): Promise<void> {
     const signal = this.#signal
+    const { schedule } = this.#retries
+    if (this.#exchange.hasTimedOut) schedule.isPathInDoubt = true
     let failure = disconnect
     while (await this.#retries.wait({ ...failure, isUrgent: true }, signal)) {
-      const reply = await this.#requests.send({ verb: 'resume', offset: this.decoder.offset, signal })
+      const reply = await sendProbed(
+        this.#requests,
+        (signal) => this.#requests.send({ verb: 'resume', offset: this.decoder.offset, signal }),
+        signal,
+        () => schedule.isPathInDoubt,
+      )
+      if (reply.response) schedule.isPathInDoubt = false
+      else if (reply.exchange.hasTimedOut) schedule.isPathInDoubt = true
       if (reply.runId === this.#requests.runId && !signal.aborted) {
         this.#exchange = reply.exchange
         this.#hasDelivered = false
@@ -98,7 +108,9 @@ export class RunReader {
 
   #onBrowserWake(reason: WakeReason): void {
     const mayBeDead = reason === 'online' || Date.now() - this.#waitingSince >= IDLE_TIMEOUT_MS
-    if (!mayBeDead || this.#retries.isWaiting) return
+    if (!mayBeDead) return
+    this.#retries.schedule.isPathInDoubt = true
+    if (this.#retries.isWaiting) return
     this.#retries.retryNow()
     this.#exchange.cut()
   }
