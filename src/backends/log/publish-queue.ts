@@ -51,7 +51,6 @@ interface Batch {
   confirmedCount: number
   /** The log has trimmed unread events, perhaps these. */
   mayBeTrimmed: boolean
-  reply?: Promise<number | 'epoch' | 'ended'>
 }
 
 export class PublishQueue {
@@ -166,9 +165,8 @@ export class PublishQueue {
   }
 
   async #checkWritable(): Promise<void> {
-    // A batch in flight is the better test.
-    await this.#batch?.reply
     const { log, isAvailable } = this.#tail.backend
+    // A batch in flight is the better test.
     if (!isAvailable || this.#batch) throw this.#lastError
     if (log.checkWritable) await log.checkWritable()
     else if (now() - this.#lastLossAt < ASSUME_WRITABLE_MS) throw this.#lastError
@@ -227,8 +225,7 @@ export class PublishQueue {
     // A repeat that is rejected says nothing about the first attempt.
     let isUnknown = batch.isRepeat
     try {
-      batch.reply = this.#append(batch)
-      const result = await batch.reply
+      const result = await this.#append(batch)
       this.#lastError = undefined
       if (result !== 'epoch' && result !== 'ended') {
         this.#failures = 0

@@ -461,7 +461,10 @@ describe('timeoutMs', () => {
     await pass(1)
     expect([first, second]).toEqual([UNCONFIRMED, {}])
     await pass(1)
-    expect([second, vi.getTimerCount()]).toEqual([UNCONFIRMED, 0])
+    // The remaining timer tests whether the backend has recovered.
+    expect([second, vi.getTimerCount()]).toEqual([UNCONFIRMED, 1])
+    await bus.close()
+    expect(vi.getTimerCount()).toBe(0)
   })
 
   test('leaves no timer when overlapping publishes are confirmed', async () => {
