@@ -122,9 +122,10 @@ module.exports = function userSuite({ test, afterEach, entries, clock }) {
   test('timers run while only Date is mocked', async () => {
     clock.fakeDate()
     // Unreferenced timers alone would let the process exit.
-    const keepAlive = setInterval(() => {}, 1000)
-    const bus = new entries[''].BusRegistry({ idleMs: 1 }).get('room')
-    while (!bus.closed) await new Promise((resolve) => setTimeout(resolve))
+    const keepAlive = setTimeout(() => {}, 10_000)
+    const rooms = new entries[''].BusRegistry({ idleMs: 5 })
+    rooms.get('room')
+    while (rooms.size > 0) await new Promise((resolve) => setTimeout(resolve).unref?.())
     if (hasFetch) {
       const chunks = respond(new EventBus(), { heartbeatMs: 1, heartbeatEvent: 'ping' }).body.values()
       await readUntil(chunks, /event: ping/)
@@ -132,7 +133,7 @@ module.exports = function userSuite({ test, afterEach, entries, clock }) {
       const poll = sseResponse(new EventBus(), new Request('http://localhost/?ssePoll=1'))
       assert.match(await poll.text(), /done/)
     }
-    clearInterval(keepAlive)
+    clearTimeout(keepAlive)
   })
 
   afterEach(() => {
