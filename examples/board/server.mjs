@@ -85,9 +85,10 @@ async function close() {
   isEnding = true
   await Promise.all(working)
   await clearJobs()
+  const closed = closeServer(server)
   streams.abort()
+  await closed
   await Promise.all([bus.close(), rooms.close()])
-  await closeServer(server)
   process.exit()
 }
 

@@ -45,6 +45,7 @@ const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')
 export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) {
   const clients = new Clients()
   const history = await openHistory(historyFile)
+  const streams = new AbortController()
   let newest = []
   const source = openSource(
     (input) => {
@@ -101,7 +102,12 @@ export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) 
     // go out without an `event:` line and reach its `onmessage`.
     const snapshot = () => ({ data: history.state, lastEventId: history.state.lastId })
     const beginning = client.reader === 'store' ? { snapshot } : { from: 'earliest' }
-    serveSse(clients.watch(bus, client), req, res, { event: false, retryMs, ...beginning })
+    serveSse(clients.watch(bus, client), req, res, {
+      event: false,
+      retryMs,
+      signal: streams.signal,
+      ...beginning,
+    })
   }
 
   function stats(page) {
@@ -164,11 +170,13 @@ export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) 
   return {
     url: await listen(server, port, DEFAULT_PORT),
     source: source.describe(),
-    close() {
+    async close() {
+      const closed = closeServer(server)
       source.stop()
-      history.close()
+      streams.abort()
       clients.close()
-      return closeServer(server)
+      await closed
+      history.close()
     },
   }
 }

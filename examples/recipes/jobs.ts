@@ -20,7 +20,7 @@ const server = createServer((req, res) => {
   const id = req.method === 'POST' ? randomUUID() : `${req.url}`.split(/[/?]/)[2]
   const name = `${user}/${id}` // users can reach only their own jobs
   if (req.method === 'POST') {
-    if (Math.max(buses.size, running.size) >= 1000) return void res.writeHead(503).end()
+    if (!server.listening || Math.max(buses.size, running.size) >= 1000) return void res.writeHead(503).end()
     const stop = new AbortController()
     running.set(name, { stop, done: run(buses.get(name), stop.signal).finally(() => running.delete(name)) })
     return void res.writeHead(201).end(id)
@@ -45,13 +45,16 @@ async function run(bus: EventBus, signal: AbortSignal) {
   bus.end()
 }
 
-process.once('SIGTERM', async () => {
-  server.close()
+async function shutDown() {
+  setTimeout(() => server.closeAllConnections(), 5000).unref()
+  const closed = new Promise((resolve) => server.close(resolve))
   const jobs = [...running.values()]
   for (const { stop } of jobs) stop.abort('restarting')
-  await Promise.all(jobs.map(({ done }) => done)) // let them publish their final status
+  await Promise.all(jobs.map(({ done }) => done)) // their final status ends their streams
+  await closed
   await buses.close()
-})
+}
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, shutDown)
 
 // The client.
 async function show(url: string, signal?: AbortSignal) {

@@ -88,6 +88,6 @@ export async function serve(cwd: string, args: string[], env: NodeJS.ProcessEnv 
     url: `http://127.0.0.1:${port}`,
     exited,
     output: () => output,
-    terminate: () => child.kill('SIGTERM'),
+    terminate: (signal: NodeJS.Signals = 'SIGTERM') => child.kill(signal),
   }
 }

@@ -18,12 +18,14 @@ export const server = singleton('server', () => {
     waitUntil: after,
   })
 
-  // Next.js waits for open responses before it exits, and event streams end only when their bus closes.
+  // Next.js waits for open responses before it exits, so the event streams must end. Other requests may still publish.
+  const stop = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM']) {
     process.once(signal, async () => {
       await chat.drain(20_000)
-      bus.close()
+      stop.abort()
     })
   }
-  return { bus, projection, chat }
+  process.once('exit', () => bus.close())
+  return { bus, projection, chat, signal: stop.signal }
 })

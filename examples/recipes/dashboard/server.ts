@@ -19,19 +19,20 @@ await projection.ready
 
 const html =
   '<!doctype html><meta charset="utf-8"><main></main><script type="module" src="/page.js"></script>'
-createServer(async (req, res) => {
-  if (req.url?.startsWith('/events')) await serveSse(bus, req, res, { snapshot: projection })
+const stop = new AbortController()
+const http = createServer(async (req, res) => {
+  if (req.url?.startsWith('/events'))
+    await serveSse(bus, req, res, { snapshot: projection, signal: stop.signal })
   else if (req.url === '/page.js')
     res.setHeader('content-type', 'text/javascript').end(await readFile('page.js'))
   else res.setHeader('content-type', 'text/html').end(html)
 }).listen(Number(port), '127.0.0.1')
 
-let isEnding = false
 async function work(kind: string) {
-  while (!isEnding) {
+  while (!stop.signal.aborted) {
     const id = `${server}/${randomUUID()}`
     await bus.publish({ type: 'started', data: { id, title: `${server}: ${kind}` } })
-    for (let percent = 0; percent < 100 && !isEnding; percent += 10) {
+    for (let percent = 0; percent < 100 && !stop.signal.aborted; percent += 10) {
       await bus.publish({ type: 'progress', data: { id, percent } })
       await delay(200)
     }
@@ -46,9 +47,11 @@ for (const id of Object.keys(projection.value)) {
 const working = ['import', 'report', 'backup'].map(work) // a 10 s Redis outage rejects these and exits the process
 
 async function end() {
-  isEnding = true
-  await Promise.all(working)
-  await bus.close() // flushes events and ends the streams
+  setTimeout(() => http.closeAllConnections(), 1000).unref() // stuck clients and unused connections
+  const closed = new Promise((resolve) => http.close(resolve))
+  stop.abort()
+  await Promise.all([closed, ...working])
+  await bus.close()
   process.exit()
 }
 process.once('SIGTERM', end)

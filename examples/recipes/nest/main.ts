@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { BeforeApplicationShutdown } from '@nestjs/common'
+import type { BeforeApplicationShutdown, OnApplicationShutdown } from '@nestjs/common'
 import {
   BadRequestException,
   Body,
@@ -16,10 +16,15 @@ import { EventBus } from 'resumable-bus'
 import { serveSse } from 'resumable-bus/node'
 
 @Injectable()
-class EventsService implements BeforeApplicationShutdown {
+class EventsService implements BeforeApplicationShutdown, OnApplicationShutdown {
   readonly bus = new EventBus<{ message: string }>()
+  readonly stop = new AbortController()
 
   beforeApplicationShutdown() {
+    this.stop.abort()
+  }
+
+  onApplicationShutdown() {
     return this.bus.close()
   }
 }
@@ -30,7 +35,7 @@ class EventsController {
 
   @Get()
   stream(@Req() req: IncomingMessage, @Res() res: ServerResponse) {
-    return serveSse(this.events.bus, req, res)
+    return serveSse(this.events.bus, req, res, { signal: this.events.stop.signal })
   }
 
   @Post()

@@ -6,9 +6,12 @@ export type Events = { said: Message }
 
 function createChat() {
   const bus = new EventBus<Events>()
-  // Otherwise, an open stream delays the shutdown by 30 seconds.
-  process.once('SIGTERM', () => bus.close())
-  return { bus, messages: [] as Message[] } // the array stands for your database
+  // An open stream would delay the shutdown by 30 seconds. In development, a handler would swallow Ctrl+C.
+  const stop = new AbortController()
+  if (process.env.NODE_ENV !== 'development') process.once('SIGINT', () => stop.abort())
+  process.once('SIGTERM', () => stop.abort())
+  process.once('exit', () => bus.close())
+  return { bus, signal: stop.signal, messages: [] as Message[] } // the array stands for your database
 }
 
 declare global {

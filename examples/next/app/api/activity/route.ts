@@ -5,9 +5,9 @@ import { server } from '@/lib/server'
 
 export async function GET(request: NextRequest) {
   if (!(await currentUser())) return unauthorized()
-  const { bus, projection } = server()
-  const response = sseResponse(bus, request, { snapshot: projection })
+  const { bus, projection, signal } = server()
+  const response = sseResponse(bus, request, { snapshot: projection, signal })
   // With keep-alive, clients would reconnect to a process that is shutting down, and keep it running.
-  response.headers.set('connection', 'close')
+  if (signal.aborted) response.headers.set('connection', 'close')
   return response
 }
