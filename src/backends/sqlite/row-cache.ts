@@ -1,11 +1,14 @@
 /* The rows that replays have recently read from a file, so that a crowd of clients parses and encodes each event once. */
 
+import { getHeapStatistics } from 'node:v8'
 import type { BusEvent } from '../../core/event.ts'
 import { after } from '../../util/timer.ts'
 import type { OpenLog } from './open-log.ts'
 
 /** For all logs of the file together, in characters of JSON plus `EVENT_WEIGHT` for each event. */
-const MAX_WEIGHT = 8 * 2 ** 20
+const MAX_WEIGHT = 32 * 2 ** 20
+/** A process with a small heap must still be able to replay what it wrote. */
+const MAX_HEAP_SHARE = 1 / 8
 const EVENT_WEIGHT = 200
 /** The cache is outside `maxTotalBytes`, so it is emptied this long after it began to fill. */
 const KEEP_MS = 10_000
@@ -21,6 +24,7 @@ export class RowCache {
   readonly #rows = new Set<CachedRow>()
   readonly #byEventId = new Map<OpenLog, Map<number, CachedRow>>()
   #weight = 0
+  #maxWeight: number | undefined
   #cancelClear: (() => void) | undefined
 
   /** The events of the row that has this one. */
@@ -31,8 +35,9 @@ export class RowCache {
   add(log: OpenLog, events: readonly BusEvent[], jsonLength: number): void {
     if (!events[0] || this.get(log, events[0].id)) return
     const row = { log, events, weight: jsonLength + events.length * EVENT_WEIGHT }
+    this.#maxWeight ??= Math.min(MAX_WEIGHT, heapLimit() * MAX_HEAP_SHARE)
     for (const oldest of this.#rows) {
-      if (this.#weight + row.weight <= MAX_WEIGHT) break
+      if (this.#weight + row.weight <= this.#maxWeight) break
       this.#delete(oldest)
     }
     const index = this.#byEventId.get(log) ?? new Map<number, CachedRow>()
@@ -60,5 +65,14 @@ export class RowCache {
     if (index?.size === 0) this.#byEventId.delete(row.log)
     this.#rows.delete(row)
     this.#weight -= row.weight
+  }
+}
+
+/** In bytes. Infinity if the runtime does not report it. */
+function heapLimit(): number {
+  try {
+    return getHeapStatistics().heap_size_limit || Infinity
+  } catch {
+    return Infinity
   }
 }
