@@ -229,6 +229,21 @@ describeOnRedis('a projection on Redis', () => {
     },
   )
 
+  it('outlives a stream that a publish extends just before the next renewal', async () => {
+    const server = await RedisServer.start()
+    const ttlMs = 3_600_000
+    const { bus } = await node(server.url, { ttlMs })
+    await createProjection(bus, { ...ids, storeAs: 'ids' }).ready
+    await untilStored(bus, last(await publish(bus, 1)))
+    const ttlOf = async (key: string) => Number(await server.call('PTTL', key))
+    // As if a renewal period had passed on the server.
+    for (const key of [KEY, STATES]) await server.call('PEXPIRE', key, `${(await ttlOf(key)) - ttlMs / 3}`)
+    await publish(bus, 1)
+    expect(await ttlOf(STATES)).toBeGreaterThan(await ttlOf(KEY))
+    await bus.close()
+    expect(await ttlOf(STATES)).toBeGreaterThan(await ttlOf(KEY))
+  })
+
   it('goes on from its saved state after a failover that has lost events', async () => {
     const primary = await RedisServer.start()
     const replica = await primary.replica()
