@@ -126,6 +126,7 @@ module.exports = function userSuite({ test, afterEach, entries, clock }) {
     const rooms = new entries[''].BusRegistry({ idleMs: 5 })
     rooms.get('room')
     while (rooms.size > 0) await new Promise((resolve) => setTimeout(resolve).unref?.())
+    await rooms.close()
     if (hasFetch) {
       const chunks = respond(new EventBus(), { heartbeatMs: 1, heartbeatEvent: 'ping' }).body.values()
       await readUntil(chunks, /event: ping/)
