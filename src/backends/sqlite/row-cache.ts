@@ -7,8 +7,9 @@ import type { OpenLog } from './open-log.ts'
 
 /** For all logs of the file together, in characters of JSON plus `EVENT_WEIGHT` for each event. */
 const MAX_WEIGHT = 32 * 2 ** 20
-/** A process with a small heap must still be able to replay what it wrote. */
-const MAX_HEAP_SHARE = 1 / 8
+const MIN_WEIGHT = 8 * 2 ** 20
+/** Low, because the heap limit includes a young generation of up to 192 MiB, which cannot hold a cache. */
+const HEAP_SHARE = 1 / 32
 const EVENT_WEIGHT = 200
 /** The cache is outside `maxTotalBytes`, so it is emptied this long after it began to fill. */
 const KEEP_MS = 10_000
@@ -35,7 +36,7 @@ export class RowCache {
   add(log: OpenLog, events: readonly BusEvent[], jsonLength: number): void {
     if (!events[0] || this.get(log, events[0].id)) return
     const row = { log, events, weight: jsonLength + events.length * EVENT_WEIGHT }
-    this.#maxWeight ??= Math.min(MAX_WEIGHT, heapLimit() * MAX_HEAP_SHARE)
+    this.#maxWeight ??= Math.min(MAX_WEIGHT, Math.max(MIN_WEIGHT, heapLimit() * HEAP_SHARE))
     for (const oldest of this.#rows) {
       if (this.#weight + row.weight <= this.#maxWeight) break
       this.#delete(oldest)
