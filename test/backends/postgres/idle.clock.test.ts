@@ -76,26 +76,29 @@ describeWithDatabases('an idle process', (databases) => {
     },
   )
 
-  it('retries a failed cleanup until it succeeds', async () => {
-    const url = await databases.create()
-    const { bus, costOf } = await recorded(url)
-    const logs = () => sql(url, `select from resumable_bus.logs where key = 'expired'`)
-    await costOf(HOUR_MS)
-    await say(poolOf(url), 1, 'expired')
-    await sql(
-      url,
-      `create function refuse() returns trigger language plpgsql as $$ begin raise disk_full; end $$;
+  it.each([1000, Infinity])(
+    'retries a failed cleanup with a checkIntervalMs of %d',
+    async (checkIntervalMs) => {
+      const url = await databases.create()
+      const { bus, costOf } = await recorded(url, { checkIntervalMs })
+      const logs = () => sql(url, `select from resumable_bus.logs where key = 'expired'`)
+      await costOf(HOUR_MS)
+      await say(poolOf(url), 1, 'expired')
+      await sql(
+        url,
+        `create function refuse() returns trigger language plpgsql as $$ begin raise disk_full; end $$;
       create trigger refuse before delete on resumable_bus.logs for each row execute function refuse();
       update resumable_bus.logs set expires_at = now() where key = 'expired'`,
-    )
-    await bus.catchUp()
-    for (let retry = 0; retry < 3; retry++)
-      expect((await costOf(5000)).statements).toContainEqual(expect.stringContaining('cleanup('))
-    expect(await logs()).toHaveLength(1)
-    await sql(url, 'drop function refuse cascade')
-    await costOf(5000)
-    await untilAsync(async () => (await logs()).length === 0, 'the cleanup')
-  })
+      )
+      await bus.catchUp()
+      for (let retry = 0; retry < 3; retry++)
+        expect((await costOf(5000)).statements).toContainEqual(expect.stringContaining('cleanup('))
+      expect(await logs()).toHaveLength(1)
+      await sql(url, 'drop function refuse cascade')
+      await costOf(5000)
+      await untilAsync(async () => (await logs()).length === 0, 'the cleanup')
+    },
+  )
 
   it('sends only renewals with ttlMs', async () => {
     const { costOf } = await recorded(url, { ttlMs: 3 * HOUR_MS })
