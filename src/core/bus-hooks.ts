@@ -5,7 +5,7 @@ import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
 import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
 import { lossOf } from './lost-event.ts'
-import { printDiagnostic, printLatePublish } from './print-diagnostic.ts'
+import { printDiagnostic } from './print-diagnostic.ts'
 import { RingReplay } from './replay.ts'
 import type { EventRing, RingBudget } from './ring.ts'
 
@@ -40,6 +40,10 @@ export abstract class ExtensionPoints {
   declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
   /** The diagnostic that the handlers are being called with. */
   reporting: Diagnostic | BackendDiagnostic | undefined
+  /** Its name in a registry. */
+  name: string | undefined
+  /** It was closed before it had ended. */
+  wasInterrupted: boolean | undefined
   /** The bus's option, or `Infinity`. */
   readonly maxAgeMs: number
   abstract readonly subscribers: ReadonlySet<unknown>
@@ -48,9 +52,6 @@ export abstract class ExtensionPoints {
   readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   #passiveListeners = 0
   #handlers: readonly DiagnosticHandler[]
-  /** Its name in a registry. */
-  #name: string | undefined
-  #printsLatePublish: boolean | undefined
   #ring: EventRing
   #budget: RingBudget | undefined
   #leaveBudget: (() => void) | undefined
@@ -94,7 +95,7 @@ export abstract class ExtensionPoints {
 
   /** Tells the bus its name in a registry, and passes its diagnostics to the registry's handler too. */
   register(name: string, onDiagnostic: DiagnosticHandler | undefined): void {
-    this.#name ??= name
+    this.name ??= name
     if (onDiagnostic) this.#handlers = [...this.#handlers, onDiagnostic]
   }
 
@@ -157,15 +158,8 @@ export abstract class ExtensionPoints {
 
   /** Calls the callbacks of `onClose`. To be called before queues are discarded, since streams may have deferred their reads. */
   notifyClosed(hadEnded: boolean): void {
-    this.#printsLatePublish ??= !hadEnded
+    this.wasInterrupted ??= !hadEnded
     for (const listener of this.#closeListeners) listener(hadEnded)
-  }
-
-  /** A persistent bus drops a publish. If `close()` is the cause, clients would resume after a restart and never learn of it. */
-  dropLatePublish(): undefined {
-    if (!this.#printsLatePublish) return
-    this.#printsLatePublish = false
-    printLatePublish(this.#name)
   }
 
   protected noteUse(): void {
@@ -174,7 +168,7 @@ export abstract class ExtensionPoints {
   }
 
   protected callHandlers(diagnostic: Diagnostic | BackendDiagnostic, isHandled: boolean): void {
-    if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
+    if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.name)
     this.reporting = diagnostic
     for (const handler of this.#handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
     this.reporting = undefined

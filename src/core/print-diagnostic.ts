@@ -36,11 +36,3 @@ export function printDiagnostic(
       print('the backend is unavailable', diagnostic.error)
   }
 }
-
-export function printLatePublish(busName: string | undefined): void {
-  printUnhandled(
-    'an event was dropped because it was published after close(). Close the bus last, when requests and tasks have finished',
-    undefined,
-    busName === undefined ? undefined : `bus ${quoted(busName)}`,
-  )
-}

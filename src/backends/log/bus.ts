@@ -3,6 +3,7 @@
  * A cursor is checked against the log itself, so it means the same in every process.
  */
 
+import { dropLatePublish } from '../../access/late-publish.ts'
 import { BusCore } from '../../core/bus-core.ts'
 import { attachHooks } from '../../core/bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
@@ -432,7 +433,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
 
   async #publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
     if (this.readOnly) throw this.#refuseWrite('publish')
-    if (this.#isEnding) return this.#core.dropLatePublish()
+    if (this.#isEnding) return dropLatePublish(this.#core)
     const draft = draftOf(input, true, this.#options.schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isEnding) return undefined

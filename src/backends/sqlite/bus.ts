@@ -4,6 +4,7 @@
  */
 
 import { hooksOf } from '../../access/hooks.ts'
+import { dropLatePublish } from '../../access/late-publish.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
@@ -139,7 +140,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first.
    */
   override publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
-    if (this.#isOver) return this.#core.dropLatePublish()
+    if (this.#isOver) return dropLatePublish(this.#core)
     const draft = draftOf(input, true, this.#schemas)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isOver) return undefined
