@@ -1,0 +1,60 @@
+// Connects an editor that speaks ACP over stdio to a bridge: ACP_TOKEN=<token> node relay.mjs <url>
+import { randomUUID } from 'node:crypto'
+import { Readable, Writable } from 'node:stream'
+import { ndJsonStream } from '@agentclientprotocol/sdk'
+import { createAcpHttpStream } from 'resumable-bus/acp'
+
+// Editors ignore notifications that they do not know, so these become text in the conversation.
+const NOTICES = new Map([
+  [
+    '_resumable_bus/state_resync_required',
+    'Some messages may be missing here. Open this conversation again to load them.',
+  ],
+  ['_resumable_bus/session_expired', 'The agent no longer has this conversation. Start a new one.'],
+  ['_resumable_bus/cancel_dropped', 'A newer turn has started, and was not canceled.'],
+])
+
+const url = process.argv[2]
+if (!url) {
+  console.error('Usage: ACP_TOKEN=<token> node relay.mjs <url>')
+  process.exit(2)
+}
+
+// Closing the connection releases the agent now, rather than after the grace period.
+const stop = new AbortController()
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => stop.abort())
+// During an outage, a pending write would keep the relay running after the editor has quit.
+process.stdin.once('end', () => setTimeout(() => stop.abort(), 1000).unref())
+
+const token = process.env.ACP_TOKEN
+const bridge = createAcpHttpStream(url, {
+  headers: token ? { authorization: `Bearer ${token}` } : {},
+  signal: stop.signal,
+  onRetry: ({ error }) => console.error(`Reconnecting: ${error ?? 'the stream has ended'}`),
+})
+const editor = ndJsonStream(
+  Writable.toWeb(process.stdout),
+  /** @type {ReadableStream} */ (Readable.toWeb(process.stdin)),
+)
+
+const showNotices = new TransformStream({
+  transform(message, output) {
+    const notice = NOTICES.get(message.method)
+    if (!notice) return output.enqueue(message)
+    const content = { type: 'text', text: `\n\n[${notice}]\n\n` }
+    const named = message.params?.sessionId
+    for (const sessionId of named ? [named] : bridge.sessions) {
+      const update = { sessionUpdate: 'agent_message_chunk', messageId: randomUUID(), content }
+      output.enqueue({ jsonrpc: '2.0', method: 'session/update', params: { sessionId, update } })
+    }
+  },
+})
+
+editor.readable.pipeTo(bridge.writable).catch(() => {}) // a failure also ends the other direction
+try {
+  await bridge.readable.pipeThrough(showNotices).pipeTo(editor.writable)
+} catch (error) {
+  console.error(`${error}`)
+  process.exitCode = 1
+}
+process.stdin.destroy()
