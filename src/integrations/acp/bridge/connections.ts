@@ -39,12 +39,16 @@ export class Connections implements BridgeContext {
     return this.#connections.size >= this.settings.limits.maxConnections
   }
 
-  /** Returns the error response if the request may not open a connection. */
-  checkRequest(request: Request): Response | undefined {
+  /** Returns the error response if the request may not open a connection. `mayResume` is asked only at `maxConnections`. */
+  checkRequest(
+    request: Request,
+    mayResume: (connection: Connection) => boolean = () => false,
+  ): Response | undefined {
     const forbidden = checkHostAndOrigin(request, this.settings)
     if (forbidden !== undefined) return textResponse(403, forbidden)
+    const hasSlot = !this.isFull || [...this.#connections.values()].some(mayResume)
     // No agent is started for a client that has already disconnected.
-    if (this.signal.aborted || this.isFull || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
+    if (this.signal.aborted || !hasSlot || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
     return undefined
   }
 

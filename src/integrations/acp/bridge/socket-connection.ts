@@ -46,6 +46,10 @@ export class SocketConnection extends Connection {
     this.sessions = new SessionSlots(this.context.settings.limits)
   }
 
+  get canResume(): boolean {
+    return this.#canResume
+  }
+
   /** Responds to the first message, and then reads the socket. Rejects if the agent does not respond. */
   async initialize(message: Message, socket: ServerSocket): Promise<void> {
     this.#watch(socket)

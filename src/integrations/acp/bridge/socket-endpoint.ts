@@ -33,7 +33,12 @@ export async function handleUpgrade(
 ): Promise<Response | AcceptWebSocket> {
   const caller = await authorize(request, connections)
   if (!('owner' in caller)) return caller
-  const rejection = connections.checkRequest(request)
+  // Resuming needs no new slot, and only the first message tells whether the socket resumes.
+  const rejection = connections.checkRequest(
+    request,
+    (connection) =>
+      connection instanceof SocketConnection && connection.canResume && connection.owner === caller.owner,
+  )
   if (rejection) return rejection
   let nextId = newConnectionId()
   // `connectAgent` runs in the context of this request, wherever the server completes the upgrade.
@@ -61,7 +66,6 @@ async function serveSocket(
   if (first.method !== 'initialize' || !isRequest(first) || first.id === null) {
     return socket.close(CLOSE.protocolError, NO_INITIALIZE)
   }
-  // Other connections may have opened since the upgrade.
   if (connections.isFull) return socket.close(CLOSE.tryLater, TOO_MANY_CONNECTIONS)
   const connection = connections.open(SocketConnection, id, caller, first)
   if (!connection) return socket.close(CLOSE.tryLater, TOO_MANY_AGENTS)
