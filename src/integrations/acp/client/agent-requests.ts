@@ -2,6 +2,8 @@ import { fieldsOf, keyOf, type Message, notification } from '../messages.ts'
 
 interface AgentRequest {
   readonly id: unknown
+  /** The ID that the user sees. It differs from `id` if the user had not yet responded to an earlier request with that one. */
+  readonly localId: unknown
   readonly session: string | undefined
   /** Distinguishes the request from a later one that has the same ID. */
   readonly json: string
@@ -14,26 +16,28 @@ interface AgentRequest {
 }
 
 /** The agent's requests, such as those for permission, whose responses have not been sent. */
-export class AgentRequests {
+export class IncomingRequests {
+  /** By the key of `id`. */
   readonly #requests = new Map<string, AgentRequest>()
-  /** Requests that the client has cancelled. The user may still respond to them. */
-  readonly #obsolete = new Set<string>()
+  /** By the key of `localId`. Includes canceled requests, since their dialogs may still be open. */
+  readonly #awaitingUser = new Map<string, AgentRequest>()
+  #aliasCount = 0
   /** The request of each response, for as long as a connection retains the response. */
   readonly #byResponse = new WeakMap<Message, AgentRequest>()
   readonly #deliver: (message: Message) => void
   readonly #sendResponse: (response: Message) => void
 
   /**
-   * `deliver` gets a `$/cancel_request` for each request that no longer needs a response. `sendResponse` gets a response that was
-   * held back, once its request has arrived again.
+   * `deliver` gets each request, and a `$/cancel_request` when it no longer needs a response. `sendResponse` gets a response
+   * that was held back, once its request has arrived again.
    */
   constructor(deliver: (message: Message) => void, sendResponse: (response: Message) => void) {
     this.#deliver = deliver
     this.#sendResponse = sendResponse
   }
 
-  /** To be called with each request that arrives. Returns false for one that the user already has. */
-  receive(message: Message, session: string | undefined): boolean {
+  /** To be called with each request that arrives. Delivers it unless the user already has it. */
+  receive(message: Message, session: string | undefined): void {
     const key = keyOf(message.id)
     const json = JSON.stringify(message)
     const earlier = this.#requests.get(key)
@@ -42,32 +46,40 @@ export class AgentRequests {
       const heldBack = known.isUnconfirmed ? known.response : undefined
       known.isUnconfirmed = false
       if (heldBack) this.#sendResponse(heldBack)
-      return false
+      return
     }
     if (known) this.#cancel(known)
-    else this.#obsolete.delete(key)
-    this.#requests.set(key, { id: message.id, session, json, isUnconfirmed: false, isCancelled: false })
-    return true
+    const { id } = message
+    const localId = this.#awaitingUser.has(key) ? `resumable-bus request ${++this.#aliasCount}` : id
+    const request = { id, localId, session, json, isUnconfirmed: false, isCancelled: false }
+    this.#requests.set(key, request)
+    this.#awaitingUser.set(keyOf(localId), request)
+    this.#deliver({ ...message, id: localId })
   }
 
-  /** To be called with the params of each `$/cancel_request` that arrives. The next request may reuse the ID. */
-  cancelled(params: unknown): void {
-    const request = this.#requests.get(keyOf(fieldsOf(params).requestId))
+  /** Delivers a `$/cancel_request` that has arrived. The next request may reuse the ID. */
+  receiveCancellation(message: Message): void {
+    const params = fieldsOf(message.params)
+    const request = this.#requests.get(keyOf(params.requestId))
     if (request) request.isCancelled = true
+    this.#deliver(request ? { ...message, params: { ...params, requestId: request.localId } } : message)
   }
 
   sessionOf(response: Message): string | undefined {
     return this.#requests.get(keyOf(response.id))?.session
   }
 
-  /** To be called with each response. Returns false if its request is obsolete or unconfirmed. */
-  shouldSend(response: Message): boolean {
-    if (this.#obsolete.delete(keyOf(response.id))) return false
-    const request = this.#requests.get(keyOf(response.id))
-    if (!request) return true
-    request.response = response
-    this.#byResponse.set(response, request)
-    return !request.isUnconfirmed
+  /** Takes a response of the user, and returns it with the agent's ID. Undefined if its request is obsolete or unconfirmed. */
+  takeResponse(written: Message): Message | undefined {
+    const key = keyOf(written.id)
+    const request = this.#awaitingUser.get(key)
+    // A second response to an earlier request must not settle the one that has its ID now.
+    if (!request) return this.#requests.has(key) ? undefined : written
+    this.#awaitingUser.delete(key)
+    if (this.#requests.get(keyOf(request.id)) !== request) return undefined
+    request.response = { ...written, id: request.id }
+    this.#byResponse.set(request.response, request)
+    return request.isUnconfirmed ? undefined : request.response
   }
 
   sent(response: Message): void {
@@ -77,9 +89,10 @@ export class AgentRequests {
 
   /** The responses among `unacknowledged` may be lost too. The bridge sends the requests that are still pending again. */
   connectionLost(unacknowledged: readonly Message[]): void {
-    for (const message of unacknowledged) {
+    // Of several requests with one ID, only the newest can be pending.
+    for (const message of [...unacknowledged].reverse()) {
       const request = this.#byResponse.get(message)
-      if (request) this.#requests.set(keyOf(request.id), request)
+      if (request && !this.#requests.has(keyOf(request.id))) this.#requests.set(keyOf(request.id), request)
     }
     for (const request of this.#requests.values()) request.isUnconfirmed = true
   }
@@ -105,10 +118,13 @@ export class AgentRequests {
     }
   }
 
-  #cancel({ id, response, isCancelled }: AgentRequest): void {
+  /** For when the agent was replaced. Even an identical request of the new one needs a response of its own. */
+  cancelAll(): void {
+    for (const request of [...this.#requests.values()]) this.#cancel(request)
+  }
+
+  #cancel({ id, localId, response, isCancelled }: AgentRequest): void {
     this.#requests.delete(keyOf(id))
-    if (response) return
-    this.#obsolete.add(keyOf(id))
-    if (!isCancelled) this.#deliver(notification('$/cancel_request', { requestId: id }))
+    if (!response && !isCancelled) this.#deliver(notification('$/cancel_request', { requestId: localId }))
   }
 }

@@ -13,7 +13,7 @@ import { createError } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { limitDepth, tooDeepError } from '../depth-limit.ts'
 import type { Message, MessageStream } from '../messages.ts'
-import { AgentRequests } from './agent-requests.ts'
+import { IncomingRequests } from './agent-requests.ts'
 import { AgentSetup } from './agent-setup.ts'
 import { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
@@ -44,7 +44,7 @@ export class AcpClient {
   readonly #settings: ClientSettings
   readonly #user: MessagePair
   readonly #requests: PendingRequests
-  readonly #agentRequests: AgentRequests
+  readonly #agentRequests: IncomingRequests
   readonly #sessions: OpenSessions
   readonly #setup: AgentSetup
   readonly #connector: Connector
@@ -71,13 +71,14 @@ export class AcpClient {
     this.#settings = settings
     this.#user = new MessagePair({ write: (message) => this.#write(message), close })
     this.#requests = new PendingRequests(context.deliver)
-    this.#agentRequests = new AgentRequests(context.deliver, (response) => this.#respond(response))
+    this.#agentRequests = new IncomingRequests(context.deliver, (response) => this.#respond(response))
     this.#sessions = new OpenSessions(saved)
     this.#setup = new AgentSetup((...request) => this.#outbox.request(...request))
     this.#connector = new Connector(context, transport, saved, {
       onMessage: (message, session) => this.#receive(message, session),
       onSessionEnd: (session, error) => this.#sessionEnded(session, error),
       onLost: (unacknowledged) => this.#connectionLost(unacknowledged),
+      onNewAgent: () => this.#agentRequests.cancelAll(),
       onReconnected: (openRequests) => this.#reconnected(openRequests),
     })
     const parts = {

@@ -17,6 +17,8 @@ const MAX_FAILED_CONNECTIONS = 4
 
 interface ConnectorListener extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd'> {
   onLost(unacknowledged: readonly Message[]): void
+  /** Called before the first message of an agent that replaces the previous one. */
+  onNewAgent(): void
   /** `openRequests`: the IDs of the agent's pending requests that belong to no session. Undefined if the agent is a new one. */
   onReconnected(openRequests: readonly unknown[] | undefined): void
 }
@@ -131,8 +133,9 @@ export class Connector {
       void connected.connection.close()
       throw error
     }
-    this.#use(connected)
     const { openRequests } = termsIn(connected.response.result) ?? {}
+    if (!Array.isArray(openRequests)) this.#listener.onNewAgent()
+    this.#use(connected)
     this.#listener.onReconnected(Array.isArray(openRequests) ? openRequests : undefined)
   }
 

@@ -54,6 +54,7 @@ export function isHttpError(error: unknown): error is SseHttpError {
 interface OutgoingRequest {
   readonly method: string
   readonly headers: Record<string, string>
+  /** Read once per attempt. */
   readonly body?: string
 }
 

@@ -63,7 +63,7 @@ async function postInitialize(
   if (!id || !isMessage(response) || keyOf(response.id) !== keyOf(initialize.id)) {
     throw createError('not_initialized', 'initialize received no response')
   }
-  return { connection: new HttpConnection(id, settings, signal), response }
+  return { connection: new ClientHttpConnection(id, settings, signal), response }
 }
 
 interface SessionStream {
@@ -74,8 +74,9 @@ interface SessionStream {
   readonly whenRead: Promise<unknown>
 }
 
-class HttpConnection implements Connection {
+class ClientHttpConnection implements Connection {
   readonly id: string
+  delayCount = 0
   readonly #settings: ClientSettings
   /** Aborts when the client ends. */
   readonly #signal: AbortSignal
@@ -109,11 +110,21 @@ class HttpConnection implements Connection {
   /** Retries until the bridge acknowledges the message, even if it may have it already: the bridge deduplicates. */
   async send(message: Message, session: string | undefined, delivery: Delivery = {}): Promise<void> {
     const isWithinLimit = limitHttpRetries(delivery.maxHttpRetries)
+    let isRetry = false
     const mayRetry = (error: unknown) => {
+      isRetry = true
+      this.delayCount++
       delivery.mayHaveArrived ||= !wasNeverSent(error) && !wasNotProcessed(error)
       return isWithinLimit(error)
     }
-    const request = { method: 'POST', headers: this.#headersFor(session), body: JSON.stringify(message) }
+    const json = JSON.stringify(message)
+    const request = {
+      method: 'POST',
+      headers: this.#headersFor(session),
+      get body(): string {
+        return isRetry && delivery.lateMessage ? JSON.stringify(delivery.lateMessage()) : json
+      },
+    }
     const rules = { mayRetry, timeoutMs: this.#settings.connectTimeoutMs, signal: this.#signal }
     try {
       await sendUntilAccepted(request, this.#settings, rules)

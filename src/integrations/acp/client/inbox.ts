@@ -14,7 +14,7 @@ import { ruleOf, updateIn } from '../protocol.ts'
 import { Subagents } from '../subagents.ts'
 import { retentionOf } from '../updates.ts'
 import { HISTORY, LOGGED_OUT } from '../wire.ts'
-import type { AgentRequests } from './agent-requests.ts'
+import type { IncomingRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
@@ -27,7 +27,7 @@ import { closeStreamIfUnused } from './unused-stream.ts'
 interface InboxParts {
   readonly connector: Connector
   readonly requests: PendingRequests
-  readonly agentRequests: AgentRequests
+  readonly agentRequests: IncomingRequests
   readonly sessions: OpenSessions
   readonly setup: AgentSetup
   readonly reopener: Reopener
@@ -51,8 +51,9 @@ export class Inbox {
     this.#subagents.observe(message)
     const session = carrier === undefined || sessions.has(carrier) ? carrier : this.#subagents.rootOf(carrier)
     if (isResponse(message) && keyOf(message.id) !== '' && message.id !== null) this.#receiveResponse(message)
-    else if (!isRequest(message)) this.#receiveNotification(message, session)
-    else if (agentRequests.receive(message, session)) this.#context.deliver(message)
+    else if (isRequest(message)) agentRequests.receive(message, session)
+    else if (message.method === '$/cancel_request') agentRequests.receiveCancellation(message)
+    else this.#receiveNotification(message, session)
   }
 
   #receiveResponse(response: Message): void {
@@ -100,10 +101,9 @@ export class Inbox {
   }
 
   #receiveNotification(message: Message, session: string | undefined): void {
-    const { agentRequests, setup, reopener, requests, sessions } = this.#parts
+    const { setup, reopener, requests, sessions } = this.#parts
     const { method, params } = message
-    if (method === '$/cancel_request') agentRequests.cancelled(params)
-    else if (method === OWN_METHODS + LOGGED_OUT) setup.loggedOut()
+    if (method === OWN_METHODS + LOGGED_OUT) setup.loggedOut()
     else if (session !== undefined) {
       // The user has this history, and is told to load it afterwards in case some is missing.
       if (reopener.whenReopened(session) && isPartOfReplay(message)) return

@@ -9,9 +9,10 @@
  * - A notification is sent again. The bridge drops a `session/cancel` that would cancel newer work.
  */
 
+import { after } from '../../../util/timer.ts'
 import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { withTerms } from '../terms.ts'
-import type { AgentRequests } from './agent-requests.ts'
+import type { IncomingRequests } from './agent-requests.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import { explainHttpError } from './errors.ts'
@@ -24,13 +25,13 @@ import type { Delivery } from './transport.ts'
 interface OutboxParts {
   readonly connector: Connector
   readonly requests: PendingRequests
-  readonly agentRequests: AgentRequests
+  readonly agentRequests: IncomingRequests
   readonly sessions: OpenSessions
   readonly reopener: Reopener
 }
 
 /**
- * One attempt to send a message. `isLate`: it has waited for a new connection or a reopened session. Resolves with false if the
+ * One attempt to send a message. `isLate`: it has waited for a reconnect or a reopened session. Resolves with false if the
  * connection was lost and the next one needs another attempt. Rejects if the client must end.
  */
 type Attempt = (isLate: boolean) => Promise<boolean>
@@ -46,6 +47,9 @@ export class Outbox {
   /** How to resend each notification, for as long as a connection retains it. */
   readonly #resends = new WeakMap<Message, Resend>()
   #ownRequestCount = 0
+  /** Defined while the writes that waited behind a delayed one arrive: when the view was updated that the user acted on. */
+  #backlogViewAt: number | undefined
+  #stopBacklogTimer = () => {}
 
   constructor(context: ClientContext, parts: OutboxParts) {
     this.#context = context
@@ -54,7 +58,25 @@ export class Outbox {
 
   /** Sends or queues a message of the user. Rejects if the client must end. */
   async send(message: Message): Promise<void> {
-    if (isResponse(message)) return this.respond(message)
+    const { agentRequests, connector, sessions } = this.#parts
+    const { connection } = connector
+    const { lastUpdateAt } = sessions
+    const delayCount = connection?.delayCount
+    this.#stopBacklogTimer()
+    if (isResponse(message)) {
+      const response = agentRequests.takeResponse(message)
+      if (response) await this.respond(response)
+    } else await this.#sendCall(message)
+    // After a loss, the backlog waits in the queues instead.
+    if (!connection?.isLost && connection?.delayCount !== delayCount) this.#backlogViewAt ??= lastUpdateAt
+    if (this.#backlogViewAt === undefined) return
+    // A write that has been waiting arrives before any timer fires.
+    this.#stopBacklogTimer = after(0, () => {
+      this.#backlogViewAt = undefined
+    })
+  }
+
+  async #sendCall(message: Message): Promise<void> {
     const { connector, reopener, requests } = this.#parts
     const session = sessionOf(message)
     if (session !== undefined && !connector.connection?.canCarry(session)) {
@@ -66,7 +88,7 @@ export class Outbox {
     const unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
     const attempt = isRequest(message) ? this.#prepareRequest(message) : this.#prepareNotification(message)
     const queue = this.#queueOf(message)
-    const isLate = connector.connection?.isLost === true
+    const isLate = connector.connection?.isLost === true || this.#backlogViewAt !== undefined
     // Only then is it known which sessions are being reopened.
     await connector.whenConnected()
     const isQueued = this.#queues.has(queue) && !this.#mayOvertake(message, queue)
@@ -76,8 +98,9 @@ export class Outbox {
 
   /** Responds to an agent request. Never waits for a session, since the agent may need the response to open it. */
   async respond(response: Message, session = this.#parts.agentRequests.sessionOf(response)): Promise<void> {
-    const { agentRequests } = this.#parts
-    if (!agentRequests.shouldSend(response)) return
+    const { agentRequests, connector } = this.#parts
+    // On the next connection, the ID may belong to another request.
+    if (connector.connection?.isLost) return
     try {
       await this.#sendOneWay(response, session)
     } finally {
@@ -121,7 +144,8 @@ export class Outbox {
   #prepareNotification(message: Message): Attempt {
     const session = sessionOf(message)
     if (message.method === 'session/cancel' && session !== undefined) {
-      return this.#prepareCancel(message, this.#parts.sessions.updatedAt(session) ?? Date.now(), [])
+      const updatedAt = this.#parts.sessions.updatedAt(session) ?? Date.now()
+      return this.#prepareCancel(message, Math.min(updatedAt, this.#backlogViewAt ?? Infinity), [])
     }
     const attempt = () => this.#sendOneWay(message, session)
     this.#resends.set(message, () => attempt)
@@ -130,22 +154,25 @@ export class Outbox {
 
   /** `session/cancel` stops whatever is running when it arrives. So a late one tells the bridge which work the user cannot have meant. */
   #prepareCancel(cancel: Message, viewUpdatedAt: number, laterPrompts: readonly unknown[]): Attempt {
-    return (isLate) => {
+    const lateMessage = (): Message => {
       const terms = { viewAgeMs: Date.now() - viewUpdatedAt, laterPrompts }
-      const message = isLate ? { ...cancel, params: withTerms(cancel.params, terms) } : cancel
+      return { ...cancel, params: withTerms(cancel.params, terms) }
+    }
+    return (isLate) => {
+      const message = isLate ? lateMessage() : cancel
       this.#resends.set(message, (followers) => {
         const ids = followers.filter(({ method }) => method === 'session/prompt').map(({ id }) => id)
         return this.#prepareCancel(cancel, viewUpdatedAt, [...laterPrompts, ...ids])
       })
-      return this.#sendOneWay(message, sessionOf(cancel))
+      return this.#sendOneWay(message, sessionOf(cancel), { lateMessage })
     }
   }
 
   /** Sends a notification or a response, as an `Attempt`. */
-  async #sendOneWay(message: Message, session: string | undefined): Promise<boolean> {
+  async #sendOneWay(message: Message, session: string | undefined, delivery?: Delivery): Promise<boolean> {
     const connection = await this.#parts.connector.whenConnected()
     try {
-      await connection.send(message, session)
+      await connection.send(message, session, delivery)
     } catch (error) {
       if (connection.isLost) return false
       const hasSessionEnded = isHttpError(error) && error.status === 409 && session !== undefined

@@ -15,7 +15,7 @@ import { createError } from '../../../util/errors.ts'
 import { type Message, ownNotification } from '../messages.ts'
 import { withTerms } from '../terms.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
-import type { AgentRequests } from './agent-requests.ts'
+import type { IncomingRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
@@ -31,7 +31,7 @@ const GIVE_UP_MS = 30_000
 interface ReopenerParts {
   readonly connector: Connector
   readonly requests: PendingRequests
-  readonly agentRequests: AgentRequests
+  readonly agentRequests: IncomingRequests
   readonly sessions: OpenSessions
   readonly setup: AgentSetup
 }

@@ -8,6 +8,7 @@ export class OpenSessions {
   readonly #params = new Map<string, Fields>()
   readonly #inUse = new Set<string>()
   readonly #updatedAt = new Map<string, number>()
+  #lastUpdateAt = 0
 
   constructor(saved: SavedState) {
     this.#saved = saved
@@ -55,7 +56,13 @@ export class OpenSessions {
 
   /** The user has received a message about the session. Uses the wall clock, which continues while a device sleeps. */
   updated(session: string): void {
-    if (this.has(session)) this.#updatedAt.set(session, Date.now())
+    this.#lastUpdateAt = Date.now()
+    if (this.has(session)) this.#updatedAt.set(session, this.#lastUpdateAt)
+  }
+
+  /** When the user last received a message about any session. */
+  get lastUpdateAt(): number {
+    return this.#lastUpdateAt
   }
 
   updatedAt(session: string): number | undefined {

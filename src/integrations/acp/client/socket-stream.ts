@@ -7,7 +7,7 @@ import { type OptionRules, readOptions } from '../../../util/read-options.ts'
 import { AcpClient, type AcpClientStream } from './client.ts'
 import { type AcpHttpStreamOptions, clientSettings, SHARED_RULES } from './options.ts'
 import type { WebSocketConstructor } from './socket.ts'
-import { SocketTransport } from './socket-transport.ts'
+import { ClientSocketTransport } from './socket-transport.ts'
 
 /** The options of `createAcpWebSocketStream`. Those shared with `createAcpHttpStream` have the same meaning. */
 export interface AcpWebSocketStreamOptions
@@ -79,7 +79,8 @@ export function createAcpWebSocketStream(
     throw invalidArgument(
       'WebSocket: not available on this platform. Pass the WebSocket class from the ws package',
     )
-  return new AcpClient(settings, new SocketTransport(settings, WebSocket as WebSocketConstructor)).stream
+  return new AcpClient(settings, new ClientSocketTransport(settings, WebSocket as WebSocketConstructor))
+    .stream
 }
 
 /** The address of the same endpoint for a WebSocket. The error does not show the URL, which may hold a password. */

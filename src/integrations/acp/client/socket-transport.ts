@@ -31,6 +31,7 @@ import {
   type Connected,
   type Connection,
   type ConnectionListener,
+  type Delivery,
   INITIALIZE_TIMEOUT_MS,
   type Transport,
 } from './transport.ts'
@@ -42,7 +43,7 @@ interface OpenedSocket {
   readonly response: BridgeFrame
 }
 
-export class SocketTransport implements Transport {
+export class ClientSocketTransport implements Transport {
   readonly settings: ClientSettings
   readonly #WebSocket: WebSocketConstructor
   readonly #retries: RetryPolicy
@@ -70,7 +71,7 @@ export class SocketTransport implements Transport {
   }
 
   #connected(opened: OpenedSocket, signal: AbortSignal): Connected {
-    const connection = new SocketConnection(this, opened, signal)
+    const connection = new ClientSocketConnection(this, opened, signal)
     if (connection.id === undefined) return { connection, response: opened.response }
     const { cursor: _, received: __, ...response } = opened.response
     return { connection, response }
@@ -133,9 +134,10 @@ function withResumeOffer(initialize: Message): Message {
   return { ...initialize, params: withTerms(params, { ...termsIn(params), resume: 1 }) }
 }
 
-class SocketConnection implements Connection {
+class ClientSocketConnection implements Connection {
   readonly id: string | undefined
-  readonly #transport: SocketTransport
+  delayCount = 0
+  readonly #transport: ClientSocketTransport
   readonly #heartbeatMs: number
   readonly #maxBodyBytes: number
   /** Aborts when the client ends. */
@@ -153,7 +155,7 @@ class SocketConnection implements Connection {
   /** Consecutive sockets that went silent before they delivered a message. */
   #silentSockets = 0
 
-  constructor(transport: SocketTransport, { socket, response }: OpenedSocket, signal: AbortSignal) {
+  constructor(transport: ClientSocketTransport, { socket, response }: OpenedSocket, signal: AbortSignal) {
     const { resume, heartbeatMs, maxBodyBytes } = termsIn(response.result) ?? {}
     this.id = typeof resume === 'string' ? resume : undefined
     this.#heartbeatMs = Number(heartbeatMs) || Infinity
@@ -180,10 +182,13 @@ class SocketConnection implements Connection {
   }
 
   /** Resolves when a socket has accepted the message. It is resent until the bridge acknowledges it. */
-  async send(message: Message): Promise<void> {
+  async send(message: Message, _session: unknown, { lateMessage }: Delivery = {}): Promise<void> {
+    const previous = this.#socket
     await this.#resumption
     if (this.#state !== 'open') throw createError('connection_lost', 'the connection was lost')
-    const frame = JSON.stringify(message)
+    const isLate = this.#socket !== previous
+    if (isLate) this.delayCount++
+    const frame = JSON.stringify(isLate && lateMessage ? lateMessage() : message)
     // The bridge would close the socket. This way only the message fails, as it does over HTTP.
     if (
       3 * frame.length > this.#maxBodyBytes &&
@@ -191,7 +196,7 @@ class SocketConnection implements Connection {
     ) {
       throw new SseHttpError('the message exceeds maxBodyBytes', 413, this.#transport.settings.url, '')
     }
-    if (this.id !== undefined) this.#unacknowledged.add({ message, frame })
+    if (this.id !== undefined) this.#unacknowledged.add({ message, frame, lateMessage })
     this.#socket.send(frame)
   }
 
@@ -227,7 +232,9 @@ class SocketConnection implements Connection {
   /** Switches to this socket, starting with the unacknowledged messages. */
   #use(socket: ClientSocket): void {
     this.#socket = socket
-    for (const { frame } of this.#unacknowledged.all()) socket.send(frame)
+    for (const { frame, lateMessage } of this.#unacknowledged.all()) {
+      socket.send(lateMessage ? JSON.stringify(lateMessage()) : frame)
+    }
     if (this.id !== undefined) {
       // One large message may block the heartbeats behind it, so each attempt gets twice the time.
       const timeoutFactor = 2 ** this.#silentSockets

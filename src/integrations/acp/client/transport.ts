@@ -24,6 +24,8 @@ export interface Connection {
   readonly id: string | undefined
   /** The bridge has forgotten the connection, or was closed. The client may open another one and reopen its sessions. */
   readonly isLost: boolean
+  /** How often `send` had to retry or to wait for a socket. */
+  readonly delayCount: number
   /** To be called once. Messages are buffered until then. */
   listen(listener: ConnectionListener): void
   /** Whether the transport can carry this session ID. */
@@ -43,6 +45,8 @@ export interface Connection {
 export interface Delivery {
   /** Limits the retries after a status such as 429 or 503. Network failures do not count. */
   readonly maxHttpRetries?: number | undefined
+  /** Creates what is sent in place of the message on each retry, and after a wait for a socket. */
+  readonly lateMessage?: (() => Message) | undefined
   /** Set by the connection: the bridge may have the message even though `send` rejects. */
   mayHaveArrived?: boolean
 }

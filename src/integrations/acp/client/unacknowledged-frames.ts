@@ -1,6 +1,7 @@
 import type { Message } from '../messages.ts'
+import type { Delivery } from './transport.ts'
 
-interface SentMessage {
+interface SentMessage extends Pick<Delivery, 'lateMessage'> {
   readonly message: Message
   readonly frame: string
 }

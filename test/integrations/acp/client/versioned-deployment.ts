@@ -69,6 +69,19 @@ export function deployVersion(connect: Connect, version: number, options: Partia
     if (fate) {
       http.fate = (call, handle) => (losesMessages && call.method === 'POST' ? reset() : fate(call, handle))
     }
+    /** Takes the page offline until `meanwhile` has run. */
+    async function briefOutage(clock: ReturnType<typeof fakeClock>, meanwhile: () => unknown): Promise<void> {
+      await settle()
+      const { streams } = server.bridge.stats()
+      network.down = () => true
+      network.disconnect()
+      await until(() => server.bridge.stats().streams < streams)
+      await clock.pass(100)
+      await meanwhile()
+      losesMessages = false
+      network.down = () => false
+      await clock.pass(100)
+    }
     return {
       ...user,
       /** Only over HTTP. */
@@ -85,19 +98,14 @@ export function deployVersion(connect: Connect, version: number, options: Partia
         losesMessages = true
         ;(network as Partial<SocketNetwork>).swallow?.()
       },
+      briefOutage,
       /** Takes the page offline until the bridge has forgotten its connection and `meanwhile` has run. */
       async outage(clock: ReturnType<typeof fakeClock>, meanwhile: () => unknown = () => {}): Promise<void> {
-        await settle()
-        const { streams, connections } = server.bridge.stats()
-        network.down = () => true
-        network.disconnect()
-        await until(() => server.bridge.stats().streams < streams)
-        await clock.pass(100)
-        await until(() => server.bridge.stats().connections < connections)
-        await meanwhile()
-        losesMessages = false
-        network.down = () => false
-        await clock.pass(100)
+        const { connections } = server.bridge.stats()
+        await briefOutage(clock, async () => {
+          await until(() => server.bridge.stats().connections < connections)
+          await meanwhile()
+        })
       },
     }
   }
