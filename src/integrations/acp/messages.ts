@@ -30,7 +30,7 @@ export const OWN_METHODS = '_resumable_bus/'
 const CANCELLED_PERMISSION = { outcome: { outcome: 'cancelled' } }
 
 const RPC_REQUEST_CANCELLED = -32_800
-const RPC_INTERNAL_ERROR = -32_603
+export const RPC_INTERNAL_ERROR = -32_603
 export const RPC_INVALID_REQUEST = -32_600
 export const RPC_METHOD_NOT_FOUND = -32_601
 export const RPC_INVALID_PARAMS = -32_602

@@ -37,6 +37,7 @@ export const METHODS: Readonly<Record<string, MethodRule>> = {
   'auth/login': { effect: 'login' },
   'auth/logout': { effect: 'logout' },
   'auth/status': {},
+  'quota/status': {},
   'providers/list': {},
   'providers/set': { effect: 'configure-provider' },
   'providers/disable': { effect: 'configure-provider' },
@@ -84,6 +85,7 @@ export const METHODS: Readonly<Record<string, MethodRule>> = {
   'auth/status_update': { isCurrentValue: true },
   // The Claude and Codex agents send the same as an extension.
   '_auth/status_update': { isCurrentValue: true },
+  'quota/status_update': { isCurrentValue: true },
   'fs/read_text_file': { recipient: 'active-client' },
   'fs/write_text_file': { recipient: 'active-client' },
   'terminal/create': { recipient: 'active-client' },

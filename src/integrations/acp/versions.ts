@@ -8,7 +8,7 @@ export type RequestedHistory = 'none' | 'all' | 'custom'
 
 export interface ProtocolVersion {
   /** The agent implements the method, according to its `initialize` result. */
-  supports(method: 'session/load' | 'session/resume', initializeResult: Fields): boolean
+  supports(method: 'session/load' | 'session/resume' | 'session/close', initializeResult: Fields): boolean
   /** The request that replays a session's whole history, without the session's own parameters. */
   readonly historyRequest: { readonly method: 'session/load' | 'session/resume'; readonly params: Fields }
   /** To be called with a `session/load` or `session/resume` request. */
@@ -22,19 +22,25 @@ export interface ProtocolVersion {
   readonly delimitsReplay: boolean
   /** The agent may use a client's `fs` and `terminal`. */
   readonly hasClientResources: boolean
+  /** The lists that are empty if a request to open a session omits them. */
+  readonly emptyIfOmitted: readonly string[]
   readonly updates: UpdateRules
 }
 
 const VERSION_1: ProtocolVersion = {
   supports(method, { agentCapabilities }) {
     const { loadSession, sessionCapabilities } = fieldsOf(agentCapabilities)
-    return method === 'session/load' ? loadSession === true : Boolean(fieldsOf(sessionCapabilities).resume)
+    const { resume, close } = fieldsOf(sessionCapabilities)
+    return method === 'session/load'
+      ? loadSession === true
+      : Boolean(method === 'session/close' ? close : resume)
   },
   historyRequest: { method: 'session/load', params: {} },
   historyRequestedBy: ({ method }) => (method === 'session/load' ? 'all' : 'none'),
   agentManagesTurns: false,
   delimitsReplay: false,
   hasClientResources: true,
+  emptyIfOmitted: ['additionalDirectories'],
   updates: {
     ...Object.fromEntries(
       Object.entries(UPDATES).map(([kind, rule]) => [kind, { ...rule, meta: 'replace' }]),
@@ -52,7 +58,7 @@ const VERSION_1: ProtocolVersion = {
 
 const VERSION_2: ProtocolVersion = {
   supports: (method, { capabilities }) =>
-    method === 'session/resume' && Boolean(fieldsOf(capabilities).session),
+    method !== 'session/load' && Boolean(fieldsOf(capabilities).session),
   historyRequest: { method: 'session/resume', params: { replayFrom: { type: 'start' } } },
   historyRequestedBy({ params }) {
     const { replayFrom } = fieldsOf(params)
@@ -62,6 +68,7 @@ const VERSION_2: ProtocolVersion = {
   agentManagesTurns: true,
   delimitsReplay: true,
   hasClientResources: false,
+  emptyIfOmitted: ['additionalDirectories', 'mcpServers'],
   updates: UPDATES,
 }
 

@@ -11,17 +11,11 @@
 import { after } from '../../../util/timer.ts'
 import { cancelledResponse, keyOf, type Message, notification, sessionOf } from '../messages.ts'
 import { isExtension, ruleOf } from '../protocol.ts'
+import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 
-interface AgentRequestsHost {
-  readonly permissionTimeoutMs: number
-  /** Sends the agent a response on behalf of its clients. */
-  respond(response: Message): void
-  /** Every client that could respond to a request about the session, or about none. */
-  clientsIn(sessionId: string | undefined): ClientConnection[]
-  /** No client responded to a permission request within `permissionTimeoutMs`, and it was canceled. */
-  onTimeout(sessionId: string | undefined): void
-}
+/** Every client that could respond to a request about the session, or about none. */
+type ClientsIn = (sessionId: string | undefined) => ClientConnection[]
 
 interface PendingRequest {
   readonly message: Message
@@ -37,11 +31,13 @@ interface PendingRequest {
 }
 
 export class AgentRequests {
-  readonly #host: AgentRequestsHost
+  readonly #agent: AgentScope
+  readonly #clientsIn: ClientsIn
   readonly #pending = new Map<string, PendingRequest>()
 
-  constructor(host: AgentRequestsHost) {
-    this.#host = host
+  constructor(agent: AgentScope, clientsIn: ClientsIn) {
+    this.#agent = agent
+    this.#clientsIn = clientsIn
   }
 
   get size(): number {
@@ -65,11 +61,16 @@ export class AgentRequests {
     return this.#about(sessionId).flatMap(({ message }) => (isExtension(message) ? [] : [sessionOf(message)]))
   }
 
+  /** Whether any request about the session, or about none, is pending. */
+  hasAbout(sessionId: string | undefined): boolean {
+    return this.#about(sessionId).length > 0
+  }
+
   /** Replaces a pending request with the same ID. No client receives it before `deliver`. */
   add(message: Message, sessionId: string | undefined, addressee?: ClientConnection): void {
     this.#remove(message.id)
     const isPermission = message.method === 'session/request_permission'
-    const timeoutMs = isPermission ? this.#host.permissionTimeoutMs : Infinity
+    const timeoutMs = isPermission ? this.#agent.settings.permissionTimeoutMs : Infinity
     this.#pending.set(keyOf(message.id), {
       message,
       sessionId,
@@ -79,7 +80,7 @@ export class AgentRequests {
       errors: new Map(),
       stopTimer: after(timeoutMs, () => {
         this.cancel(message.id)
-        this.#host.onTimeout(sessionId)
+        this.#agent.report('permission_timeout', sessionId)
       }),
     })
   }
@@ -124,7 +125,7 @@ export class AgentRequests {
       const error = [...request.errors.values()].at(-1)
       if (!error || !this.#hasFailedEverywhere(request)) continue
       this.#close(request)
-      this.#host.respond(error)
+      this.#agent.peer.send(error)
     }
   }
 
@@ -132,7 +133,7 @@ export class AgentRequests {
   cancel(id: unknown): void {
     const request = this.#pending.get(keyOf(id))
     if (!request) return
-    this.#host.respond(cancelledResponse(request.message))
+    this.#agent.peer.send(cancelledResponse(request.message))
     this.#close(request)
   }
 
@@ -147,7 +148,7 @@ export class AgentRequests {
   }
 
   #hasFailedEverywhere({ errors, sessionId, addressee }: PendingRequest): boolean {
-    const clients = addressee ? [addressee] : this.#host.clientsIn(sessionId)
+    const clients = addressee ? [addressee] : this.#clientsIn(sessionId)
     return clients.every((client) => errors.has(client))
   }
 

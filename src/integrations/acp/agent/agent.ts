@@ -7,18 +7,24 @@
  * - If its owner's next connection can find it, it outlives its clients for as long as unattended-watch.ts allows.
  * - Any other is closed with its last connection, and a turn is canceled once the last client has left its session.
  * - If it exits or is frozen (freeze-watch.ts), every connection ends after its last message.
+ *
+ * When a session moves (sessions.ts), the process may stop while connections remain. Their next request starts a new one.
  */
 
+import { after, settlesWithin } from '../../../util/timer.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
-import { type Fields, fieldsOf, type Message, sessionOf } from '../messages.ts'
+import { type Fields, fieldsOf, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn, withTerms } from '../terms.ts'
 import { retentionOf } from '../updates.ts'
+import { negotiatedVersion, type ProtocolVersion } from '../versions.ts'
 import type { AgentRequests } from './agent-requests.ts'
+import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AgentPeer } from './peer.ts'
 import { Router } from './router.ts'
+import type { Sessions } from './sessions.ts'
 import type { AgentContext, AgentSettings } from './settings.ts'
 import type { TranscriptBudget } from './transcript.ts'
 import { UnattendedWatch } from './unattended-watch.ts'
@@ -34,8 +40,8 @@ export interface AgentHost {
   onInitialized(): Agent | undefined
   /** The agent accepts no further clients. May be called again. */
   onEnd(): void
-  /** Takes a session from the owner's other agents. False if one of them still needs it. */
-  claim(sessionId: string): boolean
+  /** The sessions of the other agents that use the same storage. */
+  siblings(): Sessions[]
 }
 
 interface Initialized {
@@ -44,46 +50,57 @@ interface Initialized {
   readonly response: Message
 }
 
-export class Agent {
+export class Agent implements AgentScope {
+  readonly settings: AgentSettings
+  readonly budget: TranscriptBudget
   readonly #context: Omit<AgentContext, 'signal'>
   readonly #host: AgentHost
-  readonly #peer: AgentPeer
+  #peer: AgentPeer
   readonly #router: Router
   readonly #clients = new Set<ClientConnection>()
   /** The names of its past and present clients. */
   readonly #clientNames = new RecentIds()
   #started: Promise<Initialized> | undefined
   #initializeResult: Fields | undefined
+  #initializeRequest: Message = {}
+  /** From `stopProcess` until a new process is ready. */
+  #stop: { restarted?: Promise<void>; backlog: number } | undefined
+  #hasRestarted = false
   #acceptsClients = true
   /** Defined while a shared agent has no connected client. */
   #unattended: UnattendedWatch | undefined
 
   constructor(context: Omit<AgentContext, 'signal'>, host: AgentHost) {
-    const { connectionId } = context
+    this.settings = host.settings
+    this.budget = host.budget
     this.#context = context
     this.#host = host
-    this.#peer = new AgentPeer({
-      onInitialized: (response) => {
-        if ('result' in response) this.#initializeResult = fieldsOf(response.result)
-      },
-      onMessage: (message) => this.#receiveFromAgent(message),
-      onInvalidMessage: () => host.report({ type: 'message_dropped', connectionId }),
-      onConnectError: (error) => host.report({ type: 'callback_error', error }),
-      onError: (error) => host.report({ type: 'agent_error', connectionId, error }),
-      onGone: () => this.#onPeerGone(),
-    })
-    this.#router = new Router({
-      settings: host.settings,
-      budget: host.budget,
-      peer: this.#peer,
-      clients: this.#clients,
-      initializeResult: () => this.#initializeResult ?? {},
-      outlivesClients: () => host.isShared(),
-      claim: (sessionId) => host.claim(sessionId),
-      report: (type, sessionId) =>
-        host.report({ type, connectionId, ...(sessionId !== undefined && { sessionId }) }),
-      onFrozen: () => this.closeBecause('frozen'),
-    })
+    this.#peer = this.#createPeer()
+    this.#router = new Router(this, host.siblings)
+  }
+
+  get peer(): AgentPeer {
+    return this.#peer
+  }
+
+  get clients(): ReadonlySet<ClientConnection> {
+    return this.#clients
+  }
+
+  get sessions(): Sessions {
+    return this.#router.sessions
+  }
+
+  get version(): ProtocolVersion {
+    return negotiatedVersion(this.#initializeResult)
+  }
+
+  get hasOwner(): boolean {
+    return this.#context.owner !== undefined
+  }
+
+  get outlivesClients(): boolean {
+    return this.#host.isShared()
   }
 
   /** Undefined until the agent has accepted `initialize`. */
@@ -92,7 +109,7 @@ export class Agent {
   }
 
   get isGone(): boolean {
-    return this.#peer.state === 'gone' || this.#peer.state === 'closed'
+    return !this.#stop && (this.#peer.state === 'gone' || this.#peer.state === 'closed')
   }
 
   /** It has no connection and no unfinished work. */
@@ -102,7 +119,7 @@ export class Agent {
 
   /** Client messages that the agent has not read yet. */
   get backlog(): number {
-    return this.#peer.backlog
+    return this.#stop?.backlog ?? this.#peer.backlog
   }
 
   /** The agent's requests that no client has responded to. */
@@ -140,6 +157,18 @@ export class Agent {
     message: Message,
     sessionId = sessionOf(message),
   ): Promise<boolean> {
+    const stop = this.#stop
+    if (stop) {
+      // Anything else was meant for the old process.
+      if (!stop.restarted && !isRequest(message)) return true
+      stop.backlog++
+      stop.restarted ??= this.#restart()
+      await stop.restarted
+      if (!this.#clients.has(client)) return false
+    }
+    // A new process reuses the request IDs of the old one.
+    if (this.#hasRestarted && isResponse(message) && !this.requests.idsSentTo(client).includes(message.id))
+      return true
     return !this.isGone && this.#router.receiveFromClient(client, message, sessionId)
   }
 
@@ -152,7 +181,7 @@ export class Agent {
       this.#stopUnattendedWatch()
       return
     }
-    this.#unattended ??= new UnattendedWatch(this.#host.settings, {
+    this.#unattended ??= new UnattendedWatch(this.settings, {
       isWorking: () => sessions.all.some(({ isWorking }) => isWorking),
       onTimeout: (reason) => (reason === 'idle' ? this.close() : this.closeBecause(reason)),
     })
@@ -173,10 +202,22 @@ export class Agent {
     else this.presenceChanged()
   }
 
-  /** Gives a session up to another agent. False if it is still needed here. */
-  release(sessionId: string): boolean {
-    // Without an owner, the other agent may belong to someone else, who must not displace a client that is reconnecting.
-    return this.#router.sessions.release(sessionId, this.#context.owner !== undefined)
+  supports(method: Parameters<AgentScope['supports']>[0]): boolean {
+    return this.version.supports(method, this.#initializeResult ?? {})
+  }
+
+  report(type: Parameters<AgentScope['report']>[0], sessionId?: string): void {
+    const { connectionId } = this.#context
+    this.#host.report({ type, connectionId, ...(sessionId !== undefined && { sessionId }) })
+  }
+
+  stopProcess(): void {
+    if (this.#clients.size === 0) this.close()
+    else {
+      this.#stop = { backlog: 0 }
+      this.#closePeer()
+      this.#router.failAll()
+    }
   }
 
   closeBecause(reason: 'frozen' | 'unattended' | 'evicted'): void {
@@ -186,19 +227,57 @@ export class Agent {
 
   /** Cancels the agent's turns and requests, and closes its streams. */
   close(): void {
-    if (this.#peer.state === 'closed') return
-    const { sessions } = this.#router
-    for (const session of sessions.all) sessions.abandon(session)
-    this.requests.cancelAll()
-    this.#peer.close()
+    if (this.#peer.state === 'closed' && !this.#stop) return
+    this.#stop = undefined
+    this.#closePeer()
     this.#onPeerGone()
   }
 
+  #closePeer(): void {
+    this.sessions.endAll()
+    this.requests.cancelAll()
+    this.#peer.close()
+  }
+
+  #createPeer(): AgentPeer {
+    const host = this.#host
+    const { connectionId } = this.#context
+    return new AgentPeer({
+      onInitialized: (response) => {
+        if ('result' in response) this.#initializeResult = fieldsOf(response.result)
+      },
+      onMessage: (message) => this.#receiveFromAgent(message),
+      onInvalidMessage: () => host.report({ type: 'message_dropped', connectionId }),
+      onConnectError: (error) => host.report({ type: 'callback_error', error }),
+      onError: (error) => host.report({ type: 'agent_error', connectionId, error }),
+      onGone: () => this.#onPeerGone(),
+    })
+  }
+
+  #startPeer(): Promise<Message> {
+    const connect = async (signal: AbortSignal) => this.settings.connectAgent({ ...this.#context, signal })
+    return this.#peer.start(connect, this.#initializeRequest)
+  }
+
+  /** If the new process does not start, the connections end as after an exit. */
+  async #restart(): Promise<void> {
+    const { version, settings } = this
+    await settlesWithin(settings.cancelTimeoutMs, Promise.resolve(this.#peer.stopped))
+    if (!this.#stop) return
+    this.#hasRestarted = true
+    this.sessions.processReplaced()
+    this.#peer = this.#createPeer()
+    const stopTimer = after(settings.openTimeoutMs, () => this.closeBecause('frozen'))
+    const response = await this.#startPeer().catch((): Message => ({}))
+    stopTimer()
+    if ('result' in response && this.version === version) this.#stop = undefined
+    else this.close()
+  }
+
   async #start(message: Message): Promise<Initialized> {
-    const connect = async (signal: AbortSignal) =>
-      this.#host.settings.connectAgent({ ...this.#context, signal })
+    this.#initializeRequest = message
     try {
-      const response = await this.#peer.start(connect, message)
+      const response = await this.#startPeer()
       const replacement = 'result' in response ? this.#host.onInitialized() : undefined
       // After an error, the next client may succeed with a new agent.
       if (replacement || !('result' in response)) this.#stopAcceptingClients()
@@ -211,8 +290,7 @@ export class Agent {
 
   /** Remembers a client, and returns whether it was here before on another connection. */
   #recognize({ clientName }: ClientConnection): boolean {
-    if (typeof clientName !== 'string' || clientName.length > this.#host.settings.limits.maxIdLength)
-      return false
+    if (typeof clientName !== 'string' || clientName.length > this.settings.limits.maxIdLength) return false
     const isKnown = this.#clientNames.has(clientName)
     this.#clientNames.add(clientName)
     return isKnown

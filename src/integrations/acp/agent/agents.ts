@@ -9,6 +9,7 @@
  *   chooses the version of a running one, it is closed and the connection joins the running one.
  */
 
+import { after } from '../../../util/timer.ts'
 import { fieldsOf, type Message } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn } from '../terms.ts'
@@ -44,6 +45,8 @@ export class Agents {
   readonly #host: Pick<AgentHost, 'settings' | 'report' | 'budget'>
   /** The least recently joined comes first. */
   readonly #running = new Set<RunningAgent>()
+  /** Closed agents whose processes may still have their sessions. */
+  readonly #stopping = new Set<RunningAgent>()
 
   constructor(host: Pick<AgentHost, 'settings' | 'report'>) {
     this.#host = { ...host, budget: new SharedTranscriptBudget(host.settings.limits) }
@@ -74,6 +77,7 @@ export class Agents {
     const { owner, search, previousConnection } = offer
     const candidates = this.#siblingsOf(offer).filter(
       (running) =>
+        running.acceptsClients &&
         speaksVersion(running) &&
         usesResources(running.agent, offer) === usesResources(running.agent, running.offer),
     )
@@ -87,8 +91,8 @@ export class Agents {
 
   /** The agents that store sessions in the same place: those of one owner, or all without an owner, whatever their query. */
   #siblingsOf({ owner, pathname }: Offer): RunningAgent[] {
-    return [...this.#running].filter(
-      ({ offer, acceptsClients }) => acceptsClients && offer.owner === owner && offer.pathname === pathname,
+    return [...this.#running, ...this.#stopping].filter(
+      ({ offer }) => offer.owner === owner && offer.pathname === pathname,
     )
   }
 
@@ -117,15 +121,25 @@ export class Agents {
       onInitialized: () => this.#findReplacement(running, context.connectionId),
       onEnd: () => {
         running.acceptsClients = false
-        if (agent.isGone) this.#running.delete(running)
+        if (agent.isGone && this.#running.delete(running)) this.#trackStop(running)
       },
-      // Two agents in one session would corrupt its files.
-      claim: (sessionId) =>
-        this.#siblingsOf(offer).every((other) => other === running || other.agent.release(sessionId)),
+      siblings: () =>
+        this.#siblingsOf(offer)
+          .filter((other) => other !== running)
+          .map((other) => other.agent.sessions),
     })
     const connectionIds = new RecentIds()
     const running = { agent, offer, highestOffer: offer.version, connectionIds, acceptsClients: true }
     return running
+  }
+
+  #trackStop(running: RunningAgent): void {
+    const { stopped } = running.agent.peer
+    if (!stopped) return
+    this.#stopping.add(running)
+    const forget = () => this.#stopping.delete(running)
+    const stopTimer = after(this.#host.settings.cancelTimeoutMs, forget)
+    void stopped.then(forget).then(stopTimer)
   }
 
   /** A running agent that has negotiated the same version as the new one, and that its client can join. */

@@ -11,6 +11,7 @@ export class ClientRequest {
   /** The connection that gets the response. A prompt follows its client to a new connection. */
   client: ClientConnection
   readonly message: Message
+  readonly receivedAt: number = Date.now()
   /** The client has opened the session again since, so its view no longer shows this prompt. */
   predatesView = false
   readonly #sessionId: string | undefined

@@ -4,6 +4,7 @@ import { evictOldest } from '../../../util/evict-oldest.ts'
 import { Watchdog } from '../../../util/watchdog.ts'
 import { errorResponse, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
+import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest } from './client-request.ts'
 
@@ -14,17 +15,14 @@ const FIRST_ASSIGNED_ID = 1_000_000_000
 const MAX_TIMED_OUT = 256
 
 interface ForwardedRequestsHost {
-  readonly openTimeoutMs: number
   /** The agent may be waiting for a client, so its silence about the session proves nothing. */
   isBlocked(sessionId: string | undefined): boolean
   /** The request has failed with `open_timeout`, but the agent is still working on it. */
   onTimeout(agentId: unknown, request: Message): void
-  /** Takes a request to load or resume a session. */
-  requestsHistory(request: Message): boolean
   /** The agent has responded to a request for the session's history after its timeout. */
   onLateReplayEnd(sessionId: string): void
-  /** The agent has closed, archived or deleted the session after that request's timeout. */
-  onLateClose(sessionId: string): void
+  /** A request has succeeded. `client` is undefined if it had timed out. */
+  onSuccess(request: Message, response: Message, client: ClientConnection | undefined): void
 }
 
 export type ResponseHandler = (response: Message) => void
@@ -39,12 +37,13 @@ interface Forwarded {
 interface TimedOut {
   /** The session whose history the request asked for. */
   readonly replays: string | undefined
-  /** The session that the request ends. */
-  readonly ends: string | undefined
+  /** Only its method and session, since the other parameters may be large. */
+  readonly request: Message
 }
 
 /** Two clients may use the same IDs, so the agent gets new ones. Only the first client keeps its own. */
 export class ForwardedRequests {
+  readonly #agent: AgentScope
   readonly #host: ForwardedRequestsHost
   readonly #pending = new Map<string, Forwarded>()
   readonly #deadlines = new Map<Forwarded, Watchdog>()
@@ -52,7 +51,8 @@ export class ForwardedRequests {
   #firstClient: ClientConnection | undefined
   #nextId = FIRST_ASSIGNED_ID
 
-  constructor(host: ForwardedRequestsHost) {
+  constructor(agent: AgentScope, host: ForwardedRequestsHost) {
+    this.#agent = agent
     this.#host = host
   }
 
@@ -67,8 +67,26 @@ export class ForwardedRequests {
     )
   }
 
+  get size(): number {
+    return this.#pending.size
+  }
+
+  isForking(sessionId: string): boolean {
+    return [...this.#deadlines.keys()].some(
+      ({ request: { message } }) => message.method === 'session/fork' && sessionOf(message) === sessionId,
+    )
+  }
+
+  /** Resolves with whether the agent has read the request. If not, `onResponse` is never called. */
+  async send(request: ClientRequest, onResponse: ResponseHandler): Promise<boolean> {
+    const message = this.#add(request, onResponse)
+    const wasRead = await this.#agent.peer.deliver(message)
+    if (!wasRead) this.#remove(message.id)
+    return wasRead
+  }
+
   /** Returns the message for the agent. */
-  add(request: ClientRequest, onResponse: ResponseHandler): Message {
+  #add(request: ClientRequest, onResponse: ResponseHandler): Message {
     const { client, message } = request
     this.#firstClient ??= client
     let agentId = client === this.#firstClient ? message.id : this.#nextId++
@@ -97,17 +115,19 @@ export class ForwardedRequests {
     const key = keyOf(response.id)
     const forwarded = this.#pending.get(key)
     if (forwarded) {
-      this.remove(response.id)
+      this.#remove(response.id)
       forwarded.onResponse(response)
+      const { message, client } = forwarded.request
+      if ('result' in response) this.#host.onSuccess(message, response, client)
       return true
     }
-    const { replays, ends } = this.#timedOut.get(key) ?? {}
+    const { replays, request } = this.#timedOut.get(key) ?? {}
     if (replays !== undefined) this.#host.onLateReplayEnd(replays)
-    if (ends !== undefined && 'result' in response) this.#host.onLateClose(ends)
+    if (request && 'result' in response) this.#host.onSuccess(request, response, undefined)
     return this.#timedOut.delete(key)
   }
 
-  remove(agentId: unknown): void {
+  #remove(agentId: unknown): void {
     const forwarded = this.#pending.get(keyOf(agentId))
     if (!forwarded) return
     this.#pending.delete(keyOf(agentId))
@@ -118,7 +138,7 @@ export class ForwardedRequests {
   /** The agent is gone. */
   failAll(): void {
     for (const { request, agentId } of [...this.#pending.values()]) {
-      this.remove(agentId)
+      this.#remove(agentId)
       request.fail('agent_gone', AGENT_GONE)
     }
   }
@@ -132,7 +152,7 @@ export class ForwardedRequests {
   }
 
   #startDeadline(forwarded: Forwarded): void {
-    const deadline: Watchdog = new Watchdog(this.#host.openTimeoutMs, () => {
+    const deadline: Watchdog = new Watchdog(this.#agent.settings.openTimeoutMs, () => {
       if (this.#host.isBlocked(sessionOf(forwarded.request.message))) deadline.expectProgress()
       else this.#timeOut(forwarded)
     })
@@ -142,11 +162,14 @@ export class ForwardedRequests {
 
   #timeOut({ request: { message }, agentId, onResponse }: Forwarded): void {
     const sessionId = sessionOf(message)
-    this.remove(agentId)
+    this.#remove(agentId)
     const { effect } = ruleOf(message)
     this.#timedOut.set(keyOf(agentId), {
-      replays: effect === 'open' && this.#host.requestsHistory(message) ? sessionId : undefined,
-      ends: effect === 'end' ? sessionId : undefined,
+      replays:
+        effect === 'open' && this.#agent.version.historyRequestedBy(message) !== 'none'
+          ? sessionId
+          : undefined,
+      request: { method: message.method, params: { sessionId } },
     })
     evictOldest(this.#timedOut, MAX_TIMED_OUT)
     this.#host.onTimeout(agentId, message)

@@ -1,12 +1,11 @@
 import { after } from '../../../util/timer.ts'
+import { OWN_METHODS } from '../messages.ts'
+import type { AgentRequests } from './agent-requests.ts'
+import type { AgentScope } from './agent-scope.ts'
 
-interface FreezeWatchHost {
-  readonly timeoutMs: number
-  /** The agent may be waiting for a client, so its silence proves nothing. */
-  isBlocked(): boolean
-  /** Sends a request to which any working agent responds, if only with "method not found". */
-  ping(): void
-  onFrozen(): void
+interface CanceledWork {
+  readonly sessionId: string | undefined
+  readonly isRunning: () => boolean
 }
 
 /**
@@ -14,19 +13,20 @@ interface FreezeWatchHost {
  * Silence alone is normal, since a tool may run for an hour.
  */
 export class FreezeWatch {
-  readonly #host: FreezeWatchHost
-  /** Tells for each cancelled piece of work whether it is still running. */
-  readonly #cancelled = new Map<string, () => boolean>()
+  readonly #agent: AgentScope
+  readonly #requests: AgentRequests
+  readonly #cancelled = new Map<string, CanceledWork>()
   #stopTimer: (() => void) | undefined
 
-  constructor(host: FreezeWatchHost) {
-    this.#host = host
+  constructor(agent: AgentScope, requests: AgentRequests) {
+    this.#agent = agent
+    this.#requests = requests
   }
 
   /** Cancelling again does not extend the timeout. */
-  cancelled(key: string, isRunning: () => boolean): void {
+  cancelled(key: string, sessionId: string | undefined, isRunning: () => boolean): void {
     if (!isRunning()) return
-    this.#cancelled.set(key, isRunning)
+    this.#cancelled.set(key, { sessionId, isRunning })
     this.probe()
   }
 
@@ -39,7 +39,7 @@ export class FreezeWatch {
   restart(): void {
     this.#stopTimer?.()
     this.#stopTimer = undefined
-    for (const [key, isRunning] of this.#cancelled) if (!isRunning()) this.#cancelled.delete(key)
+    for (const [key, { isRunning }] of this.#cancelled) if (!isRunning()) this.#cancelled.delete(key)
     if (this.#cancelled.size > 0) this.#startTimer()
   }
 
@@ -48,16 +48,24 @@ export class FreezeWatch {
     this.restart()
   }
 
+  /** All of the canceled work may be waiting for a client, so silence proves nothing. Requests in other sessions do not count. */
+  #isBlocked(): boolean {
+    if (this.#agent.peer.isPaused || this.#requests.hasAbout(undefined)) return true
+    const work = [...this.#cancelled.values()]
+    return work.length > 0 && work.every(({ sessionId }) => this.#requests.hasAbout(sessionId))
+  }
+
   #startTimer(): void {
     this.#afterHalfTimeout(() => {
-      this.#afterHalfTimeout(() => this.#host.onFrozen())
-      this.#host.ping()
+      this.#afterHalfTimeout(() => this.#agent.closeBecause('frozen'))
+      // Any working agent responds, if only with "method not found".
+      void this.#agent.peer.request(`${OWN_METHODS}ping`, {})
     })
   }
 
   #afterHalfTimeout(callback: () => void): void {
-    this.#stopTimer = after(this.#host.timeoutMs / 2, () =>
-      this.#host.isBlocked() ? this.restart() : callback(),
+    this.#stopTimer = after(this.#agent.settings.cancelTimeoutMs / 2, () =>
+      this.#isBlocked() ? this.restart() : callback(),
     )
   }
 }

@@ -21,6 +21,16 @@ import type { SessionHost } from './session-host.ts'
 import { type OpenedSession, SessionOpener } from './session-opener.ts'
 import { createTurns, type Turns } from './turns.ts'
 
+/** When work began, and its prompt unless the agent started it by itself. */
+interface WorkOrigin {
+  readonly at: number
+  readonly prompt?: { readonly clientName: unknown; readonly id: unknown }
+}
+
+function originOf({ client: { clientName }, message: { id } }: ClientRequest, at: number): WorkOrigin {
+  return { at, prompt: { clientName, id } }
+}
+
 export class LiveSession implements OpenedSession {
   readonly id: string
   readonly participants: Participants
@@ -28,6 +38,8 @@ export class LiveSession implements OpenedSession {
   readonly turns: Turns
   /** A client closed the session while all others were disconnected. It ends unless one of them returns. */
   isClosing = false
+  /** Unlike `isLive`, also true if the agent opened it too late for the client, or accepted a prompt without opening it. */
+  isOpenInAgent = false
   readonly #host: SessionHost
   readonly #opener: SessionOpener
   /** Prompts and requests to open the session that wait for the end of an opening or a turn. */
@@ -36,16 +48,15 @@ export class LiveSession implements OpenedSession {
   readonly #sawTimeout = new WeakSet<ClientRequest>()
   readonly #lateReplay = new LateReplay()
   #wasBusy = false
-  /** The last prompt that the agent was sent. */
-  #lastPrompt: { readonly clientName: unknown; readonly id: unknown; readonly sentAt: number } | undefined
+  #lastWork: WorkOrigin | undefined
 
   constructor(id: string, host: SessionHost) {
     this.id = id
     this.#host = host
     this.participants = new Participants(id)
-    this.history = new SessionHistory(id, host.version, host.budget, this.participants)
+    this.history = new SessionHistory(id, host.agent.version, host.agent.budget, this.participants)
     this.#opener = new SessionOpener(this, host)
-    this.turns = createTurns(host.version, {
+    this.turns = createTurns(host.agent.version, {
       id,
       broadcast: (message, except) => this.participants.broadcast(message, except),
       announce: (update, except) => this.#announce(update, except),
@@ -103,6 +114,7 @@ export class LiveSession implements OpenedSession {
     if ('result' in response) this.#lateReplay.openedInTime()
     else if (fieldsOf(fieldsOf(response.error).data).code === 'open_timeout') {
       this.#lateReplay.timedOut()
+      this.#host.markUsed(this.id)
       for (const request of this.dequeue((queued) => this.#sawTimeout.has(queued))) request.respond(response)
       for (const request of this.#queue) if (!request.isPrompt) this.#sawTimeout.add(request)
     }
@@ -132,30 +144,33 @@ export class LiveSession implements OpenedSession {
     this.participants.add(request.client)
     if (!this.isOpening && !this.turns.mustQueue(request.client)) return this.#startTurn(request)
     // Queued prompts outlive their connections, so the limit per connection does not bound them.
-    if (this.#queue.length < this.#host.maxQueuedPrompts) this.#queue.push(request)
+    if (this.#queue.length < this.#host.agent.settings.limits.maxPendingRequests) this.#queue.push(request)
     else request.fail('too_many_requests', 'too many requests')
     return true
   }
 
-  /** Whether a `session/cancel` that an outage has delayed would stop a prompt that its user did not know of. */
-  hasNewerWork(client: ClientConnection, { viewAgeMs, laterPrompts }: Terms): boolean {
-    const isLater = (id: unknown) => Array.isArray(laterPrompts) && laterPrompts.includes(id)
-    const queued = this.#queue.filter((request) => request.isPrompt && request.client === client)
-    if (queued.length > 0) return queued.some(({ message }) => isLater(message.id))
-    const last = this.#lastPrompt
-    if (!last) return false
-    if (last.clientName === client.clientName) return isLater(last.id)
-    return typeof viewAgeMs === 'number' && Date.now() - last.sentAt < viewAgeMs
+  /**
+   * Applies a `session/cancel` to the queued prompts, and returns whether the agent may get it. One that an outage has delayed has
+   * terms, and spares the work that its user cannot have meant.
+   */
+  admitCancel(client: ClientConnection, { viewAgeMs, laterPrompts }: Terms): boolean {
+    const isNewer = ({ at, prompt }: WorkOrigin): boolean =>
+      prompt && prompt.clientName === client.clientName
+        ? Array.isArray(laterPrompts) && laterPrompts.includes(prompt.id)
+        : typeof viewAgeMs === 'number' && Date.now() - at < viewAgeMs
+    this.cancelQueued((request) => request.isPrompt && !isNewer(originOf(request, request.receivedAt)))
+    return !this.#lastWork || !isNewer(this.#lastWork)
   }
 
   #startTurn(request: ClientRequest): Promise<boolean> {
-    this.#lastPrompt = { clientName: request.client.clientName, id: request.message.id, sentAt: Date.now() }
+    this.#lastWork = originOf(request, Date.now())
     this.turns.start(request)
     this.#wasBusy = true
-    return this.#host.forward(request, (response) => {
+    return this.#host.forwarded.send(request, (response) => {
       this.participants.afterReplay(request.client, () => request.respond(response))
       this.turns.settle(request, response)
-      if (!('result' in response) && !this.isLive && !this.isOpening && !this.isBusy) {
+      if ('result' in response) this.isOpenInAgent = true
+      else if (!this.isLive && !this.isOpening && !this.isBusy) {
         // The session probably does not exist, so nothing else would release it.
         this.participants.remove(request.client)
         this.history.reset()
@@ -171,6 +186,7 @@ export class LiveSession implements OpenedSession {
     if (!hasEnded) return
     this.#repairLateReplay()
     this.#opener.workEnded()
+    this.#host.markUsed(this.id)
   }
 
   // The queue
@@ -196,7 +212,8 @@ export class LiveSession implements OpenedSession {
         this.#queue.push(request)
         continue
       }
-      if (request.isPrompt && this.#host.isOpen(request.client)) this.participants.add(request.client)
+      if (request.isPrompt && this.#host.agent.clients.has(request.client))
+        this.participants.add(request.client)
       const wasRead = request.isPrompt ? this.#startTurn(request) : this.open(request)
       void wasRead.then((isTrue) => isTrue || request.fail('agent_gone', AGENT_GONE))
     }
@@ -207,8 +224,8 @@ export class LiveSession implements OpenedSession {
   /** Takes a notification about the session, or about its subagent `childId`. Returns whether a live client can receive it. */
   notify(message: Message, childId: string | undefined): boolean {
     const update = updateIn(message)
-    const rule = update && updateRuleOf(update, this.#host.version.updates)
-    if (update?.sessionUpdate === 'replay_complete' && this.#host.version.delimitsReplay) {
+    const rule = update && updateRuleOf(update, this.#host.agent.version.updates)
+    if (update?.sessionUpdate === 'replay_complete' && this.#host.agent.version.delimitsReplay) {
       this.#opener.replayCompleted(childId)
       return true
     }
@@ -216,12 +233,14 @@ export class LiveSession implements OpenedSession {
       this.participants.hold(message)
       return this.participants.broadcast(message)
     }
+    const wasRunning = this.turns.isRunning
     if (childId === undefined && !this.turns.observe(update)) {
       this.turns.prompter?.send(message, this.id)
       return true
     }
+    if (!wasRunning && this.turns.isRunning) this.#lastWork = { at: Date.now() }
     if (rule.retention !== 'current') {
-      const mayBeLate = this.#host.mayReplayLate(this.id)
+      const mayBeLate = this.#host.forwarded.mayReplayLate(this.id)
       if (mayBeLate && !this.#lateReplay.accepts(!this.isOpening && !this.isBusy)) return true
       this.#opener.observeHistory(update)
       this.history.record({ update, childId }, rule)
@@ -250,7 +269,7 @@ export class LiveSession implements OpenedSession {
   }
 
   #announce(update: Fields, except: ClientConnection | undefined): void {
-    const rule = updateRuleOf(update, this.#host.version.updates)
+    const rule = updateRuleOf(update, this.#host.agent.version.updates)
     this.history.record({ update, childId: undefined }, rule)
     this.#opener.patchResult(rule.patchResult, update)
     this.participants.broadcast(updateNotification(this.id, update), except)

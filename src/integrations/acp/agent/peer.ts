@@ -35,6 +35,13 @@ interface AgentListener {
  */
 const FINAL_OUTPUT_MS = 500
 
+/** The prefix of the IDs of the bridge's own requests. */
+const OWN_ID = 'resumable-bus bridge '
+
+export function isOwnId(id: unknown): boolean {
+  return typeof id === 'string' && id.startsWith(OWN_ID)
+}
+
 export class AgentPeer {
   readonly #listener: AgentListener
   /** Aborts when the agent is closed. */
@@ -47,6 +54,10 @@ export class AgentPeer {
   readonly #deliveries = new Set<(wasRead: boolean) => void>()
   /** The read that waits for the agent's next message. */
   #pendingRead: Promise<unknown> | undefined
+  /** The bridge's own pending requests, by ID. */
+  readonly #ownRequests = new Map<unknown, (succeeded: boolean) => void>()
+  #ownRequestCount = 0
+  #stopped: Promise<void> | undefined
   #stopTimer = () => {}
   #state: 'starting' | 'open' | 'gone' | 'closed' = 'starting'
 
@@ -126,19 +137,33 @@ export class AgentPeer {
     this.#writer?.write(message).catch(() => {})
   }
 
+  /** Sends a request of the bridge itself. Resolves with false after an error, or when the agent is closed. */
+  request(method: string, params: object): Promise<boolean> {
+    const id = `${OWN_ID}${++this.#ownRequestCount}`
+    return new Promise((resolve) => {
+      this.#ownRequests.set(id, resolve)
+      this.send({ jsonrpc: '2.0', id, method, params })
+    })
+  }
+
+  /** Defined after `close`. Resolves when the output is canceled, which for `spawnAgent` is when the process has exited. */
+  get stopped(): Promise<void> | undefined {
+    return this.#stopped
+  }
+
   /** Closes both streams, after what was sent before. Does not wait for an agent that does not read. */
   close(): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#stopTimer()
-    for (const settle of this.#deliveries) settle(false)
+    for (const settle of [...this.#deliveries, ...this.#ownRequests.values()]) settle(false)
     this.#closeStreams()
     this.#life.abort()
   }
 
   #closeStreams(): void {
     this.#writer?.close().catch(() => {})
-    this.#reader?.cancel().catch(() => {})
+    this.#stopped = this.#reader?.cancel().catch(() => {})
   }
 
   async #listen(reader: ReadableStreamDefaultReader<unknown>): Promise<void> {
@@ -170,6 +195,10 @@ export class AgentPeer {
     if (!value) {
       this.#listener.onInvalidMessage()
       return undefined
+    }
+    if (isResponse(value)) {
+      this.#ownRequests.get(value.id)?.('result' in value)
+      this.#ownRequests.delete(value.id)
     }
     const initializing = this.#initializing
     if (!initializing || !isResponse(value) || initializing.key !== keyOf(value.id)) {

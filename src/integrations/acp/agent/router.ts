@@ -13,14 +13,12 @@
 
 import {
   cancelledResponse,
-  type Fields,
   fieldsOf,
   isRequest,
   isResponse,
   keyOf,
   type Message,
   notification,
-  OWN_METHODS,
   ownNotification,
   sessionInResult,
   sessionOf,
@@ -28,44 +26,23 @@ import {
 import { ruleOf } from '../protocol.ts'
 import { Subagents } from '../subagents.ts'
 import { termsIn, withTerms } from '../terms.ts'
-import { negotiatedVersion } from '../versions.ts'
 import { LOGGED_OUT } from '../wire.ts'
 import { AgentRequests } from './agent-requests.ts'
+import type { AgentScope } from './agent-scope.ts'
 import { Backpressure } from './backpressure.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { ClientRequest, SESSION_IN_USE } from './client-request.ts'
-import { ForwardedRequests, type ResponseHandler } from './forwarded-requests.ts'
+import { ForwardedRequests } from './forwarded-requests.ts'
 import { FreezeWatch } from './freeze-watch.ts'
 import type { LiveSession } from './live-session.ts'
 import { McpHosts } from './mcp-hosts.ts'
-import type { AgentPeer } from './peer.ts'
+import { isOwnId } from './peer.ts'
 import { Sessions } from './sessions.ts'
-import type { AgentSettings } from './settings.ts'
-import type { TranscriptBudget } from './transcript.ts'
-
-/** The agent, as its router sees it. */
-interface RouterHost {
-  readonly settings: AgentSettings
-  readonly budget: TranscriptBudget
-  readonly peer: AgentPeer
-  readonly clients: ReadonlySet<ClientConnection>
-  /** Empty until the agent has responded to `initialize`. */
-  initializeResult(): Fields
-  /** Work continues without clients, because their owner can return. */
-  outlivesClients(): boolean
-  /** Takes a session from the owner's other agents. False if one of them still needs it. */
-  claim(sessionId: string): boolean
-  report(type: 'message_dropped' | 'permission_timeout' | 'open_timeout', sessionId?: string): void
-  onFrozen(): void
-}
-
-/** The prefix of the IDs of the bridge's own requests. */
-const OWN_ID = 'resumable-bus bridge '
 
 export class Router {
   readonly agentRequests: AgentRequests
   readonly sessions: Sessions
-  readonly #host: RouterHost
+  readonly #agent: AgentScope
   readonly #forwarded: ForwardedRequests
   readonly #backpressure = new Backpressure()
   readonly #subagents = new Subagents()
@@ -73,58 +50,24 @@ export class Router {
   readonly #freezeWatch: FreezeWatch
   /** The last notification of each method that is a current value. */
   readonly #currentValues = new Map<unknown, Message>()
-  #ownRequestCount = 0
 
-  constructor(host: RouterHost) {
-    const { settings, peer } = host
-    this.#host = host
-    this.#mcpHosts = new McpHosts(settings.limits.maxIdLength)
-    this.agentRequests = new AgentRequests({
-      permissionTimeoutMs: settings.permissionTimeoutMs,
-      respond: (response) => peer.send(response),
-      clientsIn: (sessionId) => this.#clientsIn(sessionId),
-      onTimeout: (sessionId) => host.report('permission_timeout', sessionId),
-    })
-    this.#freezeWatch = new FreezeWatch({
-      timeoutMs: settings.cancelTimeoutMs,
-      isBlocked: () => peer.isPaused || this.agentRequests.size > 0,
-      ping: () => this.#sendOwnRequest(`${OWN_METHODS}ping`, {}),
-      onFrozen: () => host.onFrozen(),
-    })
-    this.#forwarded = new ForwardedRequests({
-      openTimeoutMs: settings.openTimeoutMs,
-      isBlocked: (sessionId) => peer.isPaused || this.#waitsForClient(sessionId),
+  constructor(agent: AgentScope, siblings: () => Sessions[]) {
+    this.#agent = agent
+    this.#mcpHosts = new McpHosts(agent.settings.limits.maxIdLength)
+    this.agentRequests = new AgentRequests(agent, (sessionId) => this.#clientsIn(sessionId))
+    this.#freezeWatch = new FreezeWatch(agent, this.agentRequests)
+    this.#forwarded = new ForwardedRequests(agent, {
+      isBlocked: (sessionId) => agent.peer.isPaused || this.#waitsForClient(sessionId),
       onTimeout: (requestId, request) => {
-        host.report('open_timeout', sessionOf(request))
+        agent.report('open_timeout', sessionOf(request))
         // A late close still does what the client wanted.
-        if (ruleOf(request).effect !== 'end') peer.send(notification('$/cancel_request', { requestId }))
+        if (ruleOf(request).effect !== 'end') agent.peer.send(notification('$/cancel_request', { requestId }))
         this.#freezeWatch.probe()
       },
-      requestsHistory: (request) =>
-        negotiatedVersion(host.initializeResult()).historyRequestedBy(request) !== 'none',
       onLateReplayEnd: (sessionId) => this.sessions.get(sessionId)?.lateReplayEnded(),
-      onLateClose: (sessionId) => this.sessions.closedLate(sessionId),
+      onSuccess: (request, response, client) => this.sessions.succeeded(request, response, client),
     })
-    this.sessions = new Sessions({
-      get initializeResult() {
-        return host.initializeResult()
-      },
-      get version() {
-        return negotiatedVersion(host.initializeResult())
-      },
-      get outlivesClients() {
-        return host.outlivesClients()
-      },
-      budget: host.budget,
-      agentRequests: this.agentRequests,
-      maxQueuedPrompts: settings.limits.maxPendingRequests,
-      forward: (request, onResponse) => this.#forward(request, onResponse),
-      mayReplayLate: (sessionId) => this.#forwarded.mayReplayLate(sessionId),
-      claim: (sessionId) => host.claim(sessionId),
-      isOpen: (client) => host.clients.has(client),
-      notify: (message) => peer.send(message),
-      request: (method, params) => this.#sendOwnRequest(method, params),
-    })
+    this.sessions = new Sessions(agent, this.agentRequests, this.#forwarded, siblings)
   }
 
   /** The agent is gone, so every request of a client fails. */
@@ -154,30 +97,18 @@ export class Router {
     this.#mcpHosts.observe(client, message)
     const sessionId = sessionOf(message)
     const session = this.sessions.get(sessionId)
-    const terms = message.method === 'session/cancel' && termsIn(message.params)
-    if (terms) {
-      if (!session?.hasNewerWork(client, terms)) {
-        return this.receiveFromClient(
-          client,
-          { ...message, params: withTerms(message.params, undefined) },
-          streamId,
-        )
-      }
-      client.send(ownNotification('cancel_dropped', { sessionId }), sessionId)
-      return true
-    }
-    if (message.method === 'session/cancel') session?.cancelQueued(({ isPrompt }) => isPrompt)
+    if (message.method === 'session/cancel' && !isRequest(message)) return this.#cancelTurn(client, message)
     if (!isRequest(message)) {
       if (message.method === '$/cancel_request') return this.#cancelRequest(client, message)
       this.#watchCancellation(message)
-      return this.#host.peer.deliver(message)
+      return this.#agent.peer.deliver(message)
     }
     const request = new ClientRequest(client, message, streamId)
     if (sessionId !== undefined && ruleOf(message).effect === 'open') {
       return this.sessions.getOrCreate(sessionId).open(request)
     }
     if (sessionId !== undefined && request.isPrompt) {
-      if (!this.sessions.hasMoved(sessionId)) return this.sessions.getOrCreate(sessionId).prompt(request)
+      if (!this.sessions.isElsewhere(sessionId)) return this.sessions.getOrCreate(sessionId).prompt(request)
       request.fail('session_in_use', SESSION_IN_USE)
       return true
     }
@@ -186,25 +117,28 @@ export class Router {
       return true
     }
     this.#watchCancellation(message)
-    return this.#forward(request, (response) => this.#respond(request, response))
+    return this.#forwarded.send(request, (response) => this.#respond(request, response))
   }
 
   async #receiveClientResponse(client: ClientConnection, response: Message): Promise<boolean> {
     const request = this.agentRequests.find(response.id)
     if (!this.agentRequests.settle(client, response)) return true
     this.#progressed(this.sessions.get(request?.sessionId))
-    return this.#host.peer.deliver(response)
+    return this.#agent.peer.deliver(response)
   }
 
-  async #forward(request: ClientRequest, onResponse: ResponseHandler): Promise<boolean> {
-    const message = this.#forwarded.add(request, onResponse)
-    const wasRead = await this.#host.peer.deliver(message)
-    if (!wasRead) this.#forwarded.remove(message.id)
-    return wasRead
-  }
-
-  #sendOwnRequest(method: string, params: object): void {
-    this.#host.peer.send({ jsonrpc: '2.0', id: `${OWN_ID}${++this.#ownRequestCount}`, method, params })
+  async #cancelTurn(client: ClientConnection, message: Message): Promise<boolean> {
+    const sessionId = sessionOf(message)
+    const session = this.sessions.get(sessionId)
+    const terms = termsIn(message.params)
+    if (session && !session.admitCancel(client, terms ?? {})) {
+      client.send(ownNotification('cancel_dropped', { sessionId }), sessionId)
+      return true
+    }
+    this.#watchCancellation(message)
+    return this.#agent.peer.deliver(
+      terms ? { ...message, params: withTerms(message.params, undefined) } : message,
+    )
   }
 
   #watchCancellation(message: Message): void {
@@ -213,7 +147,7 @@ export class Router {
     if (!session || !ruleOf(message).cancelsTurn) return
     const isSameWork = session.turns.watchRunning()
     const isRunning = () => this.sessions.get(sessionId) === session && isSameWork()
-    this.#freezeWatch.cancelled(`turn ${sessionId}`, isRunning)
+    this.#freezeWatch.cancelled(`turn ${sessionId}`, sessionId, isRunning)
   }
 
   /** The request may be queued, or be with the agent under another ID. */
@@ -228,9 +162,10 @@ export class Router {
     if (requestId === undefined) return true
     this.#freezeWatch.cancelled(
       `request ${keyOf(requestId)}`,
+      sessionOf(this.#forwarded.find(requestId)?.message ?? {}),
       () => this.#forwarded.find(requestId) !== undefined,
     )
-    return this.#host.peer.deliver({ ...message, params: { ...params, requestId } })
+    return this.#agent.peer.deliver({ ...message, params: { ...params, requestId } })
   }
 
   // From the agent
@@ -244,13 +179,13 @@ export class Router {
 
   #receiveResponse(response: Message): undefined {
     const { id } = response
-    const session = this.sessions.get(sessionOf(this.#forwarded.find(id)?.message ?? {}))
+    const request = this.#forwarded.find(id)?.message
     if (this.#forwarded.settle(response)) {
-      if (session?.participants.all.length === 0) this.sessions.forgetUnused()
+      if (!request || ruleOf(request).effect) this.sessions.usageChanged()
     } else if (id === null) {
       // The agent could not parse a message.
-      for (const client of this.#host.clients) client.respond(response, undefined)
-    } else if (typeof id !== 'string' || !id.startsWith(OWN_ID)) this.#host.report('message_dropped')
+      for (const client of this.#agent.clients) client.respond(response, undefined)
+    } else if (!isOwnId(id)) this.#agent.report('message_dropped')
   }
 
   /** Passes a response on, and applies what it means for the sessions and the other clients. */
@@ -266,29 +201,22 @@ export class Router {
     }
     const { effect } = ruleOf(message)
     if (effect === 'logout') {
-      const others = [...this.#host.clients].filter((other) => other !== client)
+      const others = [...this.#agent.clients].filter((other) => other !== client)
       for (const other of others) other.send(ownNotification(LOGGED_OUT, {}), undefined)
     }
-    const session = this.sessions.get(named)
-    if (!session) return
-    if (message.method === 'session/close') {
-      // These clients have joined since the request was forwarded.
-      const others = session.participants.all.filter((other) => other !== client)
-      for (const other of others) session.history.requireResync(other, 'session_closed')
-    }
-    if (effect === 'end') this.sessions.end(session)
-    else session.succeeded(request, response.result)
+    this.sessions.get(named)?.succeeded(request, response.result)
   }
 
   #receiveCall(call: Message): Promise<void> | undefined {
     if (ruleOf(call).recipient === 'mcp-host' && isRequest(call)) return this.#sendToMcpHost(call)
     const named = sessionOf(call)
     if (named === undefined) return this.#receiveCallWithoutSession(call)
-    const { clients } = this.#host
+    const { clients } = this.#agent
     this.#subagents.observe(call)
     const session = this.sessions.getOrCreate(this.#carrierOf(named))
     const { id, participants } = session
     this.#progressed(session)
+    this.sessions.observeOutput(session, call)
     // The agent may mention a session before any client does.
     if (!session.isLive && clients.size === 1) for (const client of clients) participants.add(client)
     const wasSent = isRequest(call)
@@ -315,14 +243,14 @@ export class Router {
   /** Uses the connection's stream: an agent may list tools during `session/new`, before the client can open the session's. */
   #sendToMcpHost(request: Message): undefined {
     const inSession = this.#clientsIn(this.#carrierOf(sessionOf(request) ?? ''))
-    const host = this.#mcpHosts.choose(request, [...inSession, ...this.#host.clients])
+    const host = this.#mcpHosts.choose(request, [...inSession, ...this.#agent.clients])
     this.agentRequests.add(request, undefined, host)
     if (host) this.agentRequests.deliver([host], undefined)
     if (!this.agentRequests.wasDelivered(request)) this.#drop(request)
   }
 
   #receiveCallWithoutSession(call: Message): Promise<void> | undefined {
-    const { clients } = this.#host
+    const { clients } = this.#agent
     const params = fieldsOf(call.params)
     if (call.method === '$/cancel_request' && this.agentRequests.find(params.requestId)) {
       this.agentRequests.cancel(params.requestId)
@@ -344,10 +272,10 @@ export class Router {
 
   /** No client can receive the call. */
   #drop(call: Message, session?: LiveSession): void {
-    this.#host.report('message_dropped', session?.id)
+    this.#agent.report('message_dropped', session?.id)
     if (isRequest(call)) this.agentRequests.cancel(call.id)
     // Otherwise a session that no client will see could keep the agent busy.
-    if (session && !isKnown(session)) this.sessions.end(session)
+    if (session && !isKnown(session)) this.sessions.end(session.id, 'forgotten')
   }
 
   // Deadlines. A session that the agent mentions but no client has opened may be the one that it is creating.
@@ -363,7 +291,7 @@ export class Router {
 
   #clientsIn(sessionId: string | undefined): ClientConnection[] {
     return sessionId === undefined
-      ? [...this.#host.clients]
+      ? [...this.#agent.clients]
       : (this.sessions.get(sessionId)?.participants.all ?? [])
   }
 }

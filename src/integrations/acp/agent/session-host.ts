@@ -1,24 +1,17 @@
-import type { Fields } from '../messages.ts'
-import type { ProtocolVersion } from '../versions.ts'
 import type { AgentRequests } from './agent-requests.ts'
-import type { ClientConnection } from './client-connection.ts'
-import type { ClientRequest } from './client-request.ts'
-import type { ResponseHandler } from './forwarded-requests.ts'
-import type { TranscriptBudget } from './transcript.ts'
+import type { AgentScope } from './agent-scope.ts'
+import type { ForwardedRequests } from './forwarded-requests.ts'
 
-/** The agent, as its sessions see it. */
+/** What the sessions of one agent share. */
 export interface SessionHost {
-  readonly version: ProtocolVersion
-  readonly initializeResult: Fields
-  readonly budget: TranscriptBudget
+  readonly agent: AgentScope
   readonly agentRequests: AgentRequests
-  readonly maxQueuedPrompts: number
-  /** Resolves with whether the agent has read the request. If not, `onResponse` is never called. */
-  forward(request: ClientRequest, onResponse: ResponseHandler): Promise<boolean>
-  /** A request for the session's history has timed out, and the agent has not responded to it yet. */
-  mayReplayLate(sessionId: string): boolean
-  /** Takes the session from the owner's other agents. False if one of them still needs it. */
-  claim(sessionId: string): boolean
-  /** The client's connection has not ended. */
-  isOpen(client: ClientConnection): boolean
+  readonly forwarded: ForwardedRequests
+  /** Makes the agent the only one with the session. */
+  claim(sessionId: string): Claim | Promise<Claim>
+  /** To be called when a session was used until now. Without clients, its time to be released starts over. */
+  markUsed(sessionId: string): void
 }
+
+/** `closed-elsewhere`: another agent has closed the session but is still running, so it may have kept a lock. */
+export type Claim = 'granted' | 'closed-elsewhere' | 'refused'

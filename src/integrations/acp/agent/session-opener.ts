@@ -9,15 +9,24 @@
  * values; the state of the turn; the agent's pending requests; and the response.
  */
 
-import { type Fields, fieldsOf, type Message, RPC_INVALID_PARAMS, RPC_METHOD_NOT_FOUND } from '../messages.ts'
+import {
+  errorResponse,
+  type Fields,
+  fieldsOf,
+  type Message,
+  RPC_INTERNAL_ERROR,
+  RPC_INVALID_PARAMS,
+  RPC_INVALID_REQUEST,
+  RPC_METHOD_NOT_FOUND,
+} from '../messages.ts'
 import { termsIn } from '../terms.ts'
 import { SUBAGENT } from '../updates.ts'
 import type { RequestedHistory } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
-import { type ClientRequest, SESSION_CLOSED, SESSION_IN_USE } from './client-request.ts'
+import { AGENT_GONE, type ClientRequest, SESSION_CLOSED, SESSION_IN_USE } from './client-request.ts'
 import type { SessionHistory } from './history.ts'
 import type { Participants } from './participants.ts'
-import type { SessionHost } from './session-host.ts'
+import type { Claim, SessionHost } from './session-host.ts'
 import { SessionSettings } from './session-settings.ts'
 import type { Turns } from './turns.ts'
 
@@ -89,7 +98,7 @@ export class SessionOpener {
   /** The session's work has ended, so the agent can be asked for the history. */
   workEnded(): void {
     this.#replays = new WeakMap()
-    if (this.#agentSupports(this.#host.version.historyRequest.method))
+    if (this.#agentSupports(this.#host.agent.version.historyRequest.method))
       this.#session.history.offerWholeHistory()
   }
 
@@ -97,7 +106,7 @@ export class SessionOpener {
   becomeLive({ params }: Message, result: unknown): void {
     const { sessionId: _, ...fields } = fieldsOf(result)
     this.#result = fields
-    this.#settings.apply(params)
+    this.#settings.apply(params, this.#host.agent.version)
   }
 
   patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
@@ -106,12 +115,14 @@ export class SessionOpener {
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
   async open(request: ClientRequest): Promise<boolean> {
-    const history = this.#host.version.historyRequestedBy(request.message)
+    const history = this.#host.agent.version.historyRequestedBy(request.message)
     if (!this.isLive && termsIn(request.message.params)?.liveOnly) {
       request.fail('session_expired', 'the agent cannot open a stored session', RPC_METHOD_NOT_FOUND)
-    } else if (!this.isLive && !this.#host.claim(this.#session.id))
+    } else if (!this.isLive) {
+      const claim = this.#host.claim(this.#session.id)
+      if (claim !== 'refused') return this.#openInAgent(request, history, claim)
       request.fail('session_in_use', SESSION_IN_USE)
-    else if (!this.isLive || this.#needsAgent(request, history)) return this.#openInAgent(request, history)
+    } else if (this.#needsAgent(request, history)) return this.#openInAgent(request, history, 'granted')
     else if (history !== 'custom') this.#openFromTranscript(request, history)
     else request.fail('invalid_argument', 'unsupported replayFrom', RPC_INVALID_PARAMS)
     return true
@@ -163,7 +174,7 @@ export class SessionOpener {
     if (history === 'all' && !session.history.isComplete && this.#admitReplay(client)) return true
     // A second tab does not replace the settings of one that is connected.
     const isAlone = session.participants.all.every((other) => other === client || !other.isAttached)
-    return isAlone && this.#settings.differFrom(message.params)
+    return isAlone && this.#settings.differFrom(message.params, this.#host.agent.version)
   }
 
   #admitReplay(client: ClientConnection): boolean {
@@ -176,10 +187,7 @@ export class SessionOpener {
   }
 
   #agentSupports(method: unknown): boolean {
-    const { version, initializeResult } = this.#host
-    return (
-      (method === 'session/load' || method === 'session/resume') && version.supports(method, initializeResult)
-    )
+    return (method === 'session/load' || method === 'session/resume') && this.#host.agent.supports(method)
   }
 
   #openFromTranscript(request: ClientRequest, history: RequestedHistory): void {
@@ -188,7 +196,11 @@ export class SessionOpener {
     this.#finish(request, history)
   }
 
-  #openInAgent(request: ClientRequest, history: RequestedHistory): Promise<boolean> {
+  #openInAgent(
+    request: ClientRequest,
+    history: RequestedHistory,
+    claim: Claim | Promise<Claim>,
+  ): Promise<boolean> {
     const { client } = request
     const session = this.#session
     const hadView = session.participants.has(client)
@@ -216,9 +228,23 @@ export class SessionOpener {
     session.participants.afterReplay(client, () => {
       if (this.#opening) session.deliverAgentRequests()
     })
-    return this.#host.forward(request, (response) => {
+    if (typeof claim === 'string') return this.#forward(opening, claim)
+    void claim.then(async (outcome) => {
+      if (this.#opening !== opening) request.fail('closed', SESSION_CLOSED)
+      else if (outcome === 'refused') this.#agentResponded(opening, inUseResponse())
+      else if (this.#host.agent.peer.state !== 'open' || !(await this.#forward(opening, outcome))) {
+        request.fail('agent_gone', AGENT_GONE)
+      }
+    })
+    return Promise.resolve(true)
+  }
+
+  #forward(opening: Opening, claim: Claim): Promise<boolean> {
+    return this.#host.forwarded.send(opening.request, (received) => {
+      const isLocked = claim === 'closed-elsewhere' && isUnspecific(received.error)
+      const response = isLocked ? inUseResponse(received.error) : received
       if (this.#opening === opening) this.#agentResponded(opening, response)
-      else request.respond(response)
+      else opening.request.respond(response)
     })
   }
 
@@ -284,4 +310,16 @@ export class SessionOpener {
       if (!respondsFirst) respond()
     })
   }
+}
+
+function inUseResponse(cause?: unknown): Message {
+  return errorResponse(null, SESSION_IN_USE, { code: 'session_in_use', cause })
+}
+
+/** ACP has no error code for a locked session. */
+function isUnspecific(error: unknown): boolean {
+  const { code, data } = fieldsOf(error)
+  return (
+    (code === RPC_INTERNAL_ERROR || code === RPC_INVALID_REQUEST) && fieldsOf(data).code !== 'open_timeout'
+  )
 }

@@ -1,33 +1,68 @@
-/* The sessions of one agent: which exist, and when they end. */
+/*
+ * The lifecycle of one agent's sessions. Every session leaves through `end`, which tells the agent and the remaining clients.
+ *
+ * | Ending | Cause | The bridge sends `session/close` |
+ * |---|---|---|
+ * | `confirmed` | The agent has closed, archived or deleted it for a client | No |
+ * | `closed` | A client closed it and the others never returned, or it was deleted through another agent | Yes |
+ * | `moved` | Another agent opens it | Yes |
+ * | `forgotten` | It has no client: see `leave` and `usageChanged` | If the agent can open it again |
+ * | `stopped` | The agent's process stops | No |
+ *
+ * A session is open in one agent at a time. Some agents keep a lock or a cached copy even after `session/close`, so a move stops the
+ * old process if nothing else uses it. Otherwise that has to confirm the close, or the move is refused.
+ */
 
-import { type Message, notification } from '../messages.ts'
+import { evictOldest } from '../../../util/evict-oldest.ts'
+import { after, settlesWithin } from '../../../util/timer.ts'
+import { type Message, notification, sessionInResult, sessionOf } from '../messages.ts'
+import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
+import { retentionOf } from '../updates.ts'
+import type { AgentRequests } from './agent-requests.ts'
+import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest } from './client-request.ts'
+import type { ForwardedRequests } from './forwarded-requests.ts'
 import { LiveSession } from './live-session.ts'
-import type { SessionHost } from './session-host.ts'
+import type { Claim, SessionHost } from './session-host.ts'
 
 /** How many sessions stay live without clients or work. Beyond that, those that were left first are forgotten. */
 const MAX_UNUSED_SESSIONS = 16
 
-interface SessionsHost extends SessionHost {
-  /** Work continues without clients, because their owner can return. */
-  readonly outlivesClients: boolean
-  /** Sends the agent a notification. */
-  notify(message: Message): void
-  /** Sends the agent a request whose response is ignored. */
-  request(method: string, params: object): void
-}
+/** How many ended sessions are remembered, in case another agent opens them. */
+const MAX_ENDED_SESSIONS = 10_000
 
-export class Sessions {
-  readonly #host: SessionsHost
-  /** The sessions without clients are in the order in which they were left. */
+type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
+
+/** The state of an ended session in the agent's process. A promise is a pending `session/close`. */
+type StateInAgent = 'open' | 'closed' | Promise<void>
+
+export class Sessions implements SessionHost {
+  readonly agent: AgentScope
+  readonly agentRequests: AgentRequests
+  readonly forwarded: ForwardedRequests
+  readonly #siblings: () => Sessions[]
   readonly #sessions = new Map<string, LiveSession>()
-  /** Sessions that another agent took over from clients of this one. */
+  /** The sessions without clients or work, oldest first, each with the function that stops its timer. */
+  readonly #unused = new Map<LiveSession, () => void>()
+  readonly #ended = new Map<string, StateInAgent>()
+  /** Sessions that another agent took over. */
   readonly #moved = new RecentIds()
+  /** A client has logged in or configured a provider, which a new process would not know. */
+  #isConfigured = false
 
-  constructor(host: SessionsHost) {
-    this.#host = host
+  /** `siblings` returns the sessions of the other agents that use the same storage. */
+  constructor(
+    agent: AgentScope,
+    agentRequests: AgentRequests,
+    forwarded: ForwardedRequests,
+    siblings: () => Sessions[],
+  ) {
+    this.agent = agent
+    this.agentRequests = agentRequests
+    this.forwarded = forwarded
+    this.#siblings = siblings
   }
 
   get all(): LiveSession[] {
@@ -41,18 +76,35 @@ export class Sessions {
   getOrCreate(sessionId: string): LiveSession {
     let session = this.#sessions.get(sessionId)
     if (!session) {
-      this.forgetUnused()
-      session = new LiveSession(sessionId, this.#host)
+      this.usageChanged()
+      session = new LiveSession(sessionId, this)
       this.#sessions.set(sessionId, session)
     }
     return session
   }
 
-  /** Another agent took the session over, and no client has opened it here since. */
-  hasMoved(sessionId: string): boolean {
-    const session = this.#sessions.get(sessionId)
-    return this.#moved.has(sessionId) && !session?.isLive && !session?.isOpening
+  /** To be called after each successful response. `client` is undefined if the request had timed out. */
+  succeeded(request: Message, response: Message, client: ClientConnection | undefined): void {
+    const { effect } = ruleOf(request)
+    if (effect === 'login' || effect === 'configure-provider') this.#isConfigured = true
+    const sessionId = effect === 'create' ? sessionInResult(response) : sessionOf(request)
+    if (sessionId === undefined) return
+    if (effect === 'create' || effect === 'open') {
+      const session = this.getOrCreate(sessionId)
+      session.isOpenInAgent = true
+      this.#stopUnusedTimer(session)
+      this.#ended.delete(sessionId)
+    } else if (effect === 'end') {
+      this.end(sessionId, 'confirmed', client)
+      if (request.method === 'session/close') return
+      for (const each of [this, ...this.#ownersSiblings]) {
+        each.end(sessionId, 'closed')
+        if (request.method === 'session/delete') each.#ended.delete(sessionId)
+      }
+    }
   }
+
+  // Clients
 
   /** To be called when a client has connected or disconnected. */
   presenceChanged(): void {
@@ -70,84 +122,215 @@ export class Sessions {
     request.succeed({})
   }
 
-  /** The agent has ended the session after that request had timed out, so its clients still consider it open. */
-  closedLate(sessionId: string): void {
-    const session = this.#sessions.get(sessionId)
-    if (!session) return
-    for (const client of session.participants.all) session.history.requireResync(client, 'session_closed')
-    this.end(session)
-  }
-
   /** The client can no longer be reached about the session. */
   leave(client: ClientConnection, sessionId: string): void {
     const session = this.#sessions.get(sessionId)
     if (!session) return
     session.participants.remove(client)
-    this.#host.agentRequests.clientLeft(client, sessionId)
+    this.agentRequests.clientLeft(client, sessionId)
     if (session.participants.all.length > 0) session.deliverAgentRequests()
-    else if (session.isClosing) {
-      this.#host.request('session/close', { sessionId })
-      this.end(session)
-    } else if (this.#host.outlivesClients || session.isOpening) {
-      this.#sessions.delete(sessionId)
-      this.#sessions.set(sessionId, session)
-      this.forgetUnused()
-    } else this.abandon(session)
+    else if (session.isClosing) this.end(sessionId, 'closed')
+    else if (this.agent.outlivesClients || session.isOpening) this.markUsed(sessionId)
+    else this.end(sessionId, 'forgotten')
   }
 
   /** The client's connection has ended. Its queued prompts still run if its owner can return to them. */
   leaveAll(client: ClientConnection): void {
     for (const session of this.all) {
       session.dequeue(
-        (request) => request.client === client && !(request.isPrompt && this.#host.outlivesClients),
+        (request) => request.client === client && !(request.isPrompt && this.agent.outlivesClients),
       )
       if (session.participants.has(client)) this.leave(client, session.id)
     }
   }
 
-  /**
-   * Gives a session up to another agent. False if it has work or clients here. With `ignoresDisconnected`, only connected clients
-   * count, and the others learn of the move if they return.
-   */
-  release(sessionId: string, ignoresDisconnected: boolean): boolean {
+  // Unused sessions
+
+  markUsed(sessionId: string): void {
     const session = this.#sessions.get(sessionId)
-    if (!session) return true
-    const clients = session.participants.all
-    const isInUse = clients.some(({ isAttached }) => isAttached || !ignoresDisconnected)
-    if (isInUse || session.isBusy || session.isOpening) return false
-    for (const client of clients) session.history.requireResync(client, 'session_moved')
-    if (clients.length > 0) this.#moved.add(sessionId)
-    this.end(session)
-    return true
+    if (!session || session.participants.all.length > 0) return
+    this.#stopUnusedTimer(session)
+    this.usageChanged()
   }
 
-  /** Ends a session that no client will return to, and cancels its turn. */
-  abandon(session: LiveSession): void {
-    if (session.turns.isRunning) this.#host.notify(notification('session/cancel', { sessionId: session.id }))
-    this.end(session)
+  /** Starts the timers of the sessions that have become unused, and limits their number. */
+  usageChanged(): void {
+    for (const session of this.#sessions.values()) {
+      if (!this.#isUnused(session)) this.#stopUnusedTimer(session)
+      else if (!this.#unused.has(session)) this.#startUnusedTimer(session)
+    }
+    // Counted separately, so that requests for unknown sessions never evict live ones.
+    for (const isLive of [true, false]) {
+      const group = [...this.#unused.keys()].filter((session) => session.isLive === isLive)
+      for (const { id } of group.slice(0, -MAX_UNUSED_SESSIONS)) this.end(id, 'forgotten')
+    }
   }
 
-  end(session: LiveSession): void {
-    this.#host.agentRequests.cancelAll(session.id)
-    this.#sessions.delete(session.id)
-    session.close()
+  /** Output outside a turn is work too, but nothing reports its end. So it restarts the time of an unused session. */
+  observeOutput(session: LiveSession, message: Message): void {
+    const update = this.#unused.has(session) && updateIn(message)
+    if (update && retentionOf(update) === 'history') this.#startUnusedTimer(session)
+  }
+
+  #isUnused(session: LiveSession): boolean {
+    return session.participants.all.length === 0 && !this.#hasWork(session)
+  }
+
+  #hasWork({ id, isBusy, isOpening }: LiveSession): boolean {
+    return isBusy || isOpening || this.forwarded.isForking(id)
+  }
+
+  /** The owner has as long to return to a session as to an agent. It stays if its transcript is the only copy of the history. */
+  #startUnusedTimer(session: LiveSession): void {
+    const { agent } = this
+    const canRelease = agent.supports('session/close') && this.#canReplay
+    this.#stopUnusedTimer(session)
+    const stop = after(canRelease && session.isOpenInAgent ? agent.settings.agentGraceMs : Infinity, () => {
+      this.#unused.delete(session)
+      if (this.#isUnused(session)) this.end(session.id, 'forgotten')
+    })
+    this.#unused.set(session, stop)
+  }
+
+  #stopUnusedTimer(session: LiveSession): void {
+    this.#unused.get(session)?.()
+    this.#unused.delete(session)
+  }
+
+  get #canReplay(): boolean {
+    return this.agent.supports(this.agent.version.historyRequest.method)
+  }
+
+  // Moves
+
+  /** Another agent has the session or took it over, and no client has opened it here since. */
+  isElsewhere(sessionId: string): boolean {
+    const session = this.#sessions.get(sessionId)
+    if (session?.isLive || session?.isOpening) return false
+    return this.#moved.has(sessionId) || this.#ownersSiblings.some((other) => other.get(sessionId)?.isLive)
+  }
+
+  claim(sessionId: string): Claim | Promise<Claim> {
+    const holders = this.#siblings().filter((other) => other.#holds(sessionId))
+    if (!holders.every((other) => other.#canGiveUp(sessionId))) return 'refused'
+    const closing = this.#ended.get(sessionId)
+    const waits = holders.map((other) => other.#giveUp(sessionId))
+    if (typeof closing === 'object') waits.push(closing)
+    if (waits.length === 0) return 'granted'
+    const { cancelTimeoutMs, openTimeoutMs } = this.agent.settings
+    return settlesWithin(Math.min(cancelTimeoutMs, openTimeoutMs), Promise.all(waits)).then(() => {
+      const running = holders.filter((other) => other.agent.peer.state === 'open' && other.#holds(sessionId))
+      if (running.length === 0) return 'granted'
+      return running.every((other) => other.#ended.get(sessionId) === 'closed')
+        ? 'closed-elsewhere'
+        : 'refused'
+    })
+  }
+
+  /** Without an owner, other agents may belong to someone else. */
+  get #ownersSiblings(): Sessions[] {
+    return this.agent.hasOwner ? this.#siblings() : []
+  }
+
+  /** The process has the session, or had it. */
+  #holds(sessionId: string): boolean {
+    return this.#active(sessionId) !== undefined || this.#ended.has(sessionId)
+  }
+
+  /** Omits a session that was only mentioned, as in an update that follows its close. */
+  #active(sessionId: string): LiveSession | undefined {
+    const session = this.#sessions.get(sessionId)
+    return session && (session.isOpenInAgent || this.#hasWork(session)) ? session : undefined
+  }
+
+  #canGiveUp(sessionId: string): boolean {
+    const { agent } = this
+    if (agent.peer.state !== 'open') return true
+    const session = this.#active(sessionId)
+    // Only the same owner may displace a client that is reconnecting.
+    const hasClient = session?.participants.all.some(({ isAttached }) => isAttached || !agent.hasOwner)
+    if (hasClient || (session && this.#hasWork(session))) return false
+    return (
+      agent.supports('session/close') ||
+      this.#ended.get(sessionId) === 'closed' ||
+      this.#canStopFor(sessionId)
+    )
+  }
+
+  #canStopFor(sessionId: string): boolean {
+    if (this.forwarded.size > 0 || (this.#isConfigured && this.agent.clients.size > 0)) return false
+    const others = this.all.filter(({ id }) => id !== sessionId && this.#active(id))
+    return others.every((session) => this.#isUnused(session) && this.#canReplay)
+  }
+
+  /** Resolves when the process has stopped, or has responded to `session/close`. */
+  async #giveUp(sessionId: string): Promise<void> {
+    const { peer } = this.agent
+    this.#moved.add(sessionId)
+    this.end(sessionId, 'moved')
+    if (peer.state === 'open' && this.#canStopFor(sessionId)) this.agent.stopProcess()
+    await (peer.state === 'open' ? this.#ended.get(sessionId) : peer.stopped)
+  }
+
+  // Endings
+
+  /** `requester` learns of the ending from its response. */
+  end(sessionId: string, ending: Ending, requester?: ClientConnection): void {
+    const session = this.#sessions.get(sessionId)
+    if (session) {
+      const isActive = this.#active(sessionId) !== undefined
+      if (isActive) this.#ended.set(sessionId, 'open')
+      if (session.turns.isRunning && ending !== 'confirmed') {
+        this.agent.peer.send(notification('session/cancel', { sessionId }))
+      }
+      this.agentRequests.cancelAll(sessionId)
+      // The clients of a stopped agent lose their connections instead.
+      for (const client of isActive && ending !== 'stopped' ? session.participants.all : []) {
+        if (client === requester) continue
+        session.history.requireResync(client, ending === 'moved' ? 'session_moved' : 'session_closed')
+      }
+      this.#stopUnusedTimer(session)
+      this.#sessions.delete(sessionId)
+      session.close()
+    }
+    if (this.#ended.get(sessionId) !== 'open') return
+    if (ending === 'confirmed') this.#ended.set(sessionId, 'closed')
+    else if (this.#sendsClose(ending)) this.#closeInAgent(sessionId)
+    evictOldest(this.#ended, MAX_ENDED_SESSIONS)
+  }
+
+  #sendsClose(ending: Ending): boolean {
+    if (this.agent.peer.state !== 'open') return false
+    if (ending === 'closed') return true
+    if (ending === 'stopped' || !this.agent.supports('session/close')) return false
+    return ending === 'moved' || this.#canReplay || this.agent.supports('session/resume')
+  }
+
+  #closeInAgent(sessionId: string): void {
+    const closing: Promise<void> = this.agent.peer
+      .request('session/close', { sessionId })
+      .then((succeeded) => {
+        if (this.#ended.get(sessionId) === closing) this.#ended.set(sessionId, succeeded ? 'closed' : 'open')
+        // The close took so long that the session was opened again first.
+        else if (succeeded && this.get(sessionId)?.isLive) this.end(sessionId, 'confirmed')
+      })
+    this.#ended.set(sessionId, closing)
+  }
+
+  /** The process is about to stop. */
+  endAll(): void {
+    for (const { id } of this.all) this.end(id, 'stopped')
+  }
+
+  /** A new process has none of the old one's sessions. */
+  processReplaced(): void {
+    this.#ended.clear()
   }
 
   /** The agent is gone. */
   failQueued(): void {
     for (const session of this.#sessions.values()) {
       for (const request of session.dequeue()) request.fail('agent_gone', AGENT_GONE)
-    }
-  }
-
-  forgetUnused(): void {
-    const unused = this.all.filter(
-      ({ participants, isOpening, isBusy }) => participants.all.length === 0 && !isOpening && !isBusy,
-    )
-    // Counted separately, so that requests for unknown sessions never evict live ones.
-    for (const isLive of [true, false]) {
-      const group = unused.filter((session) => session.isLive === isLive)
-      for (const session of group.slice(0, -MAX_UNUSED_SESSIONS)) this.end(session)
     }
   }
 }

@@ -63,6 +63,8 @@ class BridgeManagedTurns implements Turns {
   prompter: ClientConnection | undefined
   readonly #host: TurnsHost
   #echo = new PromptEcho()
+  /** How the last turn ended. Undefined during a turn. */
+  #outcome: Fields | undefined
 
   constructor(host: TurnsHost) {
     this.#host = host
@@ -92,6 +94,7 @@ class BridgeManagedTurns implements Turns {
   start(request: ClientRequest): void {
     const { prompt } = fieldsOf(request.message.params)
     this.prompts.add(request)
+    this.#outcome = undefined
     this.prompter = request.predatesView ? undefined : request.client
     for (const content of Array.isArray(prompt) ? prompt : []) {
       this.#echo.expect(content)
@@ -100,11 +103,11 @@ class BridgeManagedTurns implements Turns {
     this.#host.broadcast(turnNotification(this.#host.id, true), this.prompter)
   }
 
-  settle(request: ClientRequest, { result }: Message): void {
+  settle(request: ClientRequest, { result, error }: Message): void {
     this.prompts.delete(request)
     if (this.isRunning) return
-    const { stopReason } = fieldsOf(result)
-    this.#host.broadcast(turnNotification(this.#host.id, false, { stopReason }), this.prompter)
+    this.#outcome = error === undefined ? { stopReason: fieldsOf(result).stopReason } : { error }
+    this.#host.broadcast(turnNotification(this.#host.id, false, this.#outcome), this.prompter)
     this.prompter = undefined
     this.#echo = new PromptEcho()
   }
@@ -118,7 +121,7 @@ class BridgeManagedTurns implements Turns {
   }
 
   snapshot(prompts: readonly unknown[]): Message[] {
-    return [turnNotification(this.#host.id, this.isRunning, { prompts })]
+    return [turnNotification(this.#host.id, this.isRunning, { ...this.#outcome, prompts })]
   }
 
   close(): void {}

@@ -71,6 +71,8 @@ export interface AcpBridgeOptions {
   /**
    * Starts an agent for a new connection and returns its output (`readable`) and input (`writable`). Both are closed
    * when the agent is no longer needed. If this throws or rejects, only that `initialize` fails.
+   *
+   * If an agent with connections was stopped so that a session could move, this is called again with a new `signal`.
    */
   connectAgent: (context: AgentContext) => MessageStream | Promise<MessageStream>
   /**
@@ -118,6 +120,8 @@ export interface AcpBridgeOptions {
    *
    * Applies only if `authorize` returned an owner and the agent uses neither its client's `fs` nor its `terminal`. Other
    * agents stop with their last connection.
+   *
+   * A session without clients or work is closed after the same time, if its agent can close it and load it again.
    */
   agentGraceMs?: number | undefined
   /**
@@ -137,6 +141,8 @@ export interface AcpBridgeOptions {
    * How many milliseconds an agent may stay silent after a client has canceled a turn or a request; 0 or `Infinity`
    * disables the timeout. The agent is pinged halfway. After that it counts as frozen and is closed, with all its turns
    * and connections. The next connection starts a new agent. Default: 10,000.
+   *
+   * An agent has the same time to release a session that moves to another.
    */
   cancelTimeoutMs?: number | undefined
   /**

@@ -38,8 +38,8 @@ export interface AgentProcess {
   closeStdin(): void
   /** Why stdout has ended: `undefined` if the agent exited with code 0 after `closeStdin`. */
   failure(): Promise<Error | undefined>
-  /** Ends the agent and its descendants. May be called again. */
-  stop(): void
+  /** Ends the agent and its descendants, and resolves when they have exited or were killed. May be called again. */
+  stop(): Promise<void>
 }
 
 /** Throws only for an argument that Windows cannot pass. Any other failure is reported by `failure` and `write`. */
@@ -73,7 +73,7 @@ export function absentProcess(reason: Error | Promise<Error>): AgentProcess {
     },
     closeStdin() {},
     failure: async () => reason,
-    stop() {},
+    async stop() {},
   }
 }
 
@@ -121,8 +121,9 @@ class RunningProcess implements AgentProcess {
     return this.#isExitExpected && this.#child.exitCode === 0 ? undefined : error
   }
 
-  stop(): void {
+  stop(): Promise<void> {
     this.#stopped ??= this.#stop()
+    return this.#stopped
   }
 
   async #stop(): Promise<void> {

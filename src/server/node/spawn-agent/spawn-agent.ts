@@ -24,7 +24,7 @@ export interface SpawnAgentOptions {
 
 /** The JSON-RPC messages of an agent process. Fits `connectAgent` and the `Stream` of `@agentclientprotocol/sdk`. */
 export interface AgentStream {
-  /** The messages on the agent's stdout, read no faster than you consume them. Canceling it stops the agent. */
+  /** The messages on the agent's stdout, read no faster than you consume them. Canceling it stops the agent, and waits for that. */
   // biome-ignore lint/suspicious/noExplicitAny: users have message types of their own.
   readonly readable: ReadableStream<any>
   /** Takes messages for the agent's stdin. A write waits while the pipe is full. Closing it closes stdin. */
@@ -121,7 +121,7 @@ function toReadable(
     if (!isOpen) return
     isOpen = false
     stopListening()
-    agent.stop()
+    void agent.stop()
     settle?.()
   }
   return new ReadableStream(
@@ -138,7 +138,10 @@ function toReadable(
           end(() => controller.error(error))
         }
       },
-      cancel: () => end(),
+      cancel() {
+        end()
+        return agent.stop()
+      },
     },
     // An error discards a stream's queue, which would lose the agent's last messages.
     { highWaterMark: 0 },

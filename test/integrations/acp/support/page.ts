@@ -21,6 +21,8 @@ export interface PageOptions {
   showsOwnPrompts: boolean
   retryMs: number
   clientCapabilities?: object
+  /** Pages with different queries get different agents. */
+  query?: string
   storage?: Map<string, string>
 }
 
@@ -56,10 +58,11 @@ export class Page {
         setItem: (key: string, value: string) => void (this.#life.signal.aborted || storage.set(key, value)),
       },
     }
+    const url = `http://host/acp${options.query ?? ''}`
     this.stream =
       transport === 'HTTP'
-        ? clients.createAcpHttpStream('http://host/acp', { ...common, fetch: network.fetch })
-        : clients.createAcpWebSocketStream('http://host/acp', { ...common, WebSocket: network.WebSocket })
+        ? clients.createAcpHttpStream(url, { ...common, fetch: network.fetch })
+        : clients.createAcpWebSocketStream(url, { ...common, WebSocket: network.WebSocket })
     this.#writer = this.stream.writable.getWriter()
     this.#writer.closed.catch(() => {})
     this.#read().catch((error) => this.#life.signal.aborted || this.errors.push(error))

@@ -1,0 +1,23 @@
+import type { ProtocolVersion } from '../versions.ts'
+import type { ClientConnection } from './client-connection.ts'
+import type { AgentPeer } from './peer.ts'
+import type { AgentSettings } from './settings.ts'
+import type { TranscriptBudget } from './transcript.ts'
+
+/** An agent, as all of its parts see it. */
+export interface AgentScope {
+  readonly settings: AgentSettings
+  readonly budget: TranscriptBudget
+  /** The current process. */
+  readonly peer: AgentPeer
+  readonly clients: ReadonlySet<ClientConnection>
+  readonly version: ProtocolVersion
+  readonly hasOwner: boolean
+  /** Work continues without clients, because their owner can return. */
+  readonly outlivesClients: boolean
+  supports(method: Parameters<ProtocolVersion['supports']>[0]): boolean
+  report(type: 'message_dropped' | 'permission_timeout' | 'open_timeout', sessionId?: string): void
+  closeBecause(reason: 'frozen' | 'unattended' | 'evicted'): void
+  /** Stops the process but keeps the connections. Their next message starts a new one. */
+  stopProcess(): void
+}
