@@ -17,6 +17,7 @@ export interface AgentScope {
   readonly outlivesClients: boolean
   supports(method: Parameters<ProtocolVersion['supports']>[0]): boolean
   report(type: 'message_dropped' | 'permission_timeout' | 'open_timeout', sessionId?: string): void
+  close(): void
   closeBecause(reason: 'frozen' | 'unattended' | 'evicted'): void
   /** Stops the process but keeps the connections. Their next message starts a new one. */
   stopProcess(): void

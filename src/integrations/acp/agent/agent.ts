@@ -181,10 +181,7 @@ export class Agent implements AgentScope {
       this.#stopUnattendedWatch()
       return
     }
-    this.#unattended ??= new UnattendedWatch(this.settings, {
-      isWorking: () => sessions.all.some(({ isWorking }) => isWorking),
-      onTimeout: (reason) => (reason === 'idle' ? this.close() : this.closeBecause(reason)),
-    })
+    this.#unattended ??= new UnattendedWatch(this, sessions)
   }
 
   /** To be called when a client can no longer be reached about a session. */

@@ -10,6 +10,7 @@
  */
 
 import { onAbort } from '../../../util/on-abort.ts'
+import { type ProcessOutput, STOP_PROCESS } from '../../../util/process-stop.ts'
 import { after } from '../../../util/timer.ts'
 import { limitDepth } from '../depth-limit.ts'
 import { isMessage, isResponse, keyOf, type Message, type MessageStream } from '../messages.ts'
@@ -46,6 +47,7 @@ export class AgentPeer {
   readonly #listener: AgentListener
   /** Aborts when the agent is closed. */
   readonly #life = new AbortController()
+  #output: ProcessOutput | undefined
   #reader: ReadableStreamDefaultReader<unknown> | undefined
   #writer: WritableStreamDefaultWriter<unknown> | undefined
   /** Waits for the response to `initialize`. */
@@ -87,6 +89,7 @@ export class AgentPeer {
       const { readable, writable } = await connect(this.#life.signal)
       // Both throw a `TypeError` if these are not streams, or are locked.
       this.#reader = readable.getReader()
+      this.#output = readable
       this.#writer = writable.getWriter()
     } catch (error) {
       if (this.#state !== 'closed') this.#listener.onConnectError(error)
@@ -146,7 +149,7 @@ export class AgentPeer {
     })
   }
 
-  /** Defined after `close`. Resolves when the output is canceled, which for `spawnAgent` is when the process has exited. */
+  /** Defined after `close`. Resolves when the output is canceled, and a process of `spawnAgent` has exited. */
   get stopped(): Promise<void> | undefined {
     return this.#stopped
   }
@@ -163,7 +166,10 @@ export class AgentPeer {
 
   #closeStreams(): void {
     this.#writer?.close().catch(() => {})
-    this.#stopped = this.#reader?.cancel().catch(() => {})
+    this.#stopped = this.#reader
+      ?.cancel()
+      .catch(() => {})
+      .then(this.#output?.[STOP_PROCESS])
   }
 
   async #listen(reader: ReadableStreamDefaultReader<unknown>): Promise<void> {

@@ -1,27 +1,22 @@
 import { after } from '../../../util/timer.ts'
 import { Watchdog } from '../../../util/watchdog.ts'
-import type { AgentSettings } from './settings.ts'
-
-interface UnattendedAgent {
-  /** It has work that continues without a user. */
-  isWorking(): boolean
-  /** It was idle for `agentGraceMs`, or is still working after `maxUnattendedMs`. */
-  onTimeout(reason: 'idle' | 'unattended'): void
-}
+import type { AgentScope } from './agent-scope.ts'
+import type { Sessions } from './sessions.ts'
 
 /** Limits how long an agent runs after its last client has disconnected. One instance covers one such period. */
 export class UnattendedWatch {
-  readonly #agent: UnattendedAgent
+  readonly #agent: AgentScope
+  readonly #sessions: Sessions
   readonly #grace: Watchdog
   readonly #stopLimit: () => void
   #isIdle = false
   #isOverLimit = false
 
-  constructor({ agentGraceMs, maxUnattendedMs }: AgentSettings, agent: UnattendedAgent) {
+  constructor(agent: AgentScope, sessions: Sessions) {
+    const { agentGraceMs, maxUnattendedMs } = agent.settings
+    this.#sessions = sessions
     this.#agent = agent
-    this.#grace = new Watchdog(agentGraceMs, () =>
-      agent.isWorking() ? this.check() : agent.onTimeout('idle'),
-    )
+    this.#grace = new Watchdog(agentGraceMs, () => (this.#isWorking ? this.check() : agent.close()))
     this.#stopLimit = after(maxUnattendedMs, () => {
       this.#isOverLimit = true
       this.check()
@@ -34,12 +29,16 @@ export class UnattendedWatch {
    * while a permission is pending, but nothing reports its end.
    */
   check(addedHistory = false): void {
-    const isWorking = this.#agent.isWorking()
+    const isWorking = this.#isWorking
     const wasIdle = this.#isIdle
     this.#isIdle = !isWorking
-    if (this.#isOverLimit && (isWorking || addedHistory)) this.#agent.onTimeout('unattended')
+    if (this.#isOverLimit && (isWorking || addedHistory)) this.#agent.closeBecause('unattended')
     else if (isWorking) this.#grace.pause()
     else if (!wasIdle || addedHistory) this.#grace.expectProgress()
+  }
+
+  get #isWorking(): boolean {
+    return this.#sessions.all.some(({ isWorking }) => isWorking)
   }
 
   stop(): void {

@@ -3,6 +3,7 @@
 import { check, checkName, wrongType } from '../../../util/check.ts'
 import { createError, invalidArgument } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
+import { STOP_PROCESS } from '../../../util/process-stop.ts'
 import { type OptionRules, readOptions } from '../../../util/read-options.ts'
 import { LineSplitter, parseMessage } from './lines.ts'
 import { type AgentProcess, absentProcess, nameOf, startProcess } from './process.ts'
@@ -24,7 +25,7 @@ export interface SpawnAgentOptions {
 
 /** The JSON-RPC messages of an agent process. Fits `connectAgent` and the `Stream` of `@agentclientprotocol/sdk`. */
 export interface AgentStream {
-  /** The messages on the agent's stdout, read no faster than you consume them. Canceling it stops the agent, and waits for that. */
+  /** The messages on the agent's stdout, read no faster than you consume them. Canceling it stops the agent. */
   // biome-ignore lint/suspicious/noExplicitAny: users have message types of their own.
   readonly readable: ReadableStream<any>
   /** Takes messages for the agent's stdin. A write waits while the pipe is full. Closing it closes stdin. */
@@ -75,8 +76,9 @@ export function spawnAgent(
   const lines = new LineSplitter(maxLineBytes, () =>
     createError('too_large', `${name} wrote a line of more than ${maxLineBytes} bytes (maxLineBytes)`),
   )
+  const readable = toReadable(readMessages(agent, lines), agent, signal)
   return {
-    readable: toReadable(readMessages(agent, lines), agent, signal),
+    readable: Object.defineProperty(readable, STOP_PROCESS, { value: () => agent.stop() }),
     writable: new WritableStream({
       write: (message) => agent.write(`${JSON.stringify(message)}\n`),
       close: () => agent.closeStdin(),
@@ -138,10 +140,7 @@ function toReadable(
           end(() => controller.error(error))
         }
       },
-      cancel() {
-        end()
-        return agent.stop()
-      },
+      cancel: () => end(),
     },
     // An error discards a stream's queue, which would lose the agent's last messages.
     { highWaterMark: 0 },
