@@ -15,7 +15,7 @@ import {
 } from 'vitest'
 import type { AcpBridgeOptions, AcpDiagnostic } from '../../src/integrations/acp/index.ts'
 import { chaosProxy } from '../support/chaos-proxy.ts'
-import { Deployment } from './deployment.ts'
+import { Deployment, WAIT_MS } from './deployment.ts'
 import { words } from './model.ts'
 import { Page, TRANSPORTS, type Transport } from './page.ts'
 import { AGENTS, type Agent, SKIPPED } from './programs.ts'
@@ -253,6 +253,55 @@ function scenarios(agent: Agent, transport: Transport): void {
       }
       expect(resyncs(page)).toMatchObject([{ sessionId: page.sessionId, reason: 'session_reopened' }])
     })
+  })
+
+  test.for(['leaves', 'disconnects', 'keeps another session'])(
+    'moves a session to an editor and back if the page %s',
+    async (how) => {
+      const own = await deploy({})
+      const page = await start(own)
+      const { sessionId } = page
+      await page.runTurn('say first 3')
+      const other = how === 'keeps another session' ? await start(own) : undefined
+      if (how === 'disconnects') page.unload()
+      else await page.close()
+
+      const editor = await Page.open(own, otherTransport, { isEditor: true })
+      if (other && agent.holdsSessions) {
+        await expect(editor.join(sessionId)).rejects.toThrow('session_in_use')
+        await other.close()
+      }
+      await editor.join(sessionId)
+      await editor.runTurn('say second 3')
+      await editor.close()
+
+      const back = await Page.open(own, transport)
+      await back.join(sessionId)
+      await back.runTurn('say third 3')
+      const prompts = ['say first 3', 'say second 3', 'say third 3']
+      expect(prompts.filter((prompt) => own.model.lastRequest.includes(prompt))).toEqual(prompts)
+      back.unload()
+      await own.restart()
+      expect(restored(await back.reload())).toEqual(prompts.flatMap((prompt) => turn(prompt)))
+    },
+  )
+
+  test('leaves no process of an abandoned session', async () => {
+    const own = await deploy({ agentGraceMs: 500 })
+    const staying = await start(own)
+    await staying.runTurn('say staying 3')
+    const count = own.processCount
+    const page = await start(own)
+    await page.runTurn('say abandoned 3')
+    await page.close()
+    const polling = { timeout: WAIT_MS, interval: 250 }
+    await expect.poll(() => own.processCount, polling).toBeLessThanOrEqual(count)
+
+    const back = await Page.open(own, transport)
+    await back.join(page.sessionId)
+    expect(restored(back)).toEqual(turn('say abandoned 3'))
+    await Promise.all([staying.close(), back.close()])
+    await expect.poll(() => own.processCount, polling).toBe(0)
   })
 
   test('returns an anonymous page to its agent after a reload mid-turn', async () => {

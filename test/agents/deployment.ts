@@ -1,5 +1,6 @@
 /* A bridge on the loopback interface, with a real agent and the mock model behind it. */
 
+import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import { tmpdir } from 'node:os'
@@ -60,8 +61,18 @@ export class Deployment {
 
   /** For each agent process that the current bridge has started, whether it is running. */
   get processes(): ('running' | 'exited')[] {
-    const pids = readFileSync(join(this.#root, 'pids'), 'utf8').match(/\d+/g) ?? []
-    return pids.map((pid) => (isGroupRunning(Number(pid)) ? 'running' : 'exited'))
+    return this.#pids.map((pid) => (isGroupRunning(Number(pid)) ? 'running' : 'exited'))
+  }
+
+  /** The number of processes in the agents' groups. Claude starts one for each session. */
+  get processCount(): number {
+    const pids = this.#pids
+    const groups = execFileSync('ps', ['-A', '-o', 'pgid='], { encoding: 'utf8' }).split(/\s+/)
+    return groups.filter((group) => pids.includes(group)).length
+  }
+
+  get #pids(): string[] {
+    return readFileSync(join(this.#root, 'pids'), 'utf8').match(/\d+/g) ?? []
   }
 
   get stderr(): string {

@@ -224,6 +224,8 @@ export class MockModel {
   readonly #events = new EventEmitter()
   #requests = 0
   url = ''
+  /** The JSON body of the last request for a turn, rather than for a title or a summary. */
+  lastRequest = ''
 
   static async start(): Promise<MockModel> {
     const model = new MockModel()
@@ -249,7 +251,11 @@ export class MockModel {
     const { pathname } = new URL(req.url ?? '', this.url)
     const body = req.method === 'POST' ? ((await json(req)) as Json) : {}
     const api = APIS.find(({ path }) => path.test(pathname))
-    if (api && (api === gemini || body.stream === true)) return this.#stream(api, api.read(body), res)
+    if (api && (api === gemini || body.stream === true)) {
+      const turn = api.read(body)
+      if (turn.tools.some((tool) => api.shells.test(tool))) this.lastRequest = JSON.stringify(body)
+      return this.#stream(api, turn, res)
+    }
     const whole =
       api?.whole(body) ?? (pathname.endsWith(':generateContent') ? gemini.whole(body) : { data: [] })
     res.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(whole))

@@ -15,6 +15,8 @@ export const TRANSPORTS = ['http', 'websocket'] as const
 export type Transport = (typeof TRANSPORTS)[number]
 
 interface PageOptions {
+  /** Declares `fs` on version 1, and so gets its own agent. */
+  readonly isEditor?: boolean
   /** The port of a proxy in front of the bridge. */
   readonly port?: number
   /** The contents of its `sessionStorage`. */
@@ -49,7 +51,9 @@ export class Page {
   /** Connects and initializes. The page is closed after the test. */
   static async open(deployment: Deployment, transport: Transport, options: PageOptions = {}): Promise<Page> {
     const page = new Page(deployment, transport, options)
-    const params = { protocolVersion: deployment.agent.offer, info: { name: 'page', version: '1' } }
+    const params = options.isEditor
+      ? { protocolVersion: 1, clientCapabilities: { fs: { readTextFile: true } } }
+      : { protocolVersion: deployment.agent.offer, info: { name: 'page', version: '1' } }
     page.version = (await page.request('initialize', params)).protocolVersion
     return page
   }
@@ -93,6 +97,11 @@ export class Page {
     const params = { sessionId, cwd: this.#deployment.cwd, mcpServers: [] }
     if (this.version === 1) await this.request('session/load', params)
     else await this.request('session/resume', { ...params, replayFrom: { type: 'start' } })
+  }
+
+  /** Ends the connection without closing its session. */
+  close(): Promise<void> {
+    return this.#writer.close()
   }
 
   /** Drops the page's sockets without closing its connection. Only its storage survives. */

@@ -13,6 +13,8 @@ interface Behavior {
   readonly version: 1 | 2
   /** On version 2, a prompt during work interrupts the model instead of waiting for the end of the turn. */
   readonly interrupts?: boolean
+  /** It releases a session only when its process stops. */
+  readonly holdsSessions?: boolean
   /** Text of its own that it stores in front of the first prompt. */
   readonly preamble?: RegExp
 }
@@ -30,6 +32,7 @@ interface Program extends Behavior {
 
 const PROGRAMS: Record<string, Program> = {
   qwen: {
+    holdsSessions: true,
     version: 1,
     file: '@qwen-code/qwen-code/cli-entry.js',
     args: ['--acp'],
@@ -44,6 +47,7 @@ const PROGRAMS: Record<string, Program> = {
     }),
   },
   gemini: {
+    holdsSessions: true,
     version: 1,
     preamble: /^<session_context>.*<\/session_context>/s,
     file: '@google/gemini-cli/bundle/gemini.js',
@@ -101,6 +105,7 @@ const PROGRAMS: Record<string, Program> = {
     config: () => ({ '.claude/settings.json': { permissions: { defaultMode: 'default' } } }),
   },
   codex: {
+    holdsSessions: true,
     version: 2,
     interrupts: true,
     file: '@agentclientprotocol/codex-acp/dist/index.js',
