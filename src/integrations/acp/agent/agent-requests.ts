@@ -26,6 +26,8 @@ interface PendingRequest {
   /** It acts on one client, which only takes over from another that is disconnected. Any response settles it. */
   readonly isForActiveClient: boolean
   readonly recipients: Set<ClientConnection>
+  /** Includes recipients that have left the session. Anyone else's response is for an earlier request with the same ID. */
+  readonly sentTo: WeakSet<ClientConnection>
   readonly errors: Map<ClientConnection, Message>
   readonly stopTimer: () => void
 }
@@ -77,6 +79,7 @@ export class AgentRequests {
       addressee,
       isForActiveClient: ruleOf(message).recipient === 'active-client',
       recipients: new Set(),
+      sentTo: new WeakSet(),
       errors: new Map(),
       stopTimer: after(timeoutMs, () => {
         this.cancel(message.id)
@@ -88,9 +91,11 @@ export class AgentRequests {
   /** Sends the requests about a session, or about none, to the clients that lack them. The most recently active client comes last. */
   deliver(clients: Iterable<ClientConnection>, sessionId: string | undefined): void {
     for (const request of this.#about(sessionId)) {
-      const { message, recipients } = request
+      const { message, recipients, sentTo } = request
       for (const client of chooseRecipients(request, [...clients])) {
-        if (!recipients.has(client) && client.send(message, sessionId)) recipients.add(client)
+        if (recipients.has(client) || !client.send(message, sessionId)) continue
+        recipients.add(client)
+        sentTo.add(client)
       }
     }
   }
@@ -108,7 +113,7 @@ export class AgentRequests {
   /** Takes a client's response. True if it settles the request, and is to be forwarded to the agent. */
   settle(client: ClientConnection, response: Message): boolean {
     const request = this.#pending.get(keyOf(response.id))
-    if (!request || (request.addressee ?? client) !== client) return false
+    if (!request?.sentTo.has(client)) return false
     if (!('result' in response) && !request.isForActiveClient) {
       request.errors.set(client, response)
       if (!this.#hasFailedEverywhere(request)) return false

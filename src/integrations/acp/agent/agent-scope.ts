@@ -1,5 +1,6 @@
 import type { ProtocolVersion } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
+import type { Outcomes } from './outcomes.ts'
 import type { AgentPeer } from './peer.ts'
 import type { AgentSettings } from './settings.ts'
 import type { TranscriptBudget } from './transcript.ts'
@@ -8,6 +9,7 @@ import type { TranscriptBudget } from './transcript.ts'
 export interface AgentScope {
   readonly settings: AgentSettings
   readonly budget: TranscriptBudget
+  readonly outcomes: Outcomes
   /** The current process. */
   readonly peer: AgentPeer
   readonly clients: ReadonlySet<ClientConnection>

@@ -13,7 +13,7 @@
 
 import { after, settlesWithin } from '../../../util/timer.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
-import { type Fields, fieldsOf, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
+import { type Fields, fieldsOf, isRequest, type Message, sessionOf } from '../messages.ts'
 import { updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn, withTerms } from '../terms.ts'
@@ -22,6 +22,7 @@ import { negotiatedVersion, type ProtocolVersion } from '../versions.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
+import type { Outcomes } from './outcomes.ts'
 import { AgentPeer } from './peer.ts'
 import { Router } from './router.ts'
 import type { Sessions } from './sessions.ts'
@@ -33,9 +34,11 @@ import { UnattendedWatch } from './unattended-watch.ts'
 export interface AgentHost {
   readonly settings: AgentSettings
   readonly budget: TranscriptBudget
+  readonly outcomes: Outcomes
   report(diagnostic: AcpDiagnostic): void
   /** Any later connection of the owner can find the agent. */
   isShared(): boolean
+  hadConnection(connectionId: string): boolean
   /** The agent has responded to `initialize`. Returns a running agent that its clients should use instead. */
   onInitialized(): Agent | undefined
   /** The agent accepts no further clients. May be called again. */
@@ -53,6 +56,7 @@ interface Initialized {
 export class Agent implements AgentScope {
   readonly settings: AgentSettings
   readonly budget: TranscriptBudget
+  readonly outcomes: Outcomes
   readonly #context: Omit<AgentContext, 'signal'>
   readonly #host: AgentHost
   #peer: AgentPeer
@@ -65,7 +69,6 @@ export class Agent implements AgentScope {
   #initializeRequest: Message = {}
   /** From `stopProcess` until a new process is ready. */
   #stop: { restarted?: Promise<void>; backlog: number } | undefined
-  #hasRestarted = false
   #acceptsClients = true
   /** Defined while a shared agent has no connected client. */
   #unattended: UnattendedWatch | undefined
@@ -73,6 +76,7 @@ export class Agent implements AgentScope {
   constructor(context: Omit<AgentContext, 'signal'>, host: AgentHost) {
     this.settings = host.settings
     this.budget = host.budget
+    this.outcomes = host.outcomes
     this.#context = context
     this.#host = host
     this.#peer = this.#createPeer()
@@ -142,7 +146,7 @@ export class Agent implements AgentScope {
     // The client counts as connected until it has opened a stream and left it, or its connection expires without one.
     if (this.#clients.has(client)) this.#stopUnattendedWatch()
     this.requests.deliver([client], undefined)
-    if (!this.#recognize(client) || !('result' in response))
+    if (!this.#recognize(client, termsIn(params)?.connection) || !('result' in response))
       return { agent: this, response: { ...response, id } }
     const result = withTerms(response.result, { openRequests: this.requests.idsSentTo(client) })
     return { agent: this, response: { ...response, id, result } }
@@ -166,9 +170,6 @@ export class Agent implements AgentScope {
       await stop.restarted
       if (!this.#clients.has(client)) return false
     }
-    // A new process reuses the request IDs of the old one.
-    if (this.#hasRestarted && isResponse(message) && !this.requests.idsSentTo(client).includes(message.id))
-      return true
     return !this.isGone && this.#router.receiveFromClient(client, message, sessionId)
   }
 
@@ -261,7 +262,6 @@ export class Agent implements AgentScope {
     const { version, settings } = this
     await settlesWithin(settings.cancelTimeoutMs, Promise.resolve(this.#peer.stopped))
     if (!this.#stop) return
-    this.#hasRestarted = true
     this.sessions.processReplaced()
     this.#peer = this.#createPeer()
     const stopTimer = after(settings.openTimeoutMs, () => this.closeBecause('frozen'))
@@ -286,11 +286,12 @@ export class Agent implements AgentScope {
   }
 
   /** Remembers a client, and returns whether it was here before on another connection. */
-  #recognize({ clientName }: ClientConnection): boolean {
+  #recognize({ clientName }: ClientConnection, previousConnection: unknown): boolean {
     if (typeof clientName !== 'string' || clientName.length > this.settings.limits.maxIdLength) return false
     const isKnown = this.#clientNames.has(clientName)
     this.#clientNames.add(clientName)
-    return isKnown
+    // The name may be known only from an `initialize` whose response was lost.
+    return isKnown && (typeof previousConnection !== 'string' || this.#host.hadConnection(previousConnection))
   }
 
   #receiveFromAgent(message: Message): Promise<void> | undefined {

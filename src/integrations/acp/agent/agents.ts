@@ -10,11 +10,12 @@
  */
 
 import { after } from '../../../util/timer.ts'
-import { fieldsOf, type Message } from '../messages.ts'
+import { type Fields, fieldsOf, type Message } from '../messages.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn } from '../terms.ts'
 import { negotiatedVersion, versionNumberIn } from '../versions.ts'
 import { Agent, type AgentHost } from './agent.ts'
+import { Outcomes } from './outcomes.ts'
 import type { AgentContext } from './settings.ts'
 import { SharedTranscriptBudget } from './transcript-budget.ts'
 
@@ -47,6 +48,7 @@ export class Agents {
   readonly #running = new Set<RunningAgent>()
   /** Closed agents whose processes may still have their sessions. */
   readonly #stopping = new Set<RunningAgent>()
+  readonly #outcomes = new Map<string, Fields>()
 
   constructor(host: Pick<AgentHost, 'settings' | 'report'>) {
     this.#host = { ...host, budget: new SharedTranscriptBudget(host.settings.limits) }
@@ -117,7 +119,9 @@ export class Agents {
   #create(offer: Offer, context: Omit<AgentContext, 'signal'>): RunningAgent {
     const agent: Agent = new Agent(context, {
       ...this.#host,
+      outcomes: new Outcomes(this.#outcomes, offer.owner, offer.pathname),
       isShared: () => isShared(running),
+      hadConnection: (id) => connectionIds.has(id),
       onInitialized: () => this.#findReplacement(running, context.connectionId),
       onEnd: () => {
         running.acceptsClients = false

@@ -61,6 +61,7 @@ export class LiveSession implements OpenedSession {
       broadcast: (message, except) => this.participants.broadcast(message, except),
       announce: (update, except) => this.#announce(update, except),
       onStartMissed: () => this.#workChanged(),
+      saveOutcome: (outcome) => host.agent.outcomes.set(id, this.isLive ? outcome : undefined),
     })
   }
 
@@ -94,6 +95,8 @@ export class LiveSession implements OpenedSession {
   /** The agent has responded to `session/new` or `session/fork`. */
   created({ client, message }: ClientRequest, result: unknown): void {
     this.#opener.becomeLive(message, result)
+    // A new process may reuse a session ID.
+    this.#host.agent.outcomes.set(this.id, undefined)
     if (!this.participants.has(client)) this.history.sendEarlyUpdates(client)
     // A fork starts with the history of another session.
     if (message.method !== 'session/new') this.history.dropTranscript()

@@ -20,6 +20,8 @@ interface TurnsHost {
   announce(update: Fields, except?: ClientConnection): void
   /** The agent has accepted a prompt, but has not reported any work in time. */
   onStartMissed(): void
+  /** Retains how the last turn ended beyond the end of the session. `undefined` while one is running. */
+  saveOutcome(outcome: Fields | undefined): void
 }
 
 export interface Turns {
@@ -47,7 +49,7 @@ export interface Turns {
   /** A client opens the session, so its view starts over. */
   reset(client: ClientConnection): void
   /** What that client needs beside the current values. `promptIds` are its own pending prompts. */
-  snapshot(promptIds: readonly unknown[]): Message[]
+  snapshot(promptIds: readonly unknown[], savedOutcome: Fields | undefined): Message[]
   /** The session has ended. */
   close(): void
 }
@@ -95,6 +97,7 @@ class BridgeManagedTurns implements Turns {
     const { prompt } = fieldsOf(request.message.params)
     this.prompts.add(request)
     this.#outcome = undefined
+    this.#host.saveOutcome(undefined)
     this.prompter = request.predatesView ? undefined : request.client
     for (const content of Array.isArray(prompt) ? prompt : []) {
       this.#echo.expect(content)
@@ -107,6 +110,7 @@ class BridgeManagedTurns implements Turns {
     this.prompts.delete(request)
     if (this.isRunning) return
     this.#outcome = error === undefined ? { stopReason: fieldsOf(result).stopReason } : { error }
+    this.#host.saveOutcome(this.#outcome)
     this.#host.broadcast(turnNotification(this.#host.id, false, this.#outcome), this.prompter)
     this.prompter = undefined
     this.#echo = new PromptEcho()
@@ -120,8 +124,8 @@ class BridgeManagedTurns implements Turns {
     if (this.prompter === client) this.prompter = undefined
   }
 
-  snapshot(prompts: readonly unknown[]): Message[] {
-    return [turnNotification(this.#host.id, this.isRunning, { ...this.#outcome, prompts })]
+  snapshot(prompts: readonly unknown[], savedOutcome: Fields | undefined): Message[] {
+    return [turnNotification(this.#host.id, this.isRunning, { ...(this.#outcome ?? savedOutcome), prompts })]
   }
 
   close(): void {}
@@ -136,6 +140,7 @@ class AgentManagedTurns implements Turns {
   readonly #host: TurnsHost
   /** The `state` of the last `state_update`. `unknown` and custom states count as running. */
   #state: unknown
+  #hasStopReason = false
   /** Prompts that were forwarded since then. */
   readonly #unreportedPrompts = new Set<ClientRequest>()
   /** Defined while the agent is expected to report work, because it has accepted one of those. */
@@ -182,11 +187,14 @@ class AgentManagedTurns implements Turns {
     })
   }
 
-  observe({ sessionUpdate, state = 'unknown', background }: Fields): boolean {
+  observe({ sessionUpdate, state = 'unknown', background, stopReason, error }: Fields): boolean {
     if (sessionUpdate !== 'state_update') return true
     this.#state = state
+    this.#hasStopReason = Boolean(stopReason)
     this.background = Array.isArray(background) ? background.map(fieldsOf) : []
     if (state === 'idle') this.#endedCount++
+    if (state !== 'idle') this.#host.saveOutcome(undefined)
+    else if (stopReason) this.#host.saveOutcome({ stopReason, ...(error !== undefined && { error }) })
     this.#stopAwaitingStart()
     return true
   }
@@ -204,10 +212,17 @@ class AgentManagedTurns implements Turns {
   reset(): void {}
 
   /** A reported state is among the current values. Until there is one, the session is idle. */
-  snapshot(prompts: readonly unknown[]): Message[] {
-    const idle = updateNotification(this.#host.id, { sessionUpdate: 'state_update', state: 'idle' })
+  snapshot(prompts: readonly unknown[], savedOutcome: Fields | undefined): Message[] {
+    // An agent that has reopened the session reports `idle` without the last turn's outcome.
+    const lacksOutcome = !this.#hasStopReason && !this.isRunning && this.background.length === 0
+    const outcome = lacksOutcome && savedOutcome?.stopReason ? savedOutcome : undefined
+    const idle = updateNotification(this.#host.id, {
+      sessionUpdate: 'state_update',
+      state: 'idle',
+      ...outcome,
+    })
     return [
-      ...(this.#state === undefined ? [idle] : []),
+      ...(this.#state === undefined || outcome ? [idle] : []),
       ...(prompts.length > 0 ? [turnNotification(this.#host.id, this.isRunning, { prompts })] : []),
     ]
   }

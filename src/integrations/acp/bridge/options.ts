@@ -9,7 +9,10 @@ import type { MessageStream } from '../messages.ts'
 
 /** The resource limits of a bridge. Each is an integer ≥ 1, or `Infinity` for no limit. */
 export interface AcpLimits {
-  /** Maximum connections across the bridge. At the limit, `initialize` gets a 503. Default: 4096. */
+  /**
+   * Maximum connections across the bridge. At the limit, existing connections can still resume, and `initialize` gets a
+   * 503 or WebSocket close code 1013. Default: 4096.
+   */
   maxConnections?: number | undefined
   /**
    * Maximum running agents across the bridge. At the limit, an agent without a connection or a running turn is closed,

@@ -79,6 +79,35 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     },
   )
 
+  test('a connection cannot settle a request that it was never sent', async () => {
+    const { site, agent, page } = await afterTurn(setup)
+    const other = await site.connect()
+    agent.send({ id: 'q', method: 'session/request_permission', params: { sessionId: SESSION } })
+    await flush()
+    other.send({ id: 'q', result: 'other' })
+    await flush()
+    page.send({ id: 'q', result: 'page' })
+    await flush()
+    expect(agent.received.filter(({ id }) => id === 'q').map(({ result }) => result)).toEqual(['page'])
+  })
+
+  test('the stop reason outlasts the agent, until the next turn', async () => {
+    const { site, agent, page } = await afterTurn(setup, { agentGraceMs: 1000 })
+    let current = page
+    const seen = []
+    for (const stopReason of ['max_tokens', 'end_turn']) {
+      void current.prompt('more')
+      await flush()
+      agent.finish(stopReason)
+      await flush()
+      await current.close()
+      await passSeconds(3)
+      current = await site.join()
+      seen.push(current.received.flatMap(({ params }) => (params?.update ?? params)?.stopReason ?? []))
+    }
+    expect(seen).toEqual([['max_tokens'], []])
+  })
+
   test('a later page learns the stop reason and the quota', async () => {
     const { site, agent, page } = await afterTurn(setup)
     void page.prompt('more')

@@ -35,7 +35,7 @@ describe('an agent request', () => {
       await second.send({ id: 'load', method: 'session/load', params: { sessionId: session } })
       await second.receives(isResponseTo('load'))
       const agent = agentOf(found)
-      const isAgentRequest = ({ id, method }: Message) => id === 0 && method !== undefined
+      const isAgentRequest = ({ method }: Message) => method === 'session/request_permission'
       agent.requestPermission(session, 0)
       await second.receives(isAgentRequest)
       await first.receives(isAgentRequest)
@@ -43,7 +43,7 @@ describe('an agent request', () => {
       await second.receives(({ method }) => method === '$/cancel_request')
       agent.requestPermission(session, 0)
       await second.receives(isAgentRequest, 2)
-      await second.send({ id: 0, result: 'second' })
+      await second.send({ id: second.received.filter(isAgentRequest)[1].id, result: 'second' })
       expect((await agent.receives(0, 2)).result).toBe('second')
     },
   )
