@@ -1,9 +1,9 @@
 import type { AnyEvents, EventMap, EventOf, Frame } from '../core/event.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
-import type { SseStream } from './base-stream.ts'
-import { FrameReader } from './frame-reader.ts'
-import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
-import { type Channel, openBusStream, type TypedChannel } from './stream-source.ts'
+import type { SseStream } from './stream/base-stream.ts'
+import { FrameReader } from './stream/frame-reader.ts'
+import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './stream/options.ts'
+import { type Channel, openBusStream, type TypedChannel } from './stream/stream-source.ts'
 
 /**
  * Reads a bus served by `sseResponse` or `serveSse`, or a channel of `connectChannels`. Yields every event exactly once and

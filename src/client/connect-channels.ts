@@ -6,22 +6,22 @@ import { dispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { readOptions } from '../util/read-options.ts'
-import { ChannelStream } from './channel-stream.ts'
-import { Demultiplexer } from './demultiplexer.ts'
+import { ChannelStream } from './channels/channel-stream.ts'
+import { Demultiplexer } from './channels/demultiplexer.ts'
 import {
   CONNECTION_OPTIONS,
   type ConnectBusOptions,
   checkBusStreamOptions,
   checkStreamOptions,
-} from './options.ts'
-import { checkLastEventId, StreamRequests } from './requests.ts'
+} from './stream/options.ts'
+import { checkLastEventId, StreamRequests } from './stream/requests.ts'
 import {
   type Channel,
   type ChannelOpener,
   isRenderingOnServer,
   OPENER,
   type TypedChannel,
-} from './stream-source.ts'
+} from './stream/stream-source.ts'
 
 /**
  * The options of the shared connection. The stream of each channel inherits `retryMs`, `maxRetryMs`, `maxRetries`,

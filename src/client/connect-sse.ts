@@ -1,12 +1,12 @@
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
-import type { BlockReader, BlockReports, SseStream } from './base-stream.ts'
-import { blockTooLarge } from './errors.ts'
-import type { FrameBuffer } from './frame-buffer.ts'
-import { type EndDetails, isLastFrame } from './last-frame.ts'
-import { SSE_OPTIONS, type SseBlock, type SseOptions } from './options.ts'
-import { StreamRequests } from './requests.ts'
-import { ResumingStream } from './stream.ts'
-import { type Channel, openerOf } from './stream-source.ts'
+import type { FrameBuffer } from './frames/frame-buffer.ts'
+import { type EndDetails, isLastFrame } from './frames/last-frame.ts'
+import { blockTooLarge } from './http/errors.ts'
+import type { BlockReader, BlockReports, SseStream } from './stream/base-stream.ts'
+import { SSE_OPTIONS, type SseBlock, type SseOptions } from './stream/options.ts'
+import { StreamRequests } from './stream/requests.ts'
+import { ResumingStream } from './stream/stream.ts'
+import { type Channel, openerOf } from './stream/stream-source.ts'
 
 /**
  * Reads SSE from any server (HTML Standard § 9.2) and reconnects automatically. Runs wherever `fetch` does. Unlike

@@ -16,7 +16,7 @@ import { asyncDispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
-import { PendingReads, type ReadResult } from './pending-reads.ts'
+import { PendingReads, type ReadResult } from './frames/pending-reads.ts'
 
 const GATE_RULES = {
   onResync: { type: 'function' },

@@ -4,34 +4,39 @@
  */
 
 export { callSafely } from '../util/call-safely.ts'
-export { abortReason, throwIfAborted } from './abort.ts'
-export { backoff } from './backoff.ts'
-export type { BaseStream, BlockReader, BlockReports, SseStream } from './base-stream.ts'
-export { onBrowserWake, type WakeReason } from './browser-wake.ts'
-export { OVERDUE_INTERVALS } from './connection.ts'
-export { controlTypeOf } from './control-type.ts'
-export { CursorTracker, type ResyncData } from './cursor-tracker.ts'
-export { blockTooLarge, SseHttpError } from './errors.ts'
-export { Exchange } from './exchange.ts'
-export type { FrameBuffer } from './frame-buffer.ts'
-export { FrameReader, type FrameSink } from './frame-reader.ts'
-export { HeartbeatMonitor } from './heartbeat.ts'
-export { type EndDetails, isLastFrame } from './last-frame.ts'
-export { BUS_STREAM_OPTIONS, type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
-export { missingApiError, whyCannotFetch } from './platform.ts'
-export { readRefusal, retryAfterMsOf } from './refusal.ts'
-export { reportInPage, reportSkipped, reportUncaught } from './report.ts'
+export { onBrowserWake, type WakeReason } from './browser/browser-wake.ts'
+export { missingApiError, whyCannotFetch } from './browser/platform.ts'
+export { controlTypeOf } from './frames/control-type.ts'
+export { CursorTracker, type ResyncData } from './frames/cursor-tracker.ts'
+export type { FrameBuffer } from './frames/frame-buffer.ts'
+export { type EndDetails, isLastFrame } from './frames/last-frame.ts'
+export { abortReason, throwIfAborted } from './http/abort.ts'
+export { blockTooLarge, SseHttpError } from './http/errors.ts'
+export { Exchange } from './http/exchange.ts'
+export { HeartbeatMonitor } from './http/heartbeat.ts'
+export { readRefusal, retryAfterMsOf } from './http/refusal.ts'
+export { backoff } from './retry/backoff.ts'
+export {
+  type FailedAttempt,
+  RetryPolicy,
+  type SseRetry,
+} from './retry/retry-policy.ts'
+export type { BaseStream, BlockReader, BlockReports, SseStream } from './stream/base-stream.ts'
+export { OVERDUE_INTERVALS } from './stream/connection.ts'
+export { FrameReader, type FrameSink } from './stream/frame-reader.ts'
+export {
+  BUS_STREAM_OPTIONS,
+  type ConnectBusOptions,
+  checkStreamOptions,
+  type SseOptions,
+} from './stream/options.ts'
+export { reportInPage, reportSkipped, reportUncaught } from './stream/report.ts'
 export {
   checkRequestHeaders,
   checkUrl,
   isCrossOrigin,
   plainHeaders,
   StreamRequests,
-} from './requests.ts'
-export {
-  type FailedAttempt,
-  RetryPolicy,
-  type SseRetry,
-} from './retry-policy.ts'
-export { ResumingStream } from './stream.ts'
-export { type Channel, isRenderingOnServer, openBusStream, pinSource } from './stream-source.ts'
+} from './stream/requests.ts'
+export { ResumingStream } from './stream/stream.ts'
+export { type Channel, isRenderingOnServer, openBusStream, pinSource } from './stream/stream-source.ts'

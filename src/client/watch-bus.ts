@@ -4,17 +4,17 @@ import { callSafely } from '../util/call-safely.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { after } from '../util/timer.ts'
-import { backoff } from './backoff.ts'
-import type { BaseStream } from './base-stream.ts'
-import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './options.ts'
-import { reportUncaught } from './report.ts'
+import { backoff } from './retry/backoff.ts'
+import type { BaseStream } from './stream/base-stream.ts'
+import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './stream/options.ts'
+import { reportUncaught } from './stream/report.ts'
 import {
   type Channel,
   isRenderingOnServer,
   openBusStream,
   pinSource,
   type TypedChannel,
-} from './stream-source.ts'
+} from './stream/stream-source.ts'
 import { WatchReader, type WatchStep } from './watch-reader.ts'
 
 /**

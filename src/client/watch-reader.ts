@@ -1,9 +1,9 @@
 /* Reads the blocks of a bus for `watchBus`, and puts them into the order in which its callbacks are called. */
 
 import type { BusEvent, Frame } from '../core/event.ts'
-import type { BlockReader, BlockReports } from './base-stream.ts'
-import type { FrameBuffer } from './frame-buffer.ts'
-import { FrameReader, type FrameSink } from './frame-reader.ts'
+import type { FrameBuffer } from './frames/frame-buffer.ts'
+import type { BlockReader, BlockReports } from './stream/base-stream.ts'
+import { FrameReader, type FrameSink } from './stream/frame-reader.ts'
 
 /**
  * A number is a reset, counted from 1: every change from there on will arrive. `current`: no event is missing. `stale`: some may be,

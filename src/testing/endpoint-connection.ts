@@ -1,7 +1,7 @@
 /* Reads one SSE response block by block. Unlike `connectBus`, it hides nothing: no deduplication, and no resync of its own. */
 
-import { BlockParser } from '../client/block-parser.ts'
-import { whyNoEventStream } from '../client/refusal.ts'
+import { BlockParser } from '../client/frames/block-parser.ts'
+import { whyNoEventStream } from '../client/http/refusal.ts'
 import { Violation } from './violation.ts'
 
 export interface WireBlock {

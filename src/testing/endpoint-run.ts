@@ -1,6 +1,6 @@
 /* One bus, the route under test and one client, with the actions that scenarios are made of. */
 
-import { isLastFrame } from '../client/last-frame.ts'
+import { isLastFrame } from '../client/frames/last-frame.ts'
 import { EventBus } from '../core/bus.ts'
 import type { SubscribeOptions, Subscription } from '../core/bus-like.ts'
 import type { BusEvent, Frame, PublishInput } from '../core/event.ts'

@@ -14,7 +14,7 @@ import {
   vi,
 } from 'vitest'
 import type { AcpBridgeOptions, AcpDiagnostic } from '../../src/integrations/acp/index.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
+import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { Deployment, WAIT_MS } from './deployment.ts'
 import { words } from './model.ts'
 import { Page, TRANSPORTS, type Transport } from './page.ts'

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectBus, type SseOptions } from '../../src/client/index.ts'
 import type { Frame } from '../../src/index.ts'
+import { type Notation, notationOf } from '../support/bus/frames.ts'
 import {
   controlText,
   cursorText,
@@ -8,8 +9,7 @@ import {
   fakeServer,
   pass,
   snapshotText,
-} from '../support/client-server.ts'
-import { type Notation, notationOf } from '../support/frames.ts'
+} from '../support/client/server.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

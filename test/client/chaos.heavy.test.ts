@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { createResyncGate } from '../../src/client/index.ts'
-import { PLACES, WAYS } from '../support/chaos-plan.ts'
-import { turn } from '../support/chaos-proxy.ts'
-import { chaos, cutsOf, timeFor } from '../support/chaos-scene.ts'
+import { PLACES, WAYS } from '../support/network/chaos-plan.ts'
+import { turn } from '../support/network/chaos-proxy.ts'
+import { chaos, cutsOf, timeFor } from '../support/network/chaos-scene.ts'
 
 const CUTS = cutsOf(200)
 const TIMEOUT = timeFor(CUTS) + 20_000

@@ -5,9 +5,9 @@ import { EventBus } from '../../src/index.ts'
 import { type ChannelSource, type SseStreamOptions, sseResponse } from '../../src/server/web/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
 import { formatSseFrame } from '../../src/wire/sse/index.ts'
-import { ChannelSite, Recording } from '../support/channels.ts'
-import { pass } from '../support/client-server.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
+import { pass } from '../support/client/server.ts'
+import { ChannelSite, Recording } from '../support/http/channels.ts'
 
 let bus: EventBus
 let heard: unknown[]

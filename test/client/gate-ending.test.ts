@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { createResyncGate } from '../../src/client/gate.ts'
 import type { Frame } from '../../src/index.ts'
-import { brief, Deferred, event, events, Feed, loads, resync } from '../support/gate-frames.ts'
-import { flush, settled } from '../support/reading.ts'
+import { flush, settled } from '../support/bus/reading.ts'
+import { brief, Deferred, event, events, Feed, loads, resync } from '../support/client/gate-frames.ts'
 
 const DONE = { value: { value: undefined, done: true } }
 

@@ -1,8 +1,8 @@
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { createResyncGate, type ResyncGate } from '../../src/client/index.ts'
 import type { Frame } from '../../src/index.ts'
-import { brief, COMPLETE, event, events, resync } from '../support/gate-frames.ts'
-import { settled } from '../support/reading.ts'
+import { settled } from '../support/bus/reading.ts'
+import { brief, COMPLETE, event, events, resync } from '../support/client/gate-frames.ts'
 
 const pushAll = (gate: ResyncGate, frames: Frame[]) => brief(frames.flatMap((frame) => gate.push(frame)))
 

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { createResyncGate, type ResyncGate } from '../../src/client/index.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
-import { publish } from '../support/bus.ts'
-import { brief, COMPLETE, event, events, Feed, loads, resync } from '../support/gate-frames.ts'
-import { drained, flush, settled } from '../support/reading.ts'
+import { publish } from '../support/bus/bus.ts'
+import { drained, flush, settled } from '../support/bus/reading.ts'
+import { brief, COMPLETE, event, events, Feed, loads, resync } from '../support/client/gate-frames.ts'
 
 const DONE = { value: { value: undefined, done: true } }
 

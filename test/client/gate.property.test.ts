@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { createResyncGate, type ResyncGate } from '../../src/client/index.ts'
 import type { Frame } from '../../src/index.ts'
-import { COMPLETE, event, Feed, resync } from '../support/gate-frames.ts'
-import { flush } from '../support/reading.ts'
+import { flush } from '../support/bus/reading.ts'
+import { COMPLETE, event, Feed, resync } from '../support/client/gate-frames.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 /** What a reducer makes of the events: applied in order and once each, `last` counts up to the publisher's own. */

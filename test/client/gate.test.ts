@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { createResyncGate, type ResyncGate } from '../../src/client/index.ts'
 import type { Frame } from '../../src/index.ts'
-import { brief, COMPLETE, event, events, loads, resync, SNAPSHOT } from '../support/gate-frames.ts'
-import { flush } from '../support/reading.ts'
+import { flush } from '../support/bus/reading.ts'
+import { brief, COMPLETE, event, events, loads, resync, SNAPSHOT } from '../support/client/gate-frames.ts'
 
 const overflow = (earliestAvailableId: number, epoch = 'e1') => ({
   v: 1,

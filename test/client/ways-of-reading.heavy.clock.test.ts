@@ -7,9 +7,9 @@ import { createStore } from '../../src/extensions/state/index.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
 import { type ChannelSource, channelsResponse, sseResponse } from '../../src/server/web/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
-import { buffering, type Handler, Recording } from '../support/channels.ts'
-import { pass } from '../support/client-server.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
+import { pass } from '../support/client/server.ts'
+import { buffering, type Handler, Recording } from '../support/http/channels.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())

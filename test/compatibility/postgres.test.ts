@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { createPostgresBus } from '../../src/backends/postgres/index.ts'
 import type { BusEvent } from '../../src/index.ts'
+import { Follower, publish } from '../support/log/shared-bus.ts'
 import {
   age,
   describeWithDatabases,
@@ -12,9 +13,8 @@ import {
   poolOf,
   sql,
   storedIds,
-} from '../support/postgres-bus.ts'
-import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
-import { Follower, publish } from '../support/shared-bus.ts'
+} from '../support/postgres/bus.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, type Open, replayOf, testBackend, VERSIONS } from './stored-data.ts'
 

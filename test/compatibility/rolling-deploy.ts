@@ -14,9 +14,9 @@ import * as core from '../../src/index.ts'
 import * as acp from '../../src/integrations/acp/index.ts'
 import * as runs from '../../src/integrations/fetch/index.ts'
 import * as node from '../../src/server/node/index.ts'
-import { scripted } from '../support/fetch-answers.ts'
-import { command, keyed, MARK } from '../support/fetch-requests.ts'
-import { Follower, last, publishTogether } from '../support/shared-bus.ts'
+import { scripted } from '../support/fetch/answers.ts'
+import { command, keyed, MARK } from '../support/fetch/requests.ts'
+import { Follower, last, publishTogether } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 
 const current = { acp, core, client, fetch: runs, node, postgres, redis, sqlite, state }

@@ -1,14 +1,14 @@
 /** `maxAgeMs` to the millisecond, on the backends whose clock can be faked. For real servers, see aging.ts. */
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { hooksOf } from '../../src/access/hooks.ts'
 import { createLogBus, type LogBusOptions } from '../../src/backends/log/index.ts'
+import { hooksOf } from '../../src/bus-internals/hooks.ts'
 import { EventBus, readHistory } from '../../src/index.ts'
 import { checkBus } from '../../src/testing/index.ts'
-import { complete, DONE, range } from '../support/frames.ts'
-import { type LogFaults, MemoryServer } from '../support/memory-log.ts'
+import { complete, DONE, range } from '../support/bus/frames.ts'
+import { type LogFaults, MemoryServer } from '../support/log/memory-log.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
-import { TestFile } from '../support/sqlite-bus.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
 import {
   beforeNext,
   type ConformingBus,

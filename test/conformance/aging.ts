@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { readHistory } from '../../src/index.ts'
-import { complete, DONE } from '../support/frames.ts'
+import { complete, DONE } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
 import {
   type ConformingBus,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { abortListeners } from '../support/bus.ts'
-import { complete, DONE, evicted, type Notation, range, resync, warning } from '../support/frames.ts'
+import { abortListeners } from '../support/bus/bus.ts'
+import { complete, DONE, evicted, type Notation, range, resync, warning } from '../support/bus/frames.ts'
 import { ofBus, publish, publishBytes, Reports, read, rest, type World } from './world.ts'
 
 const silent = { warnings: false }

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { sizeOf } from '../support/bus.ts'
-import { complete, resync } from '../support/frames.ts'
+import { sizeOf } from '../support/bus/bus.ts'
+import { complete, resync } from '../support/bus/frames.ts'
 import { publish, publishBytes, publishEvent, read, type World } from './world.ts'
 
 export function bytes({ open, busWith, has }: World): void {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { complete, DONE } from '../support/frames.ts'
+import { complete, DONE } from '../support/bus/frames.ts'
 import { publish, Reports, rest, type World } from './world.ts'
 
 export function closing({ open, busWith }: World): void {

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Subscription } from '../../src/index.ts'
-import { Ledger } from '../support/ledger.ts'
+import { Ledger } from '../support/bus/ledger.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { type ConformingBus, nextFrame, publish, publishEvent, type World } from './world.ts'
 

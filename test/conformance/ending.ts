@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import type { Subscription } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
-import { abortListeners } from '../support/bus.ts'
-import { DONE } from '../support/frames.ts'
+import { abortListeners } from '../support/bus/bus.ts'
+import { DONE } from '../support/bus/frames.ts'
 import { type ConformingBus, publish, Reports, read, rest, type World } from './world.ts'
 
 interface Scene {

@@ -3,7 +3,7 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import type { BusEvent, PublishInput } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
 import { formatSseFrame } from '../../src/wire/sse/index.ts'
-import { nested, nestedJson } from '../support/nested.ts'
+import { nested, nestedJson } from '../support/bus/nested.ts'
 import { nextFrame, publishEvent, type World } from './world.ts'
 
 export function envelopes({ open }: World): void {

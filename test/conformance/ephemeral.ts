@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { BusEvent, Diagnostic, SubscribeOptions } from '../../src/index.ts'
-import { complete, range } from '../support/frames.ts'
+import { complete, range } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
 import { beforeNext, type ConformingBus, publish, read, type World } from './world.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { range } from '../support/frames.ts'
-import { Follower, last, Publisher, publish, saidBy } from '../support/shared-bus.ts'
+import { range } from '../support/bus/frames.ts'
+import { Follower, last, Publisher, publish, saidBy } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 import { pairOn, type StartSite } from './site.ts'
 

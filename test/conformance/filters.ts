@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
-import { complete, DONE, evicted, range, resync } from '../support/frames.ts'
+import { complete, DONE, evicted, range, resync } from '../support/bus/frames.ts'
 import { beforeNext, publish, publishEvent, Reports, read, rest, type World } from './world.ts'
 
 const odd = (event: BusEvent) => event.id % 2 === 1

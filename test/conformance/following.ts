@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type BusEvent, type BusFollower, type FollowedItem, followBus } from '../../src/index.ts'
 import { assertReplayInvariants } from '../../src/testing/index.ts'
-import { DONE, range } from '../support/frames.ts'
+import { DONE, range } from '../support/bus/frames.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { nextFrame, publish, publishEvent, Reports, type World } from './world.ts'
 

@@ -1,6 +1,6 @@
 import { createLogBus, type LogBus, type LogBusOptions } from '../../src/backends/log/index.ts'
-import { MemoryServer } from '../support/memory-log.ts'
-import { openNode } from '../support/shared-bus.ts'
+import { MemoryServer } from '../support/log/memory-log.ts'
+import { openNode } from '../support/log/shared-bus.ts'
 import { describeSharedLog } from './shared-log-suite.ts'
 import { describeBus } from './suite.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Frame } from '../../src/index.ts'
-import { complete, DONE, range } from '../support/frames.ts'
+import { complete, DONE, range } from '../support/bus/frames.ts'
 import { type ConformingBus, nextFrame, publish, publishEvent, read, rest, type World } from './world.ts'
 
 /** Frames up to that event, without the `replay_complete`, which must be there once. */

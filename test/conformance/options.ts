@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { abortListeners } from '../support/bus.ts'
+import { abortListeners } from '../support/bus/bus.ts'
 import { shown } from '../support/shown.ts'
 import { publish, publishBytes, read, type World } from './world.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { type BusEvent, type HistoryOptions, readHistory } from '../../src/index.ts'
-import { complete, range } from '../support/frames.ts'
+import { complete, range } from '../support/bus/frames.ts'
 import {
   type ConformingBus,
   pagedIds,

@@ -5,8 +5,8 @@ import {
   POSTGRES_SCHEMA_SQL,
   type PostgresBus,
 } from '../../src/backends/postgres/index.ts'
-import { describeWithDatabases, node, sql, uniqueName } from '../support/postgres-bus.ts'
-import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres-server.ts'
+import { describeWithDatabases, node, sql, uniqueName } from '../support/postgres/bus.ts'
+import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres/server.ts'
 import { describeSharedLog } from './shared-log-suite.ts'
 import { describeBus } from './suite.ts'
 

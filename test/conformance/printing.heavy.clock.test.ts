@@ -4,8 +4,8 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createLogBus } from '../../src/backends/log/index.ts'
 import { BusRegistry, EventBus, type SubscribeOptions } from '../../src/index.ts'
 import { useConsole } from '../support/console.ts'
-import { MemoryServer } from '../support/memory-log.ts'
-import { TestFile } from '../support/sqlite-bus.ts'
+import { MemoryServer } from '../support/log/memory-log.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
 import { type ConformingBus, publish } from './world.ts'
 
 type Options = { onDiagnostic: (() => void) | undefined }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
 import { type ConformingBus, type Opened, type OpenOptions, pagedIds, publish, type World } from './world.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { PublishInput } from '../../src/index.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
 import { shown } from '../support/shown.ts'
 import { beforeNext, nextFrame, publish, publishEvent, Reports, read, type World } from './world.ts'
 

@@ -1,4 +1,4 @@
-import { describeWithDatabases, node, poolOf } from '../support/postgres-bus.ts'
+import { describeWithDatabases, node, poolOf } from '../support/postgres/bus.ts'
 import { racing } from './racing-suite.ts'
 
 describeWithDatabases('publishing, trimming, paging and resuming on PostgreSQL', (databases) => {

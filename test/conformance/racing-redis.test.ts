@@ -1,5 +1,5 @@
-import { node, separateClient, separateIoRedis } from '../support/redis-bus.ts'
-import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
+import { node, separateClient, separateIoRedis } from '../support/redis/bus.ts'
+import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { racing } from './racing-suite.ts'
 
 describeOnRedis('publishing, trimming, paging and resuming on Redis', () => {

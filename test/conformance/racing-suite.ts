@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { LogBus } from '../../src/backends/log/index.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
 import { Program } from '../support/programs.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { until } from '../support/until.ts'

@@ -3,7 +3,7 @@
 import fc from 'fast-check'
 import type { LogBus } from '../../src/backends/log/index.ts'
 import { type Frame, isControlFrame, readHistory } from '../../src/index.ts'
-import { Ledger } from '../support/ledger.ts'
+import { Ledger } from '../support/bus/ledger.ts'
 
 const action = fc.record({
   kind: fc.constantFrom('publish', 'publish', 'trim', 'page', 'resume', 'resume'),

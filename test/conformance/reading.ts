@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { BusEvent, Frame, Subscription } from '../../src/index.ts'
-import { complete, DONE, notationOf, range, resync, warning } from '../support/frames.ts'
+import { complete, DONE, notationOf, range, resync, warning } from '../support/bus/frames.ts'
 import { publish, Reports, read, rest, type World } from './world.ts'
 
 const odd = (event: BusEvent) => event.id % 2 === 1

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { handleEvents } from '../../src/extensions/router/index.ts'
 import { parseCursor } from '../../src/wire/last-event-id/index.ts'
-import { complete, DONE, EPOCH, range, resync } from '../support/frames.ts'
-import { mismatch, type Row, resumeTable } from '../support/resume-table.ts'
+import { complete, DONE, EPOCH, range, resync } from '../support/bus/frames.ts'
+import { mismatch, type Row, resumeTable } from '../support/bus/resume-table.ts'
 import { beforeNext, nextFrame, ofBus, publish, Reports, read, rest, unbatched, type World } from './world.ts'
 
 // Where ids start is the log's business.

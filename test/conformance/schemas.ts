@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
 import type { StandardSchema } from '../../src/index.ts'
 import { ResumableSession } from '../../src/server/session/index.ts'
-import { FakeTransport } from '../support/session-transport.ts'
+import { FakeTransport } from '../support/session/transport.ts'
 import { until } from '../support/until.ts'
 import { beforeNext, nextFrame, Reports, type World } from './world.ts'
 

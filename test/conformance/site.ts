@@ -1,5 +1,5 @@
 import type { LogBusOptions } from '../../src/backends/log/index.ts'
-import type { Node } from '../support/shared-bus.ts'
+import type { Node } from '../support/log/shared-bus.ts'
 
 /** A backend of one test's own, with one log. It keeps what it has confirmed, unless a backup is restored. */
 export interface Site {

@@ -1,6 +1,6 @@
 import { afterAll, describe } from 'vitest'
-import { TestFile } from '../support/sqlite-bus.ts'
-import { SQLITE_LIBRARY } from '../support/sqlite-database.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
+import { SQLITE_LIBRARY } from '../support/sqlite/database.ts'
 import { describeBus } from './suite.ts'
 
 describe(`with ${SQLITE_LIBRARY}`, () => {

@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
 import { Watched } from '../support/garbage.ts'
-import { last, publish, publishTogether } from '../support/shared-bus.ts'
+import { last, publish, publishTogether } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 import { pairOn, type StartSite } from './site.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { followBus, readHistory } from '../../src/index.ts'
-import { complete, DONE, range, resync } from '../support/frames.ts'
+import { complete, DONE, range, resync } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
 import {
   beforeNext,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { LogBus, LogBusOptions } from '../../src/backends/log/index.ts'
 import { readHistory } from '../../src/index.ts'
-import { Follower, last, type Node, publish, replayedIds } from '../support/shared-bus.ts'
+import { Follower, last, type Node, publish, replayedIds } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 import type { Site, StartSite } from './site.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { complete, DONE, evicted, range, warning } from '../support/frames.ts'
+import { complete, DONE, evicted, range, warning } from '../support/bus/frames.ts'
 import { beforeNext, publish, publishBytes, Reports, read, rest, type World } from './world.ts'
 
 export function warnings({ open, busWith }: World): void {

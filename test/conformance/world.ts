@@ -13,8 +13,8 @@ import {
   readHistory,
   type SchemaOptions,
 } from '../../src/index.ts'
-import { eventOfSize } from '../support/bus.ts'
-import { DONE, EPOCH, type Notation, notationOf, resync } from '../support/frames.ts'
+import { eventOfSize } from '../support/bus/bus.ts'
+import { DONE, EPOCH, type Notation, notationOf, resync } from '../support/bus/frames.ts'
 import { within } from '../support/until.ts'
 
 /** `BusLike`, and what else the contract gives every bus. */

@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import type { EventBus } from '../../src/index.ts'
-import { busWith, observedBus, publish, publishBytes } from '../support/bus.ts'
-import { DONE, evicted, warning } from '../support/frames.ts'
-import { framesOf, take } from '../support/reading.ts'
+import { busWith, observedBus, publish, publishBytes } from '../support/bus/bus.ts'
+import { DONE, evicted, warning } from '../support/bus/frames.ts'
+import { framesOf, take } from '../support/bus/reading.ts'
 
 describe('the backlog', () => {
   it('does not hold what was handed to a reader that waits, also when all is published in one turn', async () => {

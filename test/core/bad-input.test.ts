@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { BoundedAsyncQueue, EventBus } from '../../src/index.ts'
 import { notCaps, notNumbers } from '../conformance/options.ts'
-import { publish } from '../support/bus.ts'
+import { publish } from '../support/bus/bus.ts'
 import { shown } from '../support/shown.ts'
 
 const rows = (option: string, error: ErrorConstructor, values: unknown[]) =>

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { busWith, publish } from '../support/bus.ts'
-import { complete, notationOf, resync, warning } from '../support/frames.ts'
-import { settled } from '../support/reading.ts'
+import { busWith, publish } from '../support/bus/bus.ts'
+import { complete, notationOf, resync, warning } from '../support/bus/frames.ts'
+import { settled } from '../support/bus/reading.ts'
 
 type Batches = AsyncIterator<Parameters<typeof notationOf>[0][], unknown>
 

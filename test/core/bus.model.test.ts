@@ -1,15 +1,15 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EventBus, type Frame, type Subscription } from '../../src/index.ts'
-import { abortListeners, publishBytes } from '../support/bus.ts'
-import { DONE, EPOCH, type Notation, notationOf } from '../support/frames.ts'
+import { abortListeners, publishBytes } from '../support/bus/bus.ts'
+import { DONE, EPOCH, type Notation, notationOf } from '../support/bus/frames.ts'
 import {
   NaiveBus,
   type NaiveOptions,
   type NaiveSubscribe,
   type NaiveSubscription,
-} from '../support/naive-bus.ts'
-import { flush } from '../support/reading.ts'
+} from '../support/bus/naive-bus.ts'
+import { flush } from '../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 type Cursor =

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { busWith, publish, sizeOf } from '../support/bus.ts'
+import { busWith, publish, sizeOf } from '../support/bus/bus.ts'
 
 const capped = (maxRingBytes = 1_000_000) => new EventBus({ maxRingBytes })
 

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EventBus, type Frame, type Subscription } from '../../src/index.ts'
-import { type BusOptions, publishBytes } from '../support/bus.ts'
-import { type Cursor, Ledger } from '../support/ledger.ts'
+import { type BusOptions, publishBytes } from '../support/bus/bus.ts'
+import { type Cursor, Ledger } from '../support/bus/ledger.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 type Cut = 'return' | 'throw' | 'abort'

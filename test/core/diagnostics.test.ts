@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { abortListeners, busWith, publish } from '../support/bus.ts'
-import { complete, DONE } from '../support/frames.ts'
-import { framesOf, take } from '../support/reading.ts'
+import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
+import { complete, DONE } from '../support/bus/frames.ts'
+import { framesOf, take } from '../support/bus/reading.ts'
 
 describe('diagnostics', () => {
   it('are not needed: nothing throws without onDiagnostic', () => {

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { BoundedAsyncQueue, EventBus } from '../../src/index.ts'
-import { sizeOf } from '../support/bus.ts'
-import { drained, framesOf, take } from '../support/reading.ts'
+import { sizeOf } from '../support/bus/bus.ts'
+import { drained, framesOf, take } from '../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 const text = fc.oneof(

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import type { BoundedAsyncQueue, EventBus, Subscription } from '../../src/index.ts'
-import { abortListeners, busWith, publish } from '../support/bus.ts'
-import { complete, DONE } from '../support/frames.ts'
-import { framesOf, settled } from '../support/reading.ts'
+import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
+import { complete, DONE } from '../support/bus/frames.ts'
+import { framesOf, settled } from '../support/bus/reading.ts'
 
 interface Scene {
   bus: EventBus

@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { EventBus, Subscription } from '../../src/index.ts'
-import { abortListeners, activeTimers, busWith, publish } from '../support/bus.ts'
-import { DONE } from '../support/frames.ts'
-import { framesOf } from '../support/reading.ts'
+import { abortListeners, activeTimers, busWith, publish } from '../support/bus/bus.ts'
+import { DONE } from '../support/bus/frames.ts'
+import { framesOf } from '../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 interface Scene {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { EVENT_SCHEMA_VERSION, EventBus, isControlFrame } from '../../src/index.ts'
-import { busWith, publish } from '../support/bus.ts'
-import { EPOCH } from '../support/frames.ts'
-import { rawFramesOf, take, takeRaw } from '../support/reading.ts'
+import { busWith, publish } from '../support/bus/bus.ts'
+import { EPOCH } from '../support/bus/frames.ts'
+import { rawFramesOf, take, takeRaw } from '../support/bus/reading.ts'
 
 describe('the envelope of an event', () => {
   it('has the schema version of the package', () => {

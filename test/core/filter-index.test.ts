@@ -1,9 +1,9 @@
 import { describe, expect, it, vi } from 'vitest'
 import type { BusEvent, Filter, FilterIndex } from '../../src/index.ts'
 import { EventBus } from '../../src/index.ts'
-import { observedBus, publish } from '../support/bus.ts'
-import { complete, DONE, evicted } from '../support/frames.ts'
-import { framesOf, take } from '../support/reading.ts'
+import { observedBus, publish } from '../support/bus/bus.ts'
+import { complete, DONE, evicted } from '../support/bus/frames.ts'
+import { framesOf, take } from '../support/bus/reading.ts'
 
 /** A kind of filters that are found by the one type they are for. */
 class ByType {

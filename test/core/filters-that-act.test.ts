@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import type { EventBus, Subscription } from '../../src/index.ts'
-import { busWith, publish } from '../support/bus.ts'
-import { complete, DONE } from '../support/frames.ts'
-import { framesOf, take } from '../support/reading.ts'
+import { busWith, publish } from '../support/bus/bus.ts'
+import { complete, DONE } from '../support/bus/frames.ts'
+import { framesOf, take } from '../support/bus/reading.ts'
 
 describe('a subscriber that joins inside a fan-out', () => {
   const joining = (bus: EventBus, act: () => void, position: 'first' | 'last') => {

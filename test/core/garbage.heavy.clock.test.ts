@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { BoundedAsyncQueue, BusRegistry, type EventBus, type Subscription } from '../../src/index.ts'
-import { abortListeners, busWith, publish } from '../support/bus.ts'
-import { range } from '../support/frames.ts'
+import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
+import { range } from '../support/bus/frames.ts'
+import { framesOf } from '../support/bus/reading.ts'
 import { collect, Watched } from '../support/garbage.ts'
-import { framesOf } from '../support/reading.ts'
 
 // Each look at what is alive is three full collections, which take seconds on a busy machine.
 vi.setConfig({ testTimeout: 60_000 })

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { observedBus, publishBytes } from '../support/bus.ts'
+import { observedBus, publishBytes } from '../support/bus/bus.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 /**

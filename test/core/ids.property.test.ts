@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { range } from '../support/frames.ts'
-import { drained } from '../support/reading.ts'
+import { range } from '../support/bus/frames.ts'
+import { drained } from '../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 /** One publish, and those that it brings about from inside. */

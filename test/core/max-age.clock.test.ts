@@ -3,7 +3,7 @@
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { BusRegistry, EventBus } from '../../src/index.ts'
-import { publish } from '../support/bus.ts'
+import { publish } from '../support/bus/bus.ts'
 import { Watched } from '../support/garbage.ts'
 import { runs } from '../support/runs.ts'
 

@@ -10,8 +10,8 @@ import {
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { BoundedAsyncQueue, BusRegistry, EventBus } from '../../src/index.ts'
 import { formatSseFields, formatSseFrame } from '../../src/wire/sse/index.ts'
-import { TestFile } from '../support/sqlite-bus.ts'
-import { sum } from '../support/sum.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
+import { sum } from '../support/state/sum.ts'
 
 const handle = () => {}
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { type BusEvent, EventBus, type Subscription } from '../../src/index.ts'
-import { busWith, observedBus, publish } from '../support/bus.ts'
-import { complete, DONE, EPOCH, range, resync } from '../support/frames.ts'
-import { drained, framesOf, take } from '../support/reading.ts'
+import { busWith, observedBus, publish } from '../support/bus/bus.ts'
+import { complete, DONE, EPOCH, range, resync } from '../support/bus/frames.ts'
+import { drained, framesOf, take } from '../support/bus/reading.ts'
 
 /** A filter that publishes when it is asked about such an event. */
 const publishing =

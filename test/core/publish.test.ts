@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { busWith, observedBus, publish } from '../support/bus.ts'
-import { framesOf, isIdle, take } from '../support/reading.ts'
+import { busWith, observedBus, publish } from '../support/bus/bus.ts'
+import { framesOf, isIdle, take } from '../support/bus/reading.ts'
 
 const circular: Record<string, unknown> = {}
 circular.self = circular

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { BoundedAsyncQueue } from '../../src/index.ts'
-import { flush } from '../support/reading.ts'
+import { flush } from '../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 
 const DONE = 'done'

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import { BoundedAsyncQueue } from '../../src/index.ts'
-import { range } from '../support/frames.ts'
-import { drained, settled } from '../support/reading.ts'
+import { range } from '../support/bus/frames.ts'
+import { drained, settled } from '../support/bus/reading.ts'
 
 const queueOf = (maxSize = 4, maxBytes?: number) =>
   new BoundedAsyncQueue<string>(maxBytes === undefined ? { maxSize } : { maxSize, maxBytes })

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
-import { busWith, publish } from '../support/bus.ts'
-import { complete, range } from '../support/frames.ts'
-import { framesOf, take } from '../support/reading.ts'
+import { busWith, publish } from '../support/bus/bus.ts'
+import { complete, range } from '../support/bus/frames.ts'
+import { framesOf, take } from '../support/bus/reading.ts'
 
 describe('a replay is complete', () => {
   it('however slowly it is read, on a ring of many chunks', async () => {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { type BusOptions, busWith, publish } from '../support/bus.ts'
-import { complete, EPOCH, resync } from '../support/frames.ts'
-import { framesOf } from '../support/reading.ts'
-import { type Row, resumeTable } from '../support/resume-table.ts'
+import { type BusOptions, busWith, publish } from '../support/bus/bus.ts'
+import { complete, EPOCH, resync } from '../support/bus/frames.ts'
+import { framesOf } from '../support/bus/reading.ts'
+import { type Row, resumeTable } from '../support/bus/resume-table.ts'
 
 function prepared(row: Row): EventBus {
   const options: BusOptions = { ringSize: row.ring }

@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { abortListeners, publish } from '../support/bus.ts'
-import { DONE } from '../support/frames.ts'
-import { framesOf } from '../support/reading.ts'
+import { abortListeners, publish } from '../support/bus/bus.ts'
+import { DONE } from '../support/bus/frames.ts'
+import { framesOf } from '../support/bus/reading.ts'
 
 describe('one signal for many subscribers', () => {
   it('has one listener, ends them all, and is then left alone', async () => {

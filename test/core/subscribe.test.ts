@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import { EventBus, SubscriberLimitExceededError } from '../../src/index.ts'
-import { abortListeners, busWith, publish } from '../support/bus.ts'
-import { framesOf } from '../support/reading.ts'
+import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
+import { framesOf } from '../support/bus/reading.ts'
 
 describe('subscribe', () => {
   it('takes an explicit undefined for an option left out', async () => {

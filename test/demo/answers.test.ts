@@ -10,8 +10,8 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
 import type { resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { resumable } from '../../src/integrations/fetch/index.ts'
-import { cuttingProxy, serveFetch, wordsOf } from '../support/fetch-server.ts'
-import { streamOf } from '../support/fetch-wire.ts'
+import { cuttingProxy, serveFetch, wordsOf } from '../support/fetch/server.ts'
+import { streamOf } from '../support/fetch/wire.ts'
 import { describeInBrowser, launchBrowser } from './browser.ts'
 
 const WORDS = wordsOf(2000)

@@ -1,7 +1,7 @@
 import { get } from 'node:http'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { describeOnRedis } from '../support/redis-server.ts'
+import { describeOnRedis } from '../support/redis/server.ts'
 import { startServing } from './demo.ts'
 
 const PATHS = [

@@ -11,8 +11,8 @@ import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { onTestFinished } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { serveSse } from '../../src/server/node/index.ts'
-import type { Fate } from '../support/chaos-plan.ts'
-import { type ChaosProxy, chaosProxy } from '../support/chaos-proxy.ts'
+import type { Fate } from '../support/network/chaos-plan.ts'
+import { type ChaosProxy, chaosProxy } from '../support/network/chaos-proxy.ts'
 
 const PUBLISH_EVERY_MS = 50
 

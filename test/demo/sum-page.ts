@@ -6,7 +6,7 @@
 import { createElement, StrictMode } from 'react'
 import { createRoot, hydrateRoot } from 'react-dom/client'
 import { createStore } from '../../src/extensions/state/index.ts'
-import { type Sum, sum } from '../support/sum.ts'
+import { type Sum, sum } from '../support/state/sum.ts'
 import { SumView } from './sum-view.ts'
 
 const root = document.querySelector('main') as HTMLElement

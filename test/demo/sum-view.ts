@@ -2,7 +2,7 @@
 
 import { createElement, Fragment, useSyncExternalStore } from 'react'
 import type { StateStore } from '../../src/extensions/state/index.ts'
-import type { Sum } from '../support/sum.ts'
+import type { Sum } from '../support/state/sum.ts'
 
 interface Props {
   readonly store: StateStore<Sum>

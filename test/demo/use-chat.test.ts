@@ -4,8 +4,8 @@ import { createUIMessageStream, createUIMessageStreamResponse } from 'ai'
 import { build } from 'esbuild'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
-import { cutsOf } from '../support/chaos-scene.ts'
-import { askUntilCut, cutPath, wordsOf } from '../support/fetch-server.ts'
+import { askUntilCut, cutPath, wordsOf } from '../support/fetch/server.ts'
+import { cutsOf } from '../support/network/chaos-scene.ts'
 import { describeInBrowser, launchBrowser } from './browser.ts'
 
 const CUTS = cutsOf(20)

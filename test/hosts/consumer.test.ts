@@ -3,8 +3,8 @@ import { build } from 'esbuild'
 import { beforeAll, expect, test } from 'vitest'
 import { copyConsumer, FORMATS, linkPeers } from '../package/support/consumers.ts'
 import { run, usePackedProject } from '../package/support/project.ts'
-import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
-import { describeOnRedis, RedisServer } from '../support/redis-server.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
+import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 
 const project = usePackedProject()
 

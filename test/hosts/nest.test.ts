@@ -4,7 +4,7 @@ import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
-import { printedCode } from '../support/printed.ts'
+import { printedCode } from '../support/manual/printed.ts'
 import { describeOnNode24, execute, serve } from './support.ts'
 
 describeOnNode24('a NestJS app', () => {

@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { type Project, ROOT } from '../package/support/project.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
+import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { execute, serve, temporaryFolder } from './support.ts'
 
 export const NEXT_START = ['node_modules/next/dist/bin/next', 'start', '-H', '127.0.0.1']

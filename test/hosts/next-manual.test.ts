@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createStore } from '../../src/extensions/state/index.ts'
 import { usePackedProject } from '../package/support/project.ts'
-import { printedWith } from '../support/printed.ts'
+import { printedWith } from '../support/manual/printed.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
 import { BUILD_MS, describeOnNode24, filesIn, serve } from './support.ts'
 

@@ -8,10 +8,10 @@ import { get } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, onTestFinished } from 'vitest'
-import { freePort } from '../support/free-port.ts'
-import { printedWith } from '../support/printed.ts'
+import { bodyOf, describeWrites, listen } from '../support/http/write-rules.ts'
+import { printedWith } from '../support/manual/printed.ts'
+import { freePort } from '../support/network/free-port.ts'
 import { until } from '../support/until.ts'
-import { bodyOf, describeWrites, listen } from '../support/write-rules.ts'
 
 const { NGINX = '/usr/sbin/nginx' } = process.env
 const CERTIFICATE =

@@ -8,7 +8,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { serveSse, toNodeHandler } from '../../src/server/node/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
-import { serve } from '../support/http-server.ts'
+import { serve } from '../support/http/server.ts'
 import { until } from '../support/until.ts'
 
 type Command = [program: string, ...args: string[]]

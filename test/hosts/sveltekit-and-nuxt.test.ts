@@ -6,8 +6,8 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { describeInBrowser, faultsOf, launchBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
+import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { BUILD_MS, describeOnNode24, execute, fencesIn, serve } from './support.ts'
 
 const MODULES = join(import.meta.dirname, 'node_modules')

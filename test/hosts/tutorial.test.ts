@@ -7,8 +7,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf } from '../demo/browser.ts'
 import { ROOT, usePackedProject } from '../package/support/project.ts'
 import { type Fence, fencesOf } from '../package/support/readme.ts'
-import { chaosProxy } from '../support/chaos-proxy.ts'
-import { describeOnPostgres, PostgresServer } from '../support/postgres-server.ts'
+import { chaosProxy } from '../support/network/chaos-proxy.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { describeOnNode24, execute, serve } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
 

@@ -6,7 +6,7 @@ import type { EventBus } from '../../src/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
 import * as lastEventId from '../../src/wire/last-event-id/index.ts'
 import * as sse from '../../src/wire/sse/index.ts'
-import { evaluate, printedWith } from '../support/printed.ts'
+import { evaluate, printedWith } from '../support/manual/printed.ts'
 
 const { createHandler } = evaluate<{ createHandler(bus: EventBus): RequestListener }>(
   printedWith('start/sse.md', 'createHandler'),

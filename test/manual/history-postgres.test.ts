@@ -1,4 +1,4 @@
-import { describeWithDatabases, node, sql } from '../support/postgres-bus.ts'
+import { describeWithDatabases, node, sql } from '../support/postgres/bus.ts'
 import { historyRecipes } from './history.ts'
 
 describeWithDatabases('the history recipes on PostgreSQL', (databases) => {

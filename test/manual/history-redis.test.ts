@@ -1,5 +1,5 @@
-import { node } from '../support/redis-bus.ts'
-import { describeOnRedis, sharedRedis } from '../support/redis-server.ts'
+import { node } from '../support/redis/bus.ts'
+import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
 import { historyRecipes } from './history.ts'
 
 describeOnRedis('the history recipes on Redis', () => {

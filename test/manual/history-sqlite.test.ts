@@ -1,6 +1,6 @@
 import { describe } from 'vitest'
-import { TestFile } from '../support/sqlite-bus.ts'
-import { TestDatabase } from '../support/sqlite-database.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
+import { TestDatabase } from '../support/sqlite/database.ts'
 import { historyRecipes } from './history.ts'
 
 /** Reads a copy, since the bus locks its file. */

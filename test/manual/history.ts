@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import * as state from '../../src/extensions/state/index.ts'
 import * as root from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
-import { importPrinted } from '../support/printed.ts'
+import { importPrinted } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
 
 type Message = { userId: string; text: string }

@@ -7,8 +7,8 @@ import { connectBus } from '../../src/client/index.ts'
 import * as root from '../../src/index.ts'
 import * as lastEventId from '../../src/wire/last-event-id/index.ts'
 import * as sse from '../../src/wire/sse/index.ts'
-import { range } from '../support/frames.ts'
-import { evaluate, printedWith } from '../support/printed.ts'
+import { range } from '../support/bus/frames.ts'
+import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
 
 const { createApp } = evaluate<{ createApp(bus: root.BusLike): hono.Hono }>(

@@ -4,9 +4,9 @@ import type pg from 'pg'
 import { expect, test } from 'vitest'
 import type { PostgresBus } from '../../src/backends/postgres/index.ts'
 import { readHistory } from '../../src/index.ts'
-import { range } from '../support/frames.ts'
-import { describeWithDatabases, node, poolOf, sql } from '../support/postgres-bus.ts'
-import { importPrinted, printedSql } from '../support/printed.ts'
+import { range } from '../support/bus/frames.ts'
+import { importPrinted, printedSql } from '../support/manual/printed.ts'
+import { describeWithDatabases, node, poolOf, sql } from '../support/postgres/bus.ts'
 
 const { publishOnce } = importPrinted<{
   publishOnce(pool: pg.Pool, bus: PostgresBus, deliveryId: string, data: unknown): Promise<string>

@@ -2,9 +2,9 @@
 
 import { describe, expect, test } from 'vitest'
 import * as root from '../../src/index.ts'
-import { range } from '../support/frames.ts'
-import { importPrinted } from '../support/printed.ts'
-import { TestFile } from '../support/sqlite-bus.ts'
+import { range } from '../support/bus/frames.ts'
+import { importPrinted } from '../support/manual/printed.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
 import { until } from '../support/until.ts'
 
 const { runWorker } = importPrinted<{

@@ -15,7 +15,7 @@ import { describe, mutantsOf, probeName, ROOT } from './mutations.mjs'
 
 const BUS_TESTS = [
   'test/core/',
-  'test/access/',
+  'test/bus-internals/',
   'test/extensions/registry/',
   'test/conformance/event-bus',
   'test/conformance/memory-log',
@@ -115,7 +115,7 @@ async function detect(worker, mutant, allTests) {
 async function tryFolder(worker, folder, { count, seed, only }) {
   const filters = TESTS[folder]
   if (!filters) throw new Error(`--in must be one of ${Object.keys(TESTS).join(', ')}`)
-  const all = readdirSync(join(ROOT, 'src', folder))
+  const all = readdirSync(join(ROOT, 'src', folder), { recursive: true })
     .filter((name) => name.endsWith('.ts'))
     .flatMap((name) => mutantsOf(`src/${folder}/${name}`))
   const wanted = only && new Set(readFileSync(only, 'utf8').split('\n'))

@@ -8,13 +8,13 @@ const LAYERS: Record<string, string[]> = {
   util: [],
   protocol: [],
   core: ['util', 'protocol'],
-  access: FOUNDATION,
+  'bus-internals': FOUNDATION,
   wire: FOUNDATION,
   client: FOUNDATION,
-  extensions: [...FOUNDATION, 'access', 'wire', 'client'],
-  server: [...FOUNDATION, 'access', 'wire', 'extensions'],
-  backends: [...FOUNDATION, 'access', 'extensions'],
-  integrations: [...FOUNDATION, 'access', 'wire', 'client', 'server'],
+  extensions: [...FOUNDATION, 'bus-internals', 'wire', 'client'],
+  server: [...FOUNDATION, 'bus-internals', 'wire', 'extensions'],
+  backends: [...FOUNDATION, 'bus-internals', 'extensions'],
+  integrations: [...FOUNDATION, 'bus-internals', 'wire', 'client', 'server'],
   testing: [...FOUNDATION, 'client', 'extensions', 'server'],
   root: [...FOUNDATION, 'extensions'],
 }
@@ -31,7 +31,7 @@ const SIBLINGS: Record<string, string[]> = {
 
 /** Packages that the build puts into the package itself, with their notice. */
 const BUNDLED = [
-  'client/block-parser.ts imports eventsource-parser',
+  'client/frames/block-parser.ts imports eventsource-parser',
   'integrations/fetch/digest.ts imports @noble/hashes/sha2.js',
   'integrations/fetch/digest.ts imports @noble/hashes/utils.js',
 ]

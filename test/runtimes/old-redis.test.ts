@@ -2,7 +2,7 @@ import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { describe, expect, test } from 'vitest'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
-import { RedisServer } from '../support/redis-server.ts'
+import { RedisServer } from '../support/redis/server.ts'
 import { runtime, SKIPPED } from './installed.ts'
 
 describe.skipIf(SKIPPED !== undefined)('Redis 6.2', () => {

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { faultPlans, faultyFetch } from '../../src/testing/index.ts'
-import { scripted, textReader } from '../support/fetch-answers.ts'
-import { streamOf } from '../support/fetch-wire.ts'
+import { scripted, textReader } from '../support/fetch/answers.ts'
+import { streamOf } from '../support/fetch/wire.ts'
 
 test('the nth request gets the nth fault, at exactly its byte, and later ones get none', async () => {
   const whole = [...Buffer.from('é🙂 and more')]

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { createLogBus, type SharedLog } from '../../src/backends/log/index.ts'
 import { type BusLike, EventBus, type EventBusOptions, type Frame } from '../../src/index.ts'
 import { type BusFactory, checkBus } from '../../src/testing/index.ts'
-import { MemoryServer, minimalLog } from '../support/memory-log.ts'
+import { MemoryServer, minimalLog } from '../support/log/memory-log.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
 afterEach(() => void vi.useRealTimers())

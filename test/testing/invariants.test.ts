@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { assertReplayInvariants, type ReceivedFrame, type ReplayOptions } from '../../src/testing/index.ts'
-import { range } from '../support/frames.ts'
+import { range } from '../support/bus/frames.ts'
 import { counter } from './subjects.ts'
 
 const event = (id: number, data: unknown = id) => ({ id, v: 1 as const, type: 'tick', data })

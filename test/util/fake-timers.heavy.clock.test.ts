@@ -3,8 +3,8 @@ import { createLogBus } from '../../src/backends/log/index.ts'
 import { handleEvents } from '../../src/extensions/router/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
-import { MemoryServer } from '../support/memory-log.ts'
-import { openNode, publishTogether } from '../support/shared-bus.ts'
+import { MemoryServer } from '../support/log/memory-log.ts'
+import { openNode, publishTogether } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 
 const TIMERS = ['setTimeout', 'clearTimeout', 'setImmediate', 'Date', 'performance'] as const

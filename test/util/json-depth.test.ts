@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { isTooDeep, toJson } from '../../src/util/json-depth.ts'
-import { nested, nestedJson } from '../support/nested.ts'
+import { nested, nestedJson } from '../support/bus/nested.ts'
 
 function depthOf(value: unknown): number {
   return typeof value === 'object' && value ? 1 + Math.max(0, ...Object.values(value).map(depthOf)) : 0

@@ -2,7 +2,7 @@ import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { findJsonLoss } from '../../src/util/json-loss.ts'
-import { nested } from '../support/nested.ts'
+import { nested } from '../support/bus/nested.ts'
 
 it('accepts whatever survives JSON', () => {
   fc.assert(

@@ -22,12 +22,12 @@ import {
   sseResponse,
 } from '../../src/server/web/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
-import { scene } from '../support/acp-bridge.ts'
-import { ChannelSite, Recording } from '../support/channels.ts'
+import { scene } from '../support/acp/bridge.ts'
 import { useConsole } from '../support/console.ts'
-import { serve } from '../support/http-server.ts'
-import { WebStream } from '../support/http-surfaces.ts'
-import { FakeTransport } from '../support/session-transport.ts'
+import { ChannelSite, Recording } from '../support/http/channels.ts'
+import { serve } from '../support/http/server.ts'
+import { WebStream } from '../support/http/surfaces.ts'
+import { FakeTransport } from '../support/session/transport.ts'
 import { settle, until } from '../support/until.ts'
 
 const printed = useConsole()

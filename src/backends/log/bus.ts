@@ -3,7 +3,7 @@
  * A cursor is checked against the log itself, so it means the same in every process.
  */
 
-import { dropLatePublish } from '../../access/late-publish.ts'
+import { dropLatePublish } from '../../bus-internals/late-publish.ts'
 import { BusCore } from '../../core/bus-core.ts'
 import { attachHooks } from '../../core/bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from '../../core/bus-like.ts'

@@ -3,8 +3,8 @@
  * event into the ring is longer: first into the file, and at the end of the turn, when it is stored, to everybody.
  */
 
-import { hooksOf } from '../../access/hooks.ts'
-import { dropLatePublish } from '../../access/late-publish.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
+import { dropLatePublish } from '../../bus-internals/late-publish.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'

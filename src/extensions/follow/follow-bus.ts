@@ -1,6 +1,6 @@
 /* A subscription in the shape that the subscriptions of other frameworks need: a text cursor in, and one out with every frame. */
 
-import { checkAgainst, hooksOf } from '../../access/hooks.ts'
+import { checkAgainst, hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import {
   type AnyEvents,

@@ -1,6 +1,6 @@
 /* Pages of a bus's retained events, for "load older messages" and for looking at a log. */
 
-import { hooksOf } from '../../access/hooks.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { AnyEvents, BusEvent, EventOf } from '../../core/event.ts'
 import { lossOf } from '../../core/lost-event.ts'

@@ -12,7 +12,7 @@
  * - *Gone*: released and held by nobody, or closed.
  */
 
-import { hooksOf } from '../../access/hooks.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
 import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'

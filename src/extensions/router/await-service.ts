@@ -4,7 +4,7 @@
  * Waits for the same system and type share one subscription of the bus, which ends with the last of them.
  */
 
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { checkBus } from '../../util/check.ts'

@@ -1,6 +1,6 @@
 /* A bus at the other end of a `MessagePort`: worker threads, workers, iframes. */
 
-import { hooksOf } from '../../access/hooks.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'

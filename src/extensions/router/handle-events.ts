@@ -6,8 +6,8 @@
  * bus.
  */
 
-import { hooksOf } from '../../access/hooks.ts'
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { cursorIdIn } from '../../core/cursor-option.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'

@@ -11,8 +11,8 @@
  * when that ends for good.
  */
 
-import { hooksOf, isDurable, reportOnce } from '../../access/hooks.ts'
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { hooksOf, isDurable, reportOnce } from '../../bus-internals/hooks.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import { backoff } from '../../client/internal.ts'
 import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'

@@ -3,7 +3,7 @@
  * call of `save` follows the other, and one that fails is repeated.
  */
 
-import { reportOnce } from '../../access/hooks.ts'
+import { reportOnce } from '../../bus-internals/hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { hasCode } from '../../util/errors.ts'
 import { after, now } from '../../util/timer.ts'

@@ -6,7 +6,7 @@
  * - Anywhere else, the state is loaded asynchronously, and a `StateSaver` saves it after each change.
  */
 
-import { hooksOf, reportOnce } from '../../access/hooks.ts'
+import { hooksOf, reportOnce } from '../../bus-internals/hooks.ts'
 import type { EventBus } from '../../core/bus.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { invalidArgument } from '../../util/errors.ts'

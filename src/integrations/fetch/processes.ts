@@ -6,7 +6,7 @@
  * come back, and no process is taken for dead.
  */
 
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { after } from '../../util/timer.ts'
 import type { Run } from './run.ts'

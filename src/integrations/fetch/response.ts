@@ -1,6 +1,6 @@
 /* The responses of `resumable`: a run's body from an offset on, or an error with its code. */
 
-import { isGatewayStatus } from '../../client/refusal.ts'
+import { isGatewayStatus } from '../../client/http/refusal.ts'
 import { streamOf } from '../../server/stream/chunk-source.ts'
 import { hasCode } from '../../util/errors.ts'
 import type { Command } from './command.ts'

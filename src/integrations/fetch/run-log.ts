@@ -1,7 +1,7 @@
 /* The bus of one run, and how long it stays open. An open bus costs its backend a subscription and periodic checks. */
 
-import { isDurable } from '../../access/hooks.ts'
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { isDurable } from '../../bus-internals/hooks.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'
 import { createError } from '../../util/errors.ts'

@@ -5,7 +5,7 @@
  * It observes the bus instead of one store's calls, because other stores and processes may write to the same stream.
  */
 
-import { hooksOf } from '../../access/hooks.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'

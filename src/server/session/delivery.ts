@@ -15,8 +15,8 @@
  * `stop` ends it in any state, and only the session calls that.
  */
 
-import { hooksOf, reportOnce } from '../../access/hooks.ts'
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { hooksOf, reportOnce } from '../../bus-internals/hooks.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
 import type { Cursor, CursorInput } from '../../protocol/cursor.ts'

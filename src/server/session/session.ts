@@ -31,7 +31,7 @@
  * then the hook is called, and the transport is closed last: its client may be back before `close` has returned.
  */
 
-import { hooksOf } from '../../access/hooks.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { Cursor } from '../../protocol/cursor.ts'

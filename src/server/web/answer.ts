@@ -3,7 +3,7 @@
  * nor a server.
  */
 
-import { checkAgainst, hooksOf } from '../../access/hooks.ts'
+import { checkAgainst, hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusLike, SubscribeOptions } from '../../core/bus-like.ts'
 import type { ReplayComplete } from '../../core/event.ts'
 import { resyncFor } from '../../core/replay.ts'

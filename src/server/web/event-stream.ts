@@ -1,6 +1,6 @@
 /* The lifetime of one subscriber's stream, whatever server it goes through: how it opens, when it wakes, and the ways in which it ends. */
 
-import { hooksOf, reportOnce, reserveSlot } from '../../access/hooks.ts'
+import { hooksOf, reportOnce, reserveSlot } from '../../bus-internals/hooks.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import { controlFrame } from '../../core/event.ts'
 import { handoverEnd, type PollResult } from '../../protocol/stream-params.ts'

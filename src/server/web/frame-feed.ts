@@ -11,8 +11,8 @@
  * snapshot that it needs: if the connection broke between the two, the client would never get the snapshot.
  */
 
-import { hooksOf, isDurable } from '../../access/hooks.ts'
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { hooksOf, isDurable } from '../../bus-internals/hooks.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
 import { cursorAfterGap, replayComplete } from '../../core/replay.ts'

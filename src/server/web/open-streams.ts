@@ -1,4 +1,4 @@
-import { hooksOf } from '../../access/hooks.ts'
+import { hooksOf } from '../../bus-internals/hooks.ts'
 import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { DeferredReads } from './deferred-reads.ts'

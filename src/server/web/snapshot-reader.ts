@@ -10,8 +10,8 @@
  * - *Failed*: `stream_error` is the last frame.
  */
 
-import { isDurable, reserveSlot } from '../../access/hooks.ts'
-import { SubscriptionReader } from '../../access/subscription-reader.ts'
+import { isDurable, reserveSlot } from '../../bus-internals/hooks.ts'
+import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
 import { snapshotTooOld } from '../../extensions/snapshot/snapshot.ts'

@@ -1,6 +1,6 @@
 /* The state that a stream begins with: of a projection, for all streams, or of a function, for one request alone. */
 
-import { hooksOf, reportOnce } from '../../access/hooks.ts'
+import { hooksOf, reportOnce } from '../../bus-internals/hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { EncodingCache } from '../../core/encoding-cache.ts'
 import { controlFrame, type SnapshotFrame } from '../../core/event.ts'

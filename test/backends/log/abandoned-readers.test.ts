@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { Watched } from '../../support/garbage.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
-import { openNode } from '../../support/shared-bus.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode } from '../../support/log/shared-bus.ts'
 
 test.each(['down', 'silent'])(
   'nothing remains of readers that leave while the backend is %s',

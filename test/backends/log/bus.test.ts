@@ -7,8 +7,8 @@ import {
 } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
-import { Follower, last, openNode, publish } from '../../support/shared-bus.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { Follower, last, openNode, publish } from '../../support/log/shared-bus.ts'
 
 const open = (log: SharedLog, options?: LogBusOptions) => openNode((all) => createLogBus(log, all), options)
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { complete, EPOCH, range } from '../../support/frames.ts'
+import { complete, EPOCH, range } from '../../support/bus/frames.ts'
 import { follow, holdReply, open, QuietServer, readAll, settle, useFakeClock } from './scripted-log.ts'
 
 useFakeClock()

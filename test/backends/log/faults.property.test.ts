@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { createLogBus, type LogBus } from '../../../src/backends/log/index.ts'
 import type { BusEvent, Frame } from '../../../src/index.ts'
 import { assertReplayInvariants } from '../../../src/testing/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 import { runs } from '../../support/runs.ts'
 
 const hints = fc.array(fc.constantFrom('entries', 'change', 'twice', 'nothing'), { minLength: 1 })

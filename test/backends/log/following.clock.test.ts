@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { LogEntry, LogFollower } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
-import { complete, DONE, EPOCH, range, resync } from '../../support/frames.ts'
+import { complete, DONE, EPOCH, range, resync } from '../../support/bus/frames.ts'
 import {
   failAll,
   failure,

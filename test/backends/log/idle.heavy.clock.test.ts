@@ -2,9 +2,9 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createLogBus, type LogBusOptions } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import type { SubscribeOptions } from '../../../src/index.ts'
-import { range } from '../../support/frames.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
-import { openNode, publishTogether, replayedIds } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode, publishTogether, replayedIds } from '../../support/log/shared-bus.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { createLogBus, type LogFollower } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
-import { DONE, EPOCH } from '../../support/frames.ts'
+import { DONE, EPOCH } from '../../support/bus/frames.ts'
 import {
   driverOf,
   failAll,

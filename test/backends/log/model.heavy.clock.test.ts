@@ -6,11 +6,11 @@ import { createLogBus, type LogBus } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import type { BusEvent, StateResyncRequired } from '../../../src/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
-import { command, keyed, MARK } from '../../support/fetch-requests.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { scripted } from '../../support/fetch/answers.ts'
+import { command, keyed, MARK } from '../../support/fetch/requests.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { networkPlans, runUntil, unreliableNetwork } from '../../support/network/unreliable-network.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { networkPlans, runUntil, unreliableNetwork } from '../../support/unreliable-network.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())

@@ -4,9 +4,9 @@ import { expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { readHistory } from '../../../src/index.ts'
-import { range } from '../../support/frames.ts'
-import { MemoryServer, minimalLog } from '../../support/memory-log.ts'
-import { openNode, publish, publishTogether, replayedIds } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { MemoryServer, minimalLog } from '../../support/log/memory-log.ts'
+import { openNode, publish, publishTogether, replayedIds } from '../../support/log/shared-bus.ts'
 
 const UNSUPPORTED = { code: 'backend_unsupported' }
 

@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { LogBatch, LogBus, LogEntry } from '../../../src/backends/log/index.ts'
-import { EPOCH, range, resync } from '../../support/frames.ts'
+import { EPOCH, range, resync } from '../../support/bus/frames.ts'
 import {
   failAll,
   failure,

@@ -4,9 +4,9 @@ import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { checkRecords, nodePlans, race } from '../../conformance/racing.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { networkPlans, runUntil, unreliableNetwork } from '../../support/network/unreliable-network.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { networkPlans, runUntil, unreliableNetwork } from '../../support/unreliable-network.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
 afterEach(() => void vi.useRealTimers())

@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events'
 import { describe, expect, test, vi } from 'vitest'
 import type { LogBusOptions, SharedLog } from '../../../src/backends/log/index.ts'
 import { BusRegistry, type SubscribeOptions, type Subscription } from '../../../src/index.ts'
-import { complete, DONE, EPOCH, range, resync } from '../../support/frames.ts'
+import { complete, DONE, EPOCH, range, resync } from '../../support/bus/frames.ts'
 import {
   failAll,
   failure,

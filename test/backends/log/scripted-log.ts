@@ -10,8 +10,8 @@ import {
   type LogFollower,
   type SharedLog,
 } from '../../../src/backends/log/index.ts'
-import { DONE, EPOCH, type Notation, notationOf } from '../../support/frames.ts'
-import { type LogFaults, MemoryServer } from '../../support/memory-log.ts'
+import { DONE, EPOCH, type Notation, notationOf } from '../../support/bus/frames.ts'
+import { type LogFaults, MemoryServer } from '../../support/log/memory-log.ts'
 
 export const TICK = { type: 'tick' }
 export const TICK_JSON = '{"v":1,"type":"tick","data":null}'

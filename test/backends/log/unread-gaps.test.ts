@@ -2,8 +2,8 @@ import { describe, expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { handleEvents } from '../../../src/extensions/router/index.ts'
 import { followBus } from '../../../src/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
-import { openNode, publish } from '../../support/shared-bus.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode, publish } from '../../support/log/shared-bus.ts'
 import { until } from '../../support/until.ts'
 
 describe.each(['trimmed', 'deleted'])('when unread events are %s', (loss) => {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { describeWithDatabases, node, roleOn, sql } from '../../support/postgres-bus.ts'
-import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres-server.ts'
+import { describeWithDatabases, node, roleOn, sql } from '../../support/postgres/bus.ts'
+import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres/server.ts'
 import { untilAsync } from '../../support/until.ts'
 
 /** Writers that then leave, and so cannot delete anything themselves. */

@@ -4,9 +4,19 @@ import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { createPostgresBus, type PostgresBus } from '../../../src/backends/postgres/index.ts'
 import { connectBus } from '../../../src/client/index.ts'
 import { BusRegistry, type EphemeralEvent } from '../../../src/index.ts'
-import { ChannelSite, Recording } from '../../support/channels.ts'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { ChannelSite, Recording } from '../../support/http/channels.ts'
+import {
+  Follower,
+  last,
+  Publisher,
+  publish,
+  publishTogether,
+  saidBy,
+  withoutSweep,
+} from '../../support/log/shared-bus.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
+import { refusingServer } from '../../support/network/refusing-server.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -16,17 +26,7 @@ import {
   say,
   sql,
   uniqueName,
-} from '../../support/postgres-bus.ts'
-import { refusingServer } from '../../support/refusing-server.ts'
-import {
-  Follower,
-  last,
-  Publisher,
-  publish,
-  publishTogether,
-  saidBy,
-  withoutSweep,
-} from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { until, untilAsync } from '../../support/until.ts'
 
 describeWithDatabases('the connections of a process', (databases) => {

@@ -1,8 +1,9 @@
 import { afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest'
 import type { PostgresBusOptions } from '../../../src/backends/postgres/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, replayedIds } from '../../support/log/shared-bus.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
 import {
   describeWithDatabases,
   heard,
@@ -12,9 +13,8 @@ import {
   say,
   sql,
   uniqueName,
-} from '../../support/postgres-bus.ts'
-import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres-server.ts'
-import { Follower, replayedIds } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
+import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres/server.ts'
 import { settle, until, untilAsync } from '../../support/until.ts'
 
 const HOUR_MS = 3_600_000

@@ -1,10 +1,10 @@
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { createPostgresBus } from '../../../src/backends/postgres/index.ts'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { heard, KEY, node, poolOf, sql } from '../../support/postgres-bus.ts'
-import { describeOnPostgres, PostgresServer } from '../../support/postgres-server.ts'
-import { Follower } from '../../support/shared-bus.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
+import { heard, KEY, node, poolOf, sql } from '../../support/postgres/bus.ts'
+import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
 import { until } from '../../support/until.ts'
 
 describeOnPostgres('a login with a password', () => {

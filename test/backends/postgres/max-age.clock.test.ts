@@ -1,5 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { publish } from '../../support/log/shared-bus.ts'
 import {
   age,
   clientOf,
@@ -15,8 +16,7 @@ import {
   sayQueued,
   sql,
   storedIds,
-} from '../../support/postgres-bus.ts'
-import { publish } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { untilAsync } from '../../support/until.ts'
 
 const CLEANUP = 'select resumable_bus.cleanup()'

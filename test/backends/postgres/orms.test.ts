@@ -5,9 +5,9 @@ import { pgTable, text } from 'drizzle-orm/pg-core'
 import { CamelCasePlugin, Kysely, PostgresDialect, sql, type Transaction } from 'kysely'
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import type { PostgresBus } from '../../../src/backends/postgres/index.ts'
-import { describeWithDatabases, heard, node, poolOf, uniqueName } from '../../support/postgres-bus.ts'
-import { itPublishesWith } from '../../support/postgres-orm.ts'
-import { Follower } from '../../support/shared-bus.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
+import { describeWithDatabases, heard, node, poolOf, uniqueName } from '../../support/postgres/bus.ts'
+import { itPublishesWith } from '../../support/postgres/orm.ts'
 
 type Client = Parameters<PostgresBus['publishIn']>[0]
 type DrizzleTransaction = Parameters<Parameters<NodePgDatabase['transaction']>[0]>[0]

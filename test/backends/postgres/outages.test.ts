@@ -9,7 +9,7 @@ import {
   say,
   sql,
   storedIds,
-} from '../../support/postgres-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { until } from '../../support/until.ts'
 
 /** Leaves the tables as if nobody could reach them for a day. */

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { range } from '../../support/frames.ts'
-import { age, HOUR, heard, node, pagedIds, poolOf, say, storedIds } from '../../support/postgres-bus.ts'
-import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres-server.ts'
-import { Follower, last, Publisher, publish, saidBy, withoutSweep } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, last, Publisher, publish, saidBy, withoutSweep } from '../../support/log/shared-bus.ts'
+import { age, HOUR, heard, node, pagedIds, poolOf, say, storedIds } from '../../support/postgres/bus.ts'
+import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres/server.ts'
 import { until } from '../../support/until.ts'
 
 const WARNING = { type: 'callback_error', error: { code: 'listen_unavailable' } }

@@ -1,5 +1,6 @@
 import { beforeAll, expect, it } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -10,8 +11,7 @@ import {
   say,
   sql,
   uniqueName,
-} from '../../support/postgres-bus.ts'
-import { Follower } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { until } from '../../support/until.ts'
 
 const READER = 'in role pg_read_all_data'

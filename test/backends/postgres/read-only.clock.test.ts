@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
+import { Follower, publish } from '../../support/log/shared-bus.ts'
 import {
   age,
   contentsOf,
@@ -17,8 +18,7 @@ import {
   sayQueued,
   sql,
   storedIds,
-} from '../../support/postgres-bus.ts'
-import { Follower, publish } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { until, untilAsync } from '../../support/until.ts'
 
 const readOnly = true

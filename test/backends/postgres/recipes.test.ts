@@ -7,11 +7,11 @@ import { createProjection, createStore } from '../../../src/extensions/state/ind
 import type { BusEvent } from '../../../src/index.ts'
 import { serveSse } from '../../../src/server/node/index.ts'
 import * as lastEventId from '../../../src/wire/last-event-id/index.ts'
-import { range } from '../../support/frames.ts'
-import { serve } from '../../support/http-server.ts'
-import { describeWithDatabases, heard, ISOLATION_LEVELS, node, poolOf } from '../../support/postgres-bus.ts'
-import { importPrinted, printedSql } from '../../support/printed.ts'
-import { Follower } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { serve } from '../../support/http/server.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
+import { importPrinted, printedSql } from '../../support/manual/printed.ts'
+import { describeWithDatabases, heard, ISOLATION_LEVELS, node, poolOf } from '../../support/postgres/bus.ts'
 import { until } from '../../support/until.ts'
 
 interface Message {

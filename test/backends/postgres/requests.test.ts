@@ -1,7 +1,8 @@
 /** The driver's own SQL calls, in orders and sizes that a bus produces only by chance. */
 
 import { beforeAll, describe, expect, it } from 'vitest'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { publish } from '../../support/log/shared-bus.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -10,8 +11,7 @@ import {
   poolOf,
   sql,
   uniqueName,
-} from '../../support/postgres-bus.ts'
-import { publish } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { untilAsync } from '../../support/until.ts'
 
 const APPEND = 'select resumable_bus.append($1, $2, $3, 0, 2, $4) as result'

@@ -1,10 +1,10 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
 import { createPostgresBus } from '../../../src/backends/postgres/index.ts'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { clientOf, heard, KEY, node, poolOf, say, sql } from '../../support/postgres-bus.ts'
-import { describeOnPostgres, PostgresServer } from '../../support/postgres-server.ts'
-import { Follower } from '../../support/shared-bus.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
+import { clientOf, heard, KEY, node, poolOf, say, sql } from '../../support/postgres/bus.ts'
+import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
 import { until, untilAsync } from '../../support/until.ts'
 
 /** Takes a backup, and returns the function that restores it. */

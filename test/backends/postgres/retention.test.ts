@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, publish, publishTogether } from '../../support/log/shared-bus.ts'
+import { printedSql } from '../../support/manual/printed.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -10,9 +12,7 @@ import {
   poolOf,
   say,
   sql,
-} from '../../support/postgres-bus.ts'
-import { printedSql } from '../../support/printed.ts'
-import { Follower, publish, publishTogether } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { untilAsync } from '../../support/until.ts'
 
 const SPARE = 1000

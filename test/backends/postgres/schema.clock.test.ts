@@ -1,6 +1,8 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, publish } from '../../support/log/shared-bus.ts'
+import { printedSql } from '../../support/manual/printed.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -14,9 +16,7 @@ import {
   say,
   sql,
   uniqueName,
-} from '../../support/postgres-bus.ts'
-import { printedSql } from '../../support/printed.ts'
-import { Follower, publish } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { until } from '../../support/until.ts'
 
 /** Without a timeout, so that only an immediate error can end it. */

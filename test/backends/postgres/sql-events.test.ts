@@ -3,6 +3,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { createPostgresBus, type PostgresBus } from '../../../src/backends/postgres/index.ts'
 import { CONTROL_TYPES } from '../../../src/protocol/control-types.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -12,9 +13,8 @@ import {
   poolOf,
   say,
   uniqueName,
-} from '../../support/postgres-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { runs } from '../../support/runs.ts'
-import { Follower } from '../../support/shared-bus.ts'
 
 const PUBLISH = 'select resumable_bus.publish($1, $2, $3, $4)'
 const nested = (depth: number, inner = '') => '['.repeat(depth) + inner + ']'.repeat(depth)

@@ -1,7 +1,8 @@
 import fc from 'fast-check'
 import type pg from 'pg'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, withoutSweep } from '../../support/log/shared-bus.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -13,10 +14,9 @@ import {
   say,
   sql,
   uniqueName,
-} from '../../support/postgres-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { Program } from '../../support/programs.ts'
 import { runs } from '../../support/runs.ts'
-import { Follower, withoutSweep } from '../../support/shared-bus.ts'
 import { until, untilAsync } from '../../support/until.ts'
 
 const WRITERS = 3

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { Follower, publish, withoutSweep } from '../../support/log/shared-bus.ts'
 import {
   describeWithDatabases,
   heard,
@@ -10,8 +11,7 @@ import {
   sayQueued,
   sql,
   storedIds,
-} from '../../support/postgres-bus.ts'
-import { Follower, publish, withoutSweep } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { until } from '../../support/until.ts'
 
 const statesOf = async (url: string) =>

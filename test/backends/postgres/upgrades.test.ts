@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
 import {
   age,
   clientOf,
@@ -18,8 +19,7 @@ import {
   say,
   sql,
   storedIds,
-} from '../../support/postgres-bus.ts'
-import { Follower } from '../../support/shared-bus.ts'
+} from '../../support/postgres/bus.ts'
 import { untilAsync } from '../../support/until.ts'
 
 /** `POSTGRES_SCHEMA_SQL` of commit e65251c. */

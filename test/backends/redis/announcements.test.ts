@@ -1,11 +1,11 @@
 import { createClient } from 'redis'
 import { expect, it, vi } from 'vitest'
 import type { BusEvent } from '../../../src/index.ts'
-import { range } from '../../support/frames.ts'
-import { KEY, node, pair, separateClient, separateIoRedis } from '../../support/redis-bus.ts'
-import { meddled, operationOf } from '../../support/redis-client.ts'
-import { describeOnRedis, type RedisServer, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, type Node, publish, withoutSweep } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, last, type Node, publish, withoutSweep } from '../../support/log/shared-bus.ts'
+import { KEY, node, pair, separateClient, separateIoRedis } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
+import { describeOnRedis, type RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 const shared = sharedRedis()

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
-import { range } from '../../support/frames.ts'
-import { KEY, node } from '../../support/redis-bus.ts'
-import { meddled, operationOf } from '../../support/redis-client.ts'
-import { describeOnRedis, RedisServer } from '../../support/redis-server.ts'
+import { range } from '../../support/bus/frames.ts'
+import { KEY, node } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
+import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 describeOnRedis('Redis', () => {

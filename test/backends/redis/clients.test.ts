@@ -3,9 +3,9 @@ import { Redis } from 'ioredis'
 import { createClient, createSentinel } from 'redis'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../../src/backends/redis/index.ts'
-import { KEY, node } from '../../support/redis-bus.ts'
-import { describeOnRedis, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, type Node, publish } from '../../support/shared-bus.ts'
+import { Follower, last, type Node, publish } from '../../support/log/shared-bus.ts'
+import { KEY, node } from '../../support/redis/bus.ts'
+import { describeOnRedis, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

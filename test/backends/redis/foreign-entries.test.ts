@@ -1,9 +1,9 @@
 import { expect, it, vi } from 'vitest'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { range } from '../../support/frames.ts'
-import { KEY, node, pair } from '../../support/redis-bus.ts'
-import { describeOnRedis, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, publish } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { KEY, node, pair } from '../../support/redis/bus.ts'
+import { describeOnRedis, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

@@ -1,10 +1,10 @@
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { createClient } from 'redis'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { KEY, node, separateClient, separateIoRedis } from '../../support/redis-bus.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, publish } from '../../support/shared-bus.ts'
+import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
+import { KEY, node, separateClient, separateIoRedis } from '../../support/redis/bus.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

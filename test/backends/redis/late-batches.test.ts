@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { KEY, node } from '../../support/redis-bus.ts'
-import { meddled, operationOf } from '../../support/redis-client.ts'
-import { describeOnRedis, sharedRedis } from '../../support/redis-server.ts'
-import { last, publish } from '../../support/shared-bus.ts'
+import { last, publish } from '../../support/log/shared-bus.ts'
+import { KEY, node } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
+import { describeOnRedis, sharedRedis } from '../../support/redis/server.ts'
 
 const shared = sharedRedis()
 

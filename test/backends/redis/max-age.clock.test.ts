@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { node } from '../../support/redis-bus.ts'
-import { backdate, HOUR, retainedIds } from '../../support/redis-history.ts'
-import { describeOnRedis, sharedRedis } from '../../support/redis-server.ts'
-import { publish } from '../../support/shared-bus.ts'
+import { publish } from '../../support/log/shared-bus.ts'
+import { node } from '../../support/redis/bus.ts'
+import { backdate, HOUR, retainedIds } from '../../support/redis/history.ts'
+import { describeOnRedis, sharedRedis } from '../../support/redis/server.ts'
 
 const shared = sharedRedis()
 

@@ -2,8 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { range } from '../../support/frames.ts'
-import { KEY, node, pair } from '../../support/redis-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, last, publish, publishTogether } from '../../support/log/shared-bus.ts'
+import { KEY, node, pair } from '../../support/redis/bus.ts'
 import {
   backdate,
   HOUR,
@@ -11,9 +12,8 @@ import {
   storedIds,
   timedEntries,
   urlOfUser,
-} from '../../support/redis-history.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, publish, publishTogether } from '../../support/shared-bus.ts'
+} from '../../support/redis/history.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { untilAsync } from '../../support/until.ts'
 
 const shared = sharedRedis()

@@ -1,9 +1,9 @@
 import { expect, it, vi } from 'vitest'
-import { range } from '../../support/frames.ts'
-import { node } from '../../support/redis-bus.ts'
-import { meddled, operationOf } from '../../support/redis-client.ts'
-import { describeOnRedis, sharedRedis } from '../../support/redis-server.ts'
-import { Follower } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower } from '../../support/log/shared-bus.ts'
+import { node } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
+import { describeOnRedis, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

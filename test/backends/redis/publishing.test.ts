@@ -2,11 +2,7 @@ import { createClient } from 'redis'
 import { expect, it, vi } from 'vitest'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { rest } from '../../conformance/world.ts'
-import { complete, range } from '../../support/frames.ts'
-import { Program } from '../../support/programs.ts'
-import { node, pair } from '../../support/redis-bus.ts'
-import { meddled, operationOf } from '../../support/redis-client.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis-server.ts'
+import { complete, range } from '../../support/bus/frames.ts'
 import {
   Follower,
   last,
@@ -15,7 +11,11 @@ import {
   publish,
   publishTogether,
   saidBy,
-} from '../../support/shared-bus.ts'
+} from '../../support/log/shared-bus.ts'
+import { Program } from '../../support/programs.ts'
+import { node, pair } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until, within } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 60_000 })

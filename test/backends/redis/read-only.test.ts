@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
-import { KEY, node, separateClient, separateIoRedis } from '../../support/redis-bus.ts'
-import { backdate, HOUR, retainedIds, urlOfUser } from '../../support/redis-history.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, publish } from '../../support/shared-bus.ts'
+import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { KEY, node, separateClient, separateIoRedis } from '../../support/redis/bus.ts'
+import { backdate, HOUR, retainedIds, urlOfUser } from '../../support/redis/history.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 const shared = sharedRedis()

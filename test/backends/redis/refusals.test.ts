@@ -2,9 +2,9 @@ import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { describe, expect, it } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../../src/backends/redis/index.ts'
-import { KEY, node, separateClient } from '../../support/redis-bus.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, publish, withoutSweep } from '../../support/shared-bus.ts'
+import { Follower, last, publish, withoutSweep } from '../../support/log/shared-bus.ts'
+import { KEY, node, separateClient } from '../../support/redis/bus.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 const shared = sharedRedis()

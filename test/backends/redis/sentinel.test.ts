@@ -1,11 +1,11 @@
 import { expect, it, vi } from 'vitest'
-import { range } from '../../support/frames.ts'
-import { node } from '../../support/redis-bus.ts'
-import { backdate, HOUR, retainedIds } from '../../support/redis-history.ts'
-import { RoomLoad } from '../../support/redis-rooms.ts'
-import { PRIMARY_NAME, RedisSentinel } from '../../support/redis-sentinel.ts'
-import { describeOnRedis, type RedisServer } from '../../support/redis-server.ts'
-import { Follower, last, publish } from '../../support/shared-bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { node } from '../../support/redis/bus.ts'
+import { backdate, HOUR, retainedIds } from '../../support/redis/history.ts'
+import { RoomLoad } from '../../support/redis/rooms.ts'
+import { PRIMARY_NAME, RedisSentinel } from '../../support/redis/sentinel.ts'
+import { describeOnRedis, type RedisServer } from '../../support/redis/server.ts'
 import { untilAsync } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 120_000 })

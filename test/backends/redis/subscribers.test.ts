@@ -3,11 +3,11 @@ import { AwaitService, handleEvents } from '../../../src/extensions/router/index
 import type { BusEvent } from '../../../src/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { read, rest } from '../../conformance/world.ts'
-import { complete, DONE, range, resync } from '../../support/frames.ts'
-import { KEY, lagging, node } from '../../support/redis-bus.ts'
-import { meddled, operationOf } from '../../support/redis-client.ts'
-import { describeOnRedis, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, publish, publishTogether } from '../../support/shared-bus.ts'
+import { complete, DONE, range, resync } from '../../support/bus/frames.ts'
+import { Follower, publish, publishTogether } from '../../support/log/shared-bus.ts'
+import { KEY, lagging, node } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
+import { describeOnRedis, sharedRedis } from '../../support/redis/server.ts'
 import { until, within } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

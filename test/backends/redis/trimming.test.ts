@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
-import { KEY, node, pair } from '../../support/redis-bus.ts'
-import { retainedIds, storedIds, urlOfUser } from '../../support/redis-history.ts'
-import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis-server.ts'
-import { Follower, last, publish } from '../../support/shared-bus.ts'
+import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { KEY, node, pair } from '../../support/redis/bus.ts'
+import { retainedIds, storedIds, urlOfUser } from '../../support/redis/history.ts'
+import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 const shared = sharedRedis()

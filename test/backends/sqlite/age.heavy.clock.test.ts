@@ -2,10 +2,10 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, readHistory } from '../../../src/index.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { publishNotes, TestFile } from '../../support/sqlite-bus.ts'
-import { changed, failing, TestDatabase } from '../../support/sqlite-database.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { changed, failing, TestDatabase } from '../../support/sqlite/database.ts'
 
 const maxAgeMs = 10_000
 /** How long an expired event may stay in the file. */

@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, type EventBus } from '../../../src/index.ts'
-import { publish } from '../../support/bus.ts'
-import { complete, DONE } from '../../support/frames.ts'
-import { framesOf } from '../../support/reading.ts'
-import { publishNotes, TestFile } from '../../support/sqlite-bus.ts'
-import { failing, TestDatabase } from '../../support/sqlite-database.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { complete, DONE } from '../../support/bus/frames.ts'
+import { framesOf } from '../../support/bus/reading.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { failing, TestDatabase } from '../../support/sqlite/database.ts'
 
 // A machine that has been up for decades, and follows the fake clock.
 vi.mock('node:os', async (original) => ({ ...(await original<object>()), uptime: () => Date.now() / 1000 }))

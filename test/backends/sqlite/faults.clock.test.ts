@@ -1,12 +1,12 @@
 import { statSync, writeFileSync } from 'node:fs'
 import { describe, expect, test, vi } from 'vitest'
 import { createSqliteBus, type SqliteDatabase } from '../../../src/backends/sqlite/index.ts'
-import { publish } from '../../support/bus.ts'
-import { complete, DONE } from '../../support/frames.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { complete, DONE } from '../../support/bus/frames.ts'
+import { framesOf } from '../../support/bus/reading.ts'
 import { Program } from '../../support/programs.ts'
-import { framesOf } from '../../support/reading.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
-import { changed, failing, TestDatabase } from '../../support/sqlite-database.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
+import { changed, failing, TestDatabase } from '../../support/sqlite/database.ts'
 
 /** The error that opening a bus throws. */
 function refusal(open: () => unknown): { code: string; message: string } {

@@ -2,9 +2,9 @@
 
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { SqliteDatabase } from '../../../src/backends/sqlite/index.ts'
-import { publish } from '../../support/bus.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite-database.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 function connect(file: TestFile, sql = 'PRAGMA busy_timeout = 0'): SqliteDatabase {
   const connection = new TestDatabase(file.path)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { connectBus } from '../../../src/client/index.ts'
 import { Program } from '../../support/programs.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 import { until } from '../../support/until.ts'
 
 /** How often the process is killed; `KILLS=300` for a long run. */

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { EventBus, readHistory, type Subscription } from '../../../src/index.ts'
 import { Program } from '../../support/programs.ts'
-import { type BusOptions, TestFile } from '../../support/sqlite-bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite-database.ts'
+import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 

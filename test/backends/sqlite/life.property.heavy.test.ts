@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { SqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
-import { failing, TestDatabase } from '../../support/sqlite-database.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
+import { failing, TestDatabase } from '../../support/sqlite/database.ts'
 
 const KEYS = ['a', 'b']
 

@@ -1,6 +1,6 @@
 import { copyFileSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { describe, expect, test, vi } from 'vitest'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 
 /** A file whose process was killed after 2,000 events; some are in the main file, and some in `-wal` alone. */
 async function killedFile(): Promise<{ file: TestFile; epoch: string; lastId: number }> {

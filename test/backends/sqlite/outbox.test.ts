@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest'
 import type { SqliteBus, SqliteDatabase } from '../../../src/backends/sqlite/index.ts'
 import { createSqliteBus } from '../../../src/backends/sqlite/index.ts'
 import * as state from '../../../src/extensions/state/index.ts'
-import { importPrinted } from '../../support/printed.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite-database.ts'
+import { importPrinted } from '../../support/manual/printed.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 type Commit = (change: () => { type: string; data: unknown }) => void
 

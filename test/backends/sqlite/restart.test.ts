@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { SqliteBus } from '../../../src/backends/sqlite/index.ts'
-import { eventOfSize, publish } from '../../support/bus.ts'
-import { complete, DONE } from '../../support/frames.ts'
-import { framesOf } from '../../support/reading.ts'
+import { eventOfSize, publish } from '../../support/bus/bus.ts'
+import { complete, DONE } from '../../support/bus/frames.ts'
+import { framesOf } from '../../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 
 /** All that a client could notice of a restart. */
 function shownBy(bus: SqliteBus) {

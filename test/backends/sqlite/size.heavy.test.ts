@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
-import { TestFile } from '../../support/sqlite-bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite-database.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 

@@ -3,11 +3,11 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createProjection, type Snapshot } from '../../../src/extensions/state/index.ts'
-import { publish } from '../../support/bus.ts'
-import { range } from '../../support/frames.ts'
-import { fakeClock } from '../../support/http-surfaces.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { fakeClock } from '../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 
 const RING_SIZE = 6
 

@@ -4,8 +4,8 @@ import { SqliteBusError } from '../../../src/backends/sqlite/index.ts'
 import { createProjection, type Projection } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, EventBus } from '../../../src/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { type BusOptions, TestFile } from '../../support/sqlite-bus.ts'
-import { type Sum, sum } from '../../support/sum.ts'
+import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
+import { type Sum, sum } from '../../support/state/sum.ts'
 
 function openState(file: TestFile, options: BusOptions = {}) {
   const bus = file.open(options)

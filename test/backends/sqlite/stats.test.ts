@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { publishNotes, TestFile } from '../../support/sqlite-bus.ts'
-import { failing, TestDatabase } from '../../support/sqlite-database.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { failing, TestDatabase } from '../../support/sqlite/database.ts'
 
 test('published counts the events of this bus, and received those of others with its key', () => {
   const file = TestFile.forTest()

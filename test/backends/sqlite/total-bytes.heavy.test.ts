@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BusRegistry, EventBus, readHistory, type Subscription } from '../../../src/index.ts'
-import { publishBytes } from '../../support/bus.ts'
+import { publishBytes } from '../../support/bus/bus.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { type BusOptions, TestFile } from '../../support/sqlite-bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite-database.ts'
+import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 /** Room for three events of 180 bytes. */
 const maxTotalBytes = 3000

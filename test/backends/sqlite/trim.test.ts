@@ -3,11 +3,11 @@ import { describe, expect, test } from 'vitest'
 import type { SqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { readHistory } from '../../../src/index.ts'
-import { complete, range, resync } from '../../support/frames.ts'
-import { nestedJson } from '../../support/nested.ts'
-import { framesOf } from '../../support/reading.ts'
-import { publishNotes, TestFile } from '../../support/sqlite-bus.ts'
-import { failing, SQLITE_LIBRARY, TestDatabase } from '../../support/sqlite-database.ts'
+import { complete, range, resync } from '../../support/bus/frames.ts'
+import { nestedJson } from '../../support/bus/nested.ts'
+import { framesOf } from '../../support/bus/reading.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { failing, SQLITE_LIBRARY, TestDatabase } from '../../support/sqlite/database.ts'
 
 const counting = { initial: 0, reduce: (count: number) => count + 1, storeAs: 'count' }
 const withCode = (code: string) => expect.objectContaining({ code })

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { nestedJson } from '../../support/nested.ts'
+import { nestedJson } from '../../support/bus/nested.ts'
 import { Program } from '../../support/programs.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 
 test('an event without a type is refused even as the first publish of a process', async () => {
   const file = TestFile.forTest()

@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { type BusEvent, EventBus, type HistoryOptions, readHistory } from '../../../src/index.ts'
 import { type ConformingBus, publishMany } from '../../conformance/world.ts'
-import { range } from '../../support/frames.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { range } from '../../support/bus/frames.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 const optional = <T>(arbitrary: fc.Arbitrary<T>) => fc.option(arbitrary, { nil: undefined, freq: 3 })

@@ -2,7 +2,7 @@ import { describe, expect, expectTypeOf, it, onTestFinished, vi } from 'vitest'
 import { createLogBus, type LogBus } from '../../../src/backends/log/index.ts'
 import { type BusLike, BusRegistry, type BusRegistryOptions, EventBus } from '../../../src/index.ts'
 import { collect } from '../../support/garbage.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 import { until } from '../../support/until.ts'
 
 const INVALID = { type: '' }

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, EventBus } from '../../../src/index.ts'
-import { publish } from '../../support/bus.ts'
-import { complete, DONE } from '../../support/frames.ts'
-import { framesOf, settled } from '../../support/reading.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { complete, DONE } from '../../support/bus/frames.ts'
+import { framesOf, settled } from '../../support/bus/reading.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { BusRegistry, type EventBus, type Subscription } from '../../../src/index.ts'
-import { framesOf } from '../../support/reading.ts'
+import { framesOf } from '../../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 const IDLE_MS = 1000

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { type BusLike, BusRegistry } from '../../../src/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 
 async function replayOf(bus: BusLike): Promise<(number | string)[]> {
   const frames: (number | string)[] = []

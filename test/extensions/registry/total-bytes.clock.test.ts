@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { hooksOf } from '../../../src/access/hooks.ts'
+import { hooksOf } from '../../../src/bus-internals/hooks.ts'
 import type { BusCore } from '../../../src/core/bus-core.ts'
 import { EventRing } from '../../../src/core/ring.ts'
 import { type BusEvent, BusRegistry, EventBus } from '../../../src/index.ts'
-import { observedBus, publish, publishBytes } from '../../support/bus.ts'
+import { observedBus, publish, publishBytes } from '../../support/bus/bus.ts'
 import { collect, Watched } from '../../support/garbage.ts'
-import { busLike } from '../../support/http-surfaces.ts'
+import { busLike } from '../../support/http/surfaces.ts'
 
 /** What an event of 180 bytes counts as. */
 const EVENT = 1000

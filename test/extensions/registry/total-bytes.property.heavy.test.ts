@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type BusEvent, BusRegistry, EventBus, type Frame, type Subscription } from '../../../src/index.ts'
-import { sizeOf } from '../../support/bus.ts'
+import { sizeOf } from '../../support/bus/bus.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 interface Limits {

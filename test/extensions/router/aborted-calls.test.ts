@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { type Handler, handleEvents } from '../../../src/extensions/router/index.ts'
-import { busWith } from '../../support/bus.ts'
+import { busWith } from '../../support/bus/bus.ts'
 import { until } from '../../support/until.ts'
 
 const aborted = (signal: AbortSignal) => new Promise((resolve) => signal.addEventListener('abort', resolve))

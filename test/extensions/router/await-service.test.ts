@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import type { AwaitOptions, AwaitService } from '../../../src/extensions/router/index.ts'
-import { RESPONSE, reply, service } from '../../support/awaiting.ts'
-import { abortListeners } from '../../support/bus.ts'
-import { isSettled } from '../../support/router.ts'
+import { abortListeners } from '../../support/bus/bus.ts'
+import { RESPONSE, reply, service } from '../../support/router/awaiting.ts'
+import { isSettled } from '../../support/router/router.ts'
 
 describe('a reply', () => {
   it.each([

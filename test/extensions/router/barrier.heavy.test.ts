@@ -7,9 +7,9 @@ import {
   startRouter,
 } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { publish } from '../../support/bus.ts'
-import { flush } from '../../support/reading.ts'
-import { isSettled, SlowHandler } from '../../support/router.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { flush } from '../../support/bus/reading.ts'
+import { isSettled, SlowHandler } from '../../support/router/router.ts'
 
 describe('close() is a barrier', () => {
   it('resolves when the running handler has finished, and no other starts', async () => {

@@ -1,9 +1,9 @@
 import { EventEmitter } from 'node:events'
 import { expect, test } from 'vitest'
 import { bridgePort, type PortMessage } from '../../../src/extensions/router/index.ts'
-import { KEY, node } from '../../support/redis-bus.ts'
-import { meddled } from '../../support/redis-client.ts'
-import { describeOnRedis, RedisServer } from '../../support/redis-server.ts'
+import { KEY, node } from '../../support/redis/bus.ts'
+import { meddled } from '../../support/redis/client.ts'
+import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 describeOnRedis('a port on a Redis bus', () => {

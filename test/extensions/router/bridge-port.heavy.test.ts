@@ -3,8 +3,8 @@ import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { bridgePort, type EventPattern, type PortMessage } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { observedBus } from '../../support/bus.ts'
-import { range } from '../../support/frames.ts'
+import { observedBus } from '../../support/bus/bus.ts'
+import { range } from '../../support/bus/frames.ts'
 import { until, within } from '../../support/until.ts'
 
 /** A bridged channel whose other end is read here. */
@@ -197,7 +197,7 @@ interface WorkerOptions {
 function startWorker(bus: EventBus, options: WorkerOptions): { worker: Worker; port: MessagePort } {
   const { port1: port, port2 } = new MessageChannel()
   bridgePort(bus, port)
-  const worker = new Worker(new URL('../../support/port-worker.mjs', import.meta.url), {
+  const worker = new Worker(new URL('../../support/router/port-worker.mjs', import.meta.url), {
     workerData: { ...options, port: port2 },
     transferList: [port2],
   })

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { AwaitService, handleEvents } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { busWith } from '../../support/bus.ts'
+import { busWith } from '../../support/bus/bus.ts'
 import { until } from '../../support/until.ts'
 
 /** Tells handlers when to stop: once a timer has run, or after so many calls that none can. */

@@ -6,10 +6,10 @@ import {
   handleEvents,
 } from '../../../src/extensions/router/index.ts'
 import { type BusLike, EventBus, type SubscribeOptions, type Subscription } from '../../../src/index.ts'
-import { eventOfSize, observedBus, publish } from '../../support/bus.ts'
-import { range } from '../../support/frames.ts'
-import { flush } from '../../support/reading.ts'
-import { SlowHandler } from '../../support/router.ts'
+import { eventOfSize, observedBus, publish } from '../../support/bus/bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { flush } from '../../support/bus/reading.ts'
+import { SlowHandler } from '../../support/router/router.ts'
 
 /** A subscriber that is in its first event while `events` more come. */
 async function stuck(bus: EventBus, events: number) {

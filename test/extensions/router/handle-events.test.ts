@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { handleEvents, subscribe } from '../../../src/extensions/router/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
-import { abortListeners, busWith, observedBus, publish } from '../../support/bus.ts'
-import { flush } from '../../support/reading.ts'
-import { isSettled, SlowHandler } from '../../support/router.ts'
+import { abortListeners, busWith, observedBus, publish } from '../../support/bus/bus.ts'
+import { flush } from '../../support/bus/reading.ts'
+import { isSettled, SlowHandler } from '../../support/router/router.ts'
 import { until } from '../../support/until.ts'
 
 const published = async (bus: EventBus, count = 1) => {

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { handleEvents } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { busWith } from '../../support/bus.ts'
+import { busWith } from '../../support/bus/bus.ts'
 import { until } from '../../support/until.ts'
 
 /** Each call takes 10 µs on this clock, whatever the machine. */

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { type Gap, handleEvents } from '../../../src/extensions/router/index.ts'
 import { BoundedAsyncQueue, type BusLike, EventBus, type Frame } from '../../../src/index.ts'
-import { publish } from '../../support/bus.ts'
-import { EPOCH } from '../../support/frames.ts'
-import { flush } from '../../support/reading.ts'
-import { SlowHandler } from '../../support/router.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { EPOCH } from '../../support/bus/frames.ts'
+import { flush } from '../../support/bus/reading.ts'
+import { SlowHandler } from '../../support/router/router.ts'
 
 it('a subscriber that comes with a cursor of another epoch is told of the gap, and gets all that is there', async () => {
   const bus = new EventBus({ epoch: 'second', ringSize: 2 })

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { compilePattern, matchEvents } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { naiveMatch } from '../../support/naive-pattern.ts'
+import { naiveMatch } from '../../support/router/naive-pattern.ts'
 import { runs } from '../../support/runs.ts'
 
 const tokens = fc.constantFrom(...'...*()|ab\\\n\0\ud800', '**', '**.', '(a|b)', '__proto__', 'constructor')

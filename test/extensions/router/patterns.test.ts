@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { compilePattern } from '../../../src/extensions/router/index.ts'
-import { naiveMatch } from '../../support/naive-pattern.ts'
+import { naiveMatch } from '../../support/router/naive-pattern.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 const ROWS: [pattern: string, input: string, match: boolean][] = [

@@ -7,10 +7,10 @@ import {
   startRouter,
 } from '../../../src/extensions/router/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
-import { publish } from '../../support/bus.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { flush } from '../../support/bus/reading.ts'
 import { Watched } from '../../support/garbage.ts'
-import { flush } from '../../support/reading.ts'
-import { busyRouter, isSettled, SlowHandler } from '../../support/router.ts'
+import { busyRouter, isSettled, SlowHandler } from '../../support/router/router.ts'
 
 /** Slow handlers of `a`, `b` and `c`; first of all, `a` removes that of `b`, and `c` removes that of `a`. */
 function removing() {

@@ -9,10 +9,10 @@ import {
   startRouter,
 } from '../../../src/extensions/router/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
-import { abortListeners, observedBus, publish } from '../../support/bus.ts'
+import { abortListeners, observedBus, publish } from '../../support/bus/bus.ts'
+import { flush } from '../../support/bus/reading.ts'
 import { Watched } from '../../support/garbage.ts'
-import { flush } from '../../support/reading.ts'
-import { busyRouter, isSettled } from '../../support/router.ts'
+import { busyRouter, isSettled } from '../../support/router/router.ts'
 
 /** A handler that notes what it gets as `name:id`. */
 const noting = (notes: string[], name: string, pattern: string | object = name) => ({

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { type EventRouter, type HandlerContext, startRouter } from '../../../src/extensions/router/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
-import { abortListeners, publish } from '../../support/bus.ts'
-import { flush } from '../../support/reading.ts'
-import { busyRouter, isSettled, SlowHandler } from '../../support/router.ts'
+import { abortListeners, publish } from '../../support/bus/bus.ts'
+import { flush } from '../../support/bus/reading.ts'
+import { busyRouter, isSettled, SlowHandler } from '../../support/router/router.ts'
 
 describe("a router's stop()", () => {
   const running = async () => {

@@ -2,9 +2,9 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type Gap, handleEvents, startRouter } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { publish } from '../../support/bus.ts'
-import { range } from '../../support/frames.ts'
-import { flush } from '../../support/reading.ts'
+import { publish } from '../../support/bus/bus.ts'
+import { range } from '../../support/bus/frames.ts'
+import { flush } from '../../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 /** Publishes in bursts, each when the scheduler says so. */

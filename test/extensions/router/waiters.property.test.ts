@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { AwaitService, type Reply } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
-import { abortListeners } from '../../support/bus.ts'
-import { flush } from '../../support/reading.ts'
+import { abortListeners } from '../../support/bus/bus.ts'
+import { flush } from '../../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 const path = fc.constantFrom('a', 'b', undefined)

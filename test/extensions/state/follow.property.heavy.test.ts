@@ -5,8 +5,8 @@ import { expect, test } from 'vitest'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { sum, textOf } from '../../support/sum.ts'
-import { SumServer } from '../../support/sum-server.ts'
+import { sum, textOf } from '../../support/state/sum.ts'
+import { SumServer } from '../../support/state/sum-server.ts'
 import { settle, until } from '../../support/until.ts'
 
 const RING_SIZE = 6

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import { createProjection, type Projection, type Snapshot } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, EventBus, type Frame } from '../../../src/index.ts'
-import { fakeClock, makeBus, publishNotes } from '../../support/http-surfaces.ts'
+import { fakeClock, makeBus, publishNotes } from '../../support/http/surfaces.ts'
 import { hops } from '../../support/until.ts'
 
 const ids = { initial: [] as number[], reduce: (state: number[], { id }: { id: number }) => [...state, id] }

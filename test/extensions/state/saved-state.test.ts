@@ -2,8 +2,8 @@ import { rmSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
-import { nested } from '../../support/nested.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { nested } from '../../support/bus/nested.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 
 /** The state that a projection reaches from a saved one, or the code of its error. */
 async function restored(bus: EventBus, data: string, epoch: string): Promise<string> {

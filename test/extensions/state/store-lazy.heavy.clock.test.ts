@@ -2,8 +2,8 @@ import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { EventBus } from '../../../src/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { pass } from '../../support/client-server.ts'
-import { ticks } from '../../support/store.ts'
+import { pass } from '../../support/client/server.ts'
+import { ticks } from '../../support/state/store.ts'
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })

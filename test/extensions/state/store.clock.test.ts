@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createStore } from '../../../src/extensions/state/index.ts'
-import { controlText, cursorText, eventText, snapshotText } from '../../support/client-server.ts'
-import { fakeBrowser } from '../../support/fake-browser.ts'
-import { openStore, ticks } from '../../support/store.ts'
+import { fakeBrowser } from '../../support/client/fake-browser.ts'
+import { controlText, cursorText, eventText, snapshotText } from '../../support/client/server.ts'
+import { openStore, ticks } from '../../support/state/store.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import type { Message } from '../../support/acp-agent.ts'
-import { fakeClock } from '../../support/http-surfaces.ts'
+import type { Message } from '../../support/acp/agent.ts'
+import { fakeClock } from '../../support/http/surfaces.ts'
 import {
   Deployment,
   type DeploymentOptions,

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { METHODS, ruleOf, SESSION_PARAMS } from '../../../src/integrations/acp/protocol.ts'
 import { UPDATES } from '../../../src/integrations/acp/updates.ts'
-import type { Message } from '../../support/acp-agent.ts'
+import type { Message } from '../../support/acp/agent.ts'
 
 const folder = new URL('../../../node_modules/@agentclientprotocol/sdk/schema/', import.meta.url)
 const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>

@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
-import { command, keyed, MARK, OTHER_MARK, outcome } from '../../support/fetch-requests.ts'
-import { streamOf } from '../../support/fetch-wire.ts'
+import { scripted } from '../../support/fetch/answers.ts'
+import { command, keyed, MARK, OTHER_MARK, outcome } from '../../support/fetch/requests.ts'
+import { streamOf } from '../../support/fetch/wire.ts'
 
 /** Responds with the number of the call. */
 function counting() {

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { codeOf, scripted, textReader } from '../../support/fetch-answers.ts'
-import { serveFetch } from '../../support/fetch-server.ts'
-import { fetchWire, type RequestFate, streamOf } from '../../support/fetch-wire.ts'
+import { codeOf, scripted, textReader } from '../../support/fetch/answers.ts'
+import { serveFetch } from '../../support/fetch/server.ts'
+import { fetchWire, type RequestFate, streamOf } from '../../support/fetch/wire.ts'
 
 const URL = 'http://host/answer'
 const KEY = { 'idempotency-key': 'k' }

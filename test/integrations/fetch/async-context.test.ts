@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, onTestFinished, test } from 'vitest'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { command, keyed, MARK } from '../../support/fetch-requests.ts'
+import { command, keyed, MARK } from '../../support/fetch/requests.ts'
 
 test('a run that another request stops is aborted in its own async context', async () => {
   const context = new AsyncLocalStorage()

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { type ResumableOptions, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { textReader } from '../../support/fetch-answers.ts'
-import { fetchWire } from '../../support/fetch-wire.ts'
+import { textReader } from '../../support/fetch/answers.ts'
+import { fetchWire } from '../../support/fetch/wire.ts'
 
 const URL = 'http://host/answer'
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { fetchWire, type RequestFate, streamOf } from '../../support/fetch-wire.ts'
+import { fetchWire, type RequestFate, streamOf } from '../../support/fetch/wire.ts'
 import { runs } from '../../support/runs.ts'
 
 // The waits between attempts take no time; the time after which a silent connection is given up stays.

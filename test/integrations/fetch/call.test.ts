@@ -1,9 +1,9 @@
 import { getEventListeners } from 'node:events'
 import { expect, test, vi } from 'vitest'
 import { type ResumingFetchOptions, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
-import { serveFetch } from '../../support/fetch-server.ts'
-import { fetchWire } from '../../support/fetch-wire.ts'
+import { scripted } from '../../support/fetch/answers.ts'
+import { serveFetch } from '../../support/fetch/server.ts'
+import { fetchWire } from '../../support/fetch/wire.ts'
 import { collect } from '../../support/garbage.ts'
 import { until } from '../../support/until.ts'
 

@@ -10,9 +10,9 @@ import {
 } from 'ai'
 import OpenAI from 'openai'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { cutsOf } from '../../support/chaos-scene.ts'
-import { askUntilCut, cutPath, wordsOf } from '../../support/fetch-server.ts'
-import { streamOf } from '../../support/fetch-wire.ts'
+import { askUntilCut, cutPath, wordsOf } from '../../support/fetch/server.ts'
+import { streamOf } from '../../support/fetch/wire.ts'
+import { cutsOf } from '../../support/network/chaos-scene.ts'
 
 /** Each client is asked again until its answers were cut so often. `CHAOS_CUTS` says how often, and prints what came of it. */
 const CUTS = cutsOf(10)

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { scripted, textReader } from '../../support/fetch-answers.ts'
-import { fetchWire } from '../../support/fetch-wire.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { fetchWire } from '../../support/fetch/wire.ts'
 
 const DEAD_CONNECTIONS = 5
 const PROBING_MS = DEAD_CONNECTIONS * 700

@@ -4,9 +4,9 @@ import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { createSqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { type BusLike, BusRegistry, type PublishInput } from '../../../src/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
-import { command, keyed, MARK, outcome } from '../../support/fetch-requests.ts'
-import { TestDatabase } from '../../support/sqlite-database.ts'
+import { scripted } from '../../support/fetch/answers.ts'
+import { command, keyed, MARK, outcome } from '../../support/fetch/requests.ts'
+import { TestDatabase } from '../../support/sqlite/database.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())

@@ -10,9 +10,9 @@ import { compress } from 'hono/compress'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { toNodeHandler } from '../../../src/server/node/index.ts'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { scripted, textReader } from '../../support/fetch-answers.ts'
-import { wordsOf } from '../../support/fetch-server.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { wordsOf } from '../../support/fetch/server.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
-import { keyed, outcome } from '../../support/fetch-requests.ts'
-import { fetchWire, streamOf } from '../../support/fetch-wire.ts'
+import { scripted } from '../../support/fetch/answers.ts'
+import { keyed, outcome } from '../../support/fetch/requests.ts'
+import { fetchWire, streamOf } from '../../support/fetch/wire.ts'
 
 test('a proxied request keeps its class, its body and the properties of middleware', async () => {
   class HostRequest extends Request {

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { scripted, textReader } from '../../support/fetch-answers.ts'
-import { fetchWire, type RequestFate } from '../../support/fetch-wire.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { fetchWire, type RequestFate } from '../../support/fetch/wire.ts'
 
 const URL = 'http://host/answer'
 

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { type BusLike, EventBus, type PublishInput } from '../../../src/index.ts'
 import { type Resumable, resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted, textReader } from '../../support/fetch-answers.ts'
-import { keyed, outcome } from '../../support/fetch-requests.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { keyed, outcome } from '../../support/fetch/requests.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())

@@ -1,9 +1,9 @@
 import { expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
-import { command, keyed, MARK, outcome } from '../../support/fetch-requests.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { scripted } from '../../support/fetch/answers.ts'
+import { command, keyed, MARK, outcome } from '../../support/fetch/requests.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 import { until } from '../../support/until.ts'
 
 /** The backend loses the second half of a response. Returns what another process then serves. */

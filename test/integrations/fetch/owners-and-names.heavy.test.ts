@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { scripted, textReader } from '../../support/fetch-answers.ts'
-import { fetchWire } from '../../support/fetch-wire.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { fetchWire } from '../../support/fetch/wire.ts'
 
 const URL = 'http://host/chat'
 const MARK = '0123456789abcdef'

@@ -1,10 +1,10 @@
 import { expect, test, vi } from 'vitest'
 import { resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { chaosProxy } from '../../support/chaos-proxy.ts'
-import { codeOf, textReader } from '../../support/fetch-answers.ts'
-import { describeOnPostgres, PostgresServer } from '../../support/postgres-server.ts'
+import { codeOf, textReader } from '../../support/fetch/answers.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
+import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
 import { Program } from '../../support/programs.ts'
-import { describeOnRedis, RedisServer } from '../../support/redis-server.ts'
+import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
 import { until } from '../../support/until.ts'
 
 vi.setConfig({ testTimeout: 60_000 })

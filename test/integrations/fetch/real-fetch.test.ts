@@ -2,8 +2,8 @@
 
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { codeOf, scripted, textReader } from '../../support/fetch-answers.ts'
-import { serveFetch } from '../../support/fetch-server.ts'
+import { codeOf, scripted, textReader } from '../../support/fetch/answers.ts'
+import { serveFetch } from '../../support/fetch/server.ts'
 import { collect } from '../../support/garbage.ts'
 import { until } from '../../support/until.ts'
 

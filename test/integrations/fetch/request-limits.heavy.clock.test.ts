@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted, textReader } from '../../support/fetch-answers.ts'
-import { command, keyed, outcome } from '../../support/fetch-requests.ts'
-import { streamOf } from '../../support/fetch-wire.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { command, keyed, outcome } from '../../support/fetch/requests.ts'
+import { streamOf } from '../../support/fetch/wire.ts'
 
 function* endless() {
   for (;;) yield 'x'.repeat(100)

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { createSqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { codeOf, scripted, textReader } from '../../support/fetch-answers.ts'
-import { fetchWire } from '../../support/fetch-wire.ts'
-import { TestDatabase } from '../../support/sqlite-database.ts'
+import { codeOf, scripted, textReader } from '../../support/fetch/answers.ts'
+import { fetchWire } from '../../support/fetch/wire.ts'
+import { TestDatabase } from '../../support/sqlite/database.ts'
 
 const URL = 'http://host/answer'
 const POST = { method: 'POST', body: 'question' }

@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { EventBus, type EventBusOptions } from '../../../src/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { scripted } from '../../support/fetch-answers.ts'
+import { scripted } from '../../support/fetch/answers.ts'
 
 // Thousands of turns of the event loop, which a busy machine takes its time for.
 vi.setConfig({ testTimeout: 30_000 })

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type ResumableOptions, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { codeOf, type HandlerCall, scripted, textReader } from '../../support/fetch-answers.ts'
-import { fetchWire, type RequestFate } from '../../support/fetch-wire.ts'
+import { codeOf, type HandlerCall, scripted, textReader } from '../../support/fetch/answers.ts'
+import { fetchWire, type RequestFate } from '../../support/fetch/wire.ts'
 import { collect } from '../../support/garbage.ts'
 
 const URL = 'http://host/chat'

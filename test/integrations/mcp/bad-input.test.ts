@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { createEventStore } from '../../../src/integrations/mcp/index.ts'
-import { nested, suggestionsOf } from '../../support/session-input.ts'
+import { nested, suggestionsOf } from '../../support/session/input.ts'
 
 it('refuses a message beyond the nesting limit, and replays one at the limit', async () => {
   const store = createEventStore({ ringSize: 2 })

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import type { EventStore } from '../../../src/integrations/mcp/index.ts'
-import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp.ts'
+import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp/mcp.ts'
 
 /** The bus in memory that a store has made for itself, as of its next message. */
 async function busOf(store: EventStore): Promise<EventBus> {

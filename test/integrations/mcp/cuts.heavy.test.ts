@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import type { EventStore } from '../../../src/integrations/mcp/index.ts'
-import { type Draw, drawFrom } from '../../support/chaos-plan.ts'
-import { createEventStore, numbers } from '../../support/mcp.ts'
-import { type CuttingProxy, cuttingProxy } from '../../support/mcp-proxy.ts'
-import { type Connected, type Pace, SDK_1, SDK_2, type Sdk, type Served } from '../../support/mcp-sdk.ts'
-import { LaggingBus, SlowBus } from '../../support/session-async-bus.ts'
+import { createEventStore, numbers } from '../../support/mcp/mcp.ts'
+import { type CuttingProxy, cuttingProxy } from '../../support/mcp/proxy.ts'
+import { type Connected, type Pace, SDK_1, SDK_2, type Sdk, type Served } from '../../support/mcp/sdk.ts'
+import { type Draw, drawFrom } from '../../support/network/chaos-plan.ts'
+import { LaggingBus, SlowBus } from '../../support/session/async-bus.ts'
 import { pause, until } from '../../support/until.ts'
 
 const NOTES = 30

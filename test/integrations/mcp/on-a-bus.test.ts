@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { type BusLike, EventBus } from '../../../src/index.ts'
-import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp.ts'
-import { flushed } from '../../support/session.ts'
-import { AsyncBus, LaggingBus, SlowBus } from '../../support/session-async-bus.ts'
+import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp/mcp.ts'
+import { AsyncBus, LaggingBus, SlowBus } from '../../support/session/async-bus.ts'
+import { flushed } from '../../support/session/session.ts'
 import { until } from '../../support/until.ts'
 
 const BUSES: [string, () => BusLike][] = [

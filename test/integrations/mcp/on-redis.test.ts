@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { createEventStore, isUnknown, numbers, replay, storeNotes } from '../../support/mcp.ts'
-import { KEY, node, pair } from '../../support/redis-bus.ts'
-import { meddled } from '../../support/redis-client.ts'
-import { describeOnRedis, RedisServer } from '../../support/redis-server.ts'
+import { createEventStore, isUnknown, numbers, replay, storeNotes } from '../../support/mcp/mcp.ts'
+import { KEY, node, pair } from '../../support/redis/bus.ts'
+import { meddled } from '../../support/redis/client.ts'
+import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
 
 const NAMESPACE = 'mcp'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
-import { createEventStore, isUnknown, note, replay, storeNotes } from '../../support/mcp.ts'
+import { createEventStore, isUnknown, note, replay, storeNotes } from '../../support/mcp/mcp.ts'
 import { shown } from '../../support/shown.ts'
 
 const create = (options: unknown) => () => createEventStore(options as never)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp.ts'
+import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp/mcp.ts'
 import { runs } from '../../support/runs.ts'
 
 const UNFIT: [string, () => object][] = [

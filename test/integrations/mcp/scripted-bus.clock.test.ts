@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
 import { EventBus, type EventBusOptions, type Frame, type Subscription } from '../../../src/index.ts'
-import { createEventStore, isUnknown, numbers, replay, storeNotes } from '../../support/mcp.ts'
+import { createEventStore, isUnknown, numbers, replay, storeNotes } from '../../support/mcp/mcp.ts'
 
 /** A bus that hands out subscriptions of the test's making. */
 class ScriptedBus extends EventBus {

@@ -7,8 +7,8 @@ import {
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import type { EventStore } from '../../../src/integrations/mcp/index.ts'
-import { createEventStore, note, numbers, storeNotes } from '../../support/mcp.ts'
-import { LaggingBus, SlowBus } from '../../support/session-async-bus.ts'
+import { createEventStore, note, numbers, storeNotes } from '../../support/mcp/mcp.ts'
+import { LaggingBus, SlowBus } from '../../support/session/async-bus.ts'
 
 /** A transport for one request, as the SDKs want it where there are no sessions. */
 const SDKS = [

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
-import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp.ts'
+import { createEventStore, isUnknown, note, numbers, replay, storeNotes } from '../../support/mcp/mcp.ts'
 
 describe('an id is unknown', () => {
   it('of another store', async () => {

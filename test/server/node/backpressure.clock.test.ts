@@ -1,10 +1,10 @@
 import { OutgoingMessage, type ServerResponse } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import { serveSse } from '../../../src/server/node/index.ts'
-import { fakeExchange, listenerCounts } from '../../support/http-fakes.ts'
-import { spyOnWrites } from '../../support/http-server.ts'
-import { type CloseInfo, fakeClock, makeBus, publishNotes, serveBus } from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
+import { spyOnWrites } from '../../support/http/server.ts'
+import { type CloseInfo, fakeClock, makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 const FRAME = 'x'.repeat(4096)

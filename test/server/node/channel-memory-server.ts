@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { type BusLike, EventBus } from '../../../src/index.ts'
 import { serveChannels } from '../../../src/server/node/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 
 const [backend, load] = process.argv.slice(2)
 const rows = Array.from({ length: 50 }, () => 'x'.repeat(10_000))

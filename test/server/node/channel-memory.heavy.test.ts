@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { connectChannels, connectSse } from '../../../src/client/index.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
 import { Program } from '../../support/programs.ts'
 import { pause } from '../../support/until.ts'
 

@@ -12,8 +12,8 @@ import { connectBus, connectChannels } from '../../../src/client/index.ts'
 import { BusRegistry, EventBus } from '../../../src/index.ts'
 import { type ServeChannelsOptions, serveChannels } from '../../../src/server/node/index.ts'
 import { channelsResponse } from '../../../src/server/web/index.ts'
-import { Recording } from '../../support/channels.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { Recording } from '../../support/http/channels.ts'
 import { until, within } from '../../support/until.ts'
 
 let rooms: BusRegistry

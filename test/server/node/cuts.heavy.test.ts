@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { heard } from '../../support/http-client.ts'
-import { makeBus, type SseOptions, serveBus } from '../../support/http-surfaces.ts'
-import { idNumber, idsFrom } from '../../support/http-transcript.ts'
+import { heard } from '../../support/http/client.ts'
+import { makeBus, type SseOptions, serveBus } from '../../support/http/surfaces.ts'
+import { idNumber, idsFrom } from '../../support/http/transcript.ts'
 import { settle, until } from '../../support/until.ts'
 
 /** Park and Miller's generator: the same cuts in every run. */

@@ -3,10 +3,10 @@ import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
 import { serveSse, sseTransport } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { heard, type RawClient } from '../../support/http-client.ts'
-import { fakeExchange, listenerCounts } from '../../support/http-fakes.ts'
-import { handle } from '../../support/http-fetch-handler.ts'
-import { serve, type TestServer } from '../../support/http-server.ts'
+import { heard, type RawClient } from '../../support/http/client.ts'
+import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
+import { handle } from '../../support/http/fetch-handler.ts'
+import { serve, type TestServer } from '../../support/http/server.ts'
 import {
   type CloseInfo,
   hearMarker,
@@ -16,7 +16,7 @@ import {
   publishNotes,
   type SseOptions,
   serveBus,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 /** The first heartbeat, after 8 s, would reveal a disconnect that no event has reported. */

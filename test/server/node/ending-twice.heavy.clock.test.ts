@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { serveSse } from '../../../src/server/node/index.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
-import { type CloseInfo, fakeClock, makeBus, publishNotes } from '../../support/http-surfaces.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
+import { type CloseInfo, fakeClock, makeBus, publishNotes } from '../../support/http/surfaces.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 describe('a response that is about to end', () => {

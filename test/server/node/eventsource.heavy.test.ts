@@ -1,9 +1,9 @@
 import { EventSource } from 'eventsource'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { serveSse } from '../../../src/server/node/index.ts'
-import { serve } from '../../support/http-server.ts'
-import { makeBus, publishNotes, type SseOptions, serveBus } from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+import { serve } from '../../support/http/server.ts'
+import { makeBus, publishNotes, type SseOptions, serveBus } from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 import { until } from '../../support/until.ts'
 
 const CONTROL = [

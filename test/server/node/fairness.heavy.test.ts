@@ -3,9 +3,9 @@ import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
 import { serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
-import { encode } from '../../support/http-fetch-handler.ts'
-import { makeBus, publishNotes, webRequest } from '../../support/http-surfaces.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
+import { encode } from '../../support/http/fetch-handler.ts'
+import { makeBus, publishNotes, webRequest } from '../../support/http/surfaces.ts'
 
 const CHUNK = 'x'.repeat(10_000)
 const COUNT = 2000

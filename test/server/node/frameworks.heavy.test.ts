@@ -8,9 +8,9 @@ import Koa from 'koa'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { serveSse, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { streamOf } from '../../support/fetch-wire.ts'
-import { ended, heard, RawClient } from '../../support/http-client.ts'
-import { makeBus, publishNotes, WebStream } from '../../support/http-surfaces.ts'
+import { streamOf } from '../../support/fetch/wire.ts'
+import { ended, heard, RawClient } from '../../support/http/client.ts'
+import { makeBus, publishNotes, WebStream } from '../../support/http/surfaces.ts'
 import { until, within } from '../../support/until.ts'
 
 type Bus = ReturnType<typeof makeBus>

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { collect } from '../../support/garbage.ts'
-import { heard, type RawClient } from '../../support/http-client.ts'
-import { encode, type FetchHandler, handle, textOf } from '../../support/http-fetch-handler.ts'
-import { http2Open } from '../../support/http-surfaces.ts'
+import { heard, type RawClient } from '../../support/http/client.ts'
+import { encode, type FetchHandler, handle, textOf } from '../../support/http/fetch-handler.ts'
+import { http2Open } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 describe('a client that goes', () => {

@@ -1,9 +1,9 @@
 import type { Server } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import { toNodeHandler } from '../../../src/server/node/index.ts'
-import { ended, heard } from '../../support/http-client.ts'
-import { encode, type FetchHandler, handle, textOf } from '../../support/http-fetch-handler.ts'
-import { http2Open } from '../../support/http-surfaces.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { encode, type FetchHandler, handle, textOf } from '../../support/http/fetch-handler.ts'
+import { http2Open } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 describe('a fetch handler that fails', () => {

@@ -7,8 +7,8 @@ import express from 'express'
 import { expect, onTestFinished, test } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { toNodeHandler } from '../../../src/server/node/index.ts'
-import { handle, textOf } from '../../support/http-fetch-handler.ts'
-import { serve, type TestServer } from '../../support/http-server.ts'
+import { handle, textOf } from '../../support/http/fetch-handler.ts'
+import { serve, type TestServer } from '../../support/http/server.ts'
 
 const urlOf = ({ port }: TestServer) => `http://127.0.0.1:${port}/`
 

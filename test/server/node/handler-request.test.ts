@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { ended } from '../../support/http-client.ts'
-import { handle, textOf } from '../../support/http-fetch-handler.ts'
-import { http2Open } from '../../support/http-surfaces.ts'
+import { ended } from '../../support/http/client.ts'
+import { handle, textOf } from '../../support/http/fetch-handler.ts'
+import { http2Open } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 describe('the request that a fetch handler gets', () => {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { toNodeHandler } from '../../../src/server/node/index.ts'
-import { heard } from '../../support/http-client.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
-import { encode, handle, textOf } from '../../support/http-fetch-handler.ts'
-import { serve, spyOnWrites } from '../../support/http-server.ts'
+import { heard } from '../../support/http/client.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
+import { encode, handle, textOf } from '../../support/http/fetch-handler.ts'
+import { serve, spyOnWrites } from '../../support/http/server.ts'
 import { hops, settle, until } from '../../support/until.ts'
 
 describe('the response of a fetch handler', () => {

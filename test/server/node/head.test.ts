@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { ended, heard } from '../../support/http-client.ts'
-import { http2Open, makeBus, publishNotes, serveBus } from '../../support/http-surfaces.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { http2Open, makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
 
 const FORBIDDEN = ['transfer-encoding', 'content-encoding', 'content-length', 'connection', 'keep-alive']
 

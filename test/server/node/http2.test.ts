@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { heard } from '../../support/http-client.ts'
-import { type CloseInfo, http2Open, makeBus, publishNotes, serveBus } from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+import { heard } from '../../support/http/client.ts'
+import { type CloseInfo, http2Open, makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 const LARGE = 'x'.repeat(65_536)

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { serveSse } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { ended, heard } from '../../support/http-client.ts'
-import { handle } from '../../support/http-fetch-handler.ts'
-import { serve } from '../../support/http-server.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { handle } from '../../support/http/fetch-handler.ts'
+import { serve } from '../../support/http/server.ts'
 import {
   type AnyBus,
   type CloseInfo,
@@ -13,7 +13,7 @@ import {
   publishNotes,
   type SseOptions,
   serveBus,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { until, within } from '../../support/until.ts'
 
 describe.each([

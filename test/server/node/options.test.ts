@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { serveSse } from '../../../src/server/node/index.ts'
-import { badOptions, complaint } from '../../support/http-bad-options.ts'
-import { serve } from '../../support/http-server.ts'
-import { makeBus, type SseOptions, serveBus } from '../../support/http-surfaces.ts'
+import { badOptions, complaint } from '../../support/http/bad-options.ts'
+import { serve } from '../../support/http/server.ts'
+import { makeBus, type SseOptions, serveBus } from '../../support/http/surfaces.ts'
 
 const refused = async (call: (bus: ReturnType<typeof makeBus>, req: never, res: never) => Promise<void>) => {
   const bus = makeBus()

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { ended, heard, type RawClient } from '../../support/http-client.ts'
-import { type CloseInfo, hearMarker, makeBus, publishNotes, serveBus } from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+import { ended, heard, type RawClient } from '../../support/http/client.ts'
+import { type CloseInfo, hearMarker, makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 import { settle, until } from '../../support/until.ts'
 
 const RESUMED = { headers: { 'Last-Event-ID': 'e1:0' } }

@@ -2,8 +2,8 @@
 
 import { OutgoingMessage } from 'node:http'
 import { expect, it, onTestFinished } from 'vitest'
-import { heard } from '../../support/http-client.ts'
-import { serve } from '../../support/http-server.ts'
+import { heard } from '../../support/http/client.ts'
+import { serve } from '../../support/http/server.ts'
 
 it('writes through a patch of `OutgoingMessage.prototype.write` that was made before the import', async () => {
   const { prototype } = OutgoingMessage

@@ -3,8 +3,8 @@ import { connect } from 'node:net'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { serve } from '../../support/http-server.ts'
-import { type AnyBus, makeBus, publishNotes } from '../../support/http-surfaces.ts'
+import { serve } from '../../support/http/server.ts'
+import { type AnyBus, makeBus, publishNotes } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 /** Sends requests without waiting for an answer. */

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest'
-import { heard } from '../../support/http-client.ts'
-import { makeBus, publishNotes, serveBus } from '../../support/http-surfaces.ts'
+import { heard } from '../../support/http/client.ts'
+import { makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
 
 it('the retained bytes of an event keep no larger buffer alive', async () => {
   const bus = makeBus()

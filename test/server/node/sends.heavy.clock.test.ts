@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect } from 'node:http2'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { fakeClock, serveTransports } from '../../support/http-surfaces.ts'
+import { fakeClock, serveTransports } from '../../support/http/surfaces.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 const MESSAGES = 30

@@ -4,10 +4,10 @@ import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
 import { serveChannels, serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { ended, heard } from '../../support/http-client.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
-import { handle } from '../../support/http-fetch-handler.ts'
-import { serve } from '../../support/http-server.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
+import { handle } from '../../support/http/fetch-handler.ts'
+import { serve } from '../../support/http/server.ts'
 import {
   type CloseInfo,
   fakeClock,
@@ -17,8 +17,8 @@ import {
   publishNotes,
   type SseOptions,
   serveBus,
-} from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+} from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 const closeServer = (server: Server) => new Promise<void>((resolve) => server.close(() => resolve()))

@@ -9,11 +9,11 @@ import express from 'express'
 import { describe, expect, it, vi } from 'vitest'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
 import { serveChannels, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
-import { ended, heard } from '../../support/http-client.ts'
-import { serve, spyOnWrites } from '../../support/http-server.ts'
-import { makeBus, publishNotes, serveBus } from '../../support/http-surfaces.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { serve, spyOnWrites } from '../../support/http/server.ts'
+import { makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
+import { bodyOf, describeWrites, listen } from '../../support/http/write-rules.ts'
 import { hops, settle, until } from '../../support/until.ts'
-import { bodyOf, describeWrites, listen } from '../../support/write-rules.ts'
 
 describeWrites('over HTTP/1.1', async (listener, path) =>
   bodyOf(http.get({ ...(await listen(http.createServer(listener))), path })),

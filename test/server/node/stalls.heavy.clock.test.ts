@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { SubscriberLimitExceededError } from '../../../src/index.ts'
 import { serveSse } from '../../../src/server/node/index.ts'
-import { heard, type RawClient } from '../../support/http-client.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
+import { heard, type RawClient } from '../../support/http/client.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
 import {
   type CloseInfo,
   fakeClock,
@@ -12,8 +12,8 @@ import {
   publishNotes,
   type SseOptions,
   serveBus,
-} from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+} from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 const LARGE = 'x'.repeat(65_536)

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { sseTransport, type TransportStream } from '../../../src/server/node/index.ts'
-import { ended } from '../../support/http-client.ts'
-import { fakeExchange, listenerCounts } from '../../support/http-fakes.ts'
-import { serve, spyOnWrites } from '../../support/http-server.ts'
-import { fakeClock, http2Open } from '../../support/http-surfaces.ts'
-import { isWholeFrames } from '../../support/http-transcript.ts'
+import { ended } from '../../support/http/client.ts'
+import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
+import { serve, spyOnWrites } from '../../support/http/server.ts'
+import { fakeClock, http2Open } from '../../support/http/surfaces.ts'
+import { isWholeFrames } from '../../support/http/transcript.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 const outcome = (sending: void | Promise<void>) =>

@@ -4,7 +4,7 @@ import { connect } from 'node:net'
 import { describe, expect, it } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import { toNodeUpgradeHandler, type UpgradeHandler } from '../../../src/server/node/index.ts'
-import { serve } from '../../support/http-server.ts'
+import { serve } from '../../support/http/server.ts'
 import { until } from '../../support/until.ts'
 
 async function upgrading(handler: UpgradeHandler<WebSocket>) {

@@ -1,11 +1,11 @@
 import type { ServerResponse } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import { serveSse } from '../../../src/server/node/index.ts'
-import { heard } from '../../support/http-client.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
-import { spyOnWrites } from '../../support/http-server.ts'
-import { makeBus, publishNotes, type SseOptions, serveBus } from '../../support/http-surfaces.ts'
-import { idsFrom, isWholeFrames } from '../../support/http-transcript.ts'
+import { heard } from '../../support/http/client.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
+import { spyOnWrites } from '../../support/http/server.ts'
+import { makeBus, publishNotes, type SseOptions, serveBus } from '../../support/http/surfaces.ts'
+import { idsFrom, isWholeFrames } from '../../support/http/transcript.ts'
 import { settle, until } from '../../support/until.ts'
 
 const LIMIT = 65_536

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 import { type BusEvent, EventBus, type Frame, type PublishInput } from '../../../src/index.ts'
 import { ResumableSession, type TransportStream } from '../../../src/server/session/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { AsyncBus } from '../../support/session-async-bus.ts'
+import { AsyncBus } from '../../support/session/async-bus.ts'
 
 type Step =
   | { readonly do: 'publish' | 'reply' | 'recreate' }

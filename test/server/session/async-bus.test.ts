@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { flushed, Scene } from '../../support/session.ts'
-import { AsyncBus } from '../../support/session-async-bus.ts'
+import { AsyncBus } from '../../support/session/async-bus.ts'
+import { flushed, Scene } from '../../support/session/session.ts'
 
 /** A session whose bus lets the test say when a `publish` resolves. */
 function asyncScene() {

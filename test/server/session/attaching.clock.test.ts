@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { busWith } from '../../support/bus.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { busWith } from '../../support/bus/bus.ts'
+import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 describe('attaching with a cursor', () => {
   it('replays what is behind it, each event once with its id, and says when it is complete', async () => {

@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import { ResumableSession, SessionRegistry, wsTransport } from '../../../src/server/session/index.ts'
-import { busWith } from '../../support/bus.ts'
-import { Scene } from '../../support/session.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { busWith } from '../../support/bus/bus.ts'
+import { Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 const make = (options: object) => () =>
   new ResumableSession({ id: 's', bus: busWith(0), ...options } as never)

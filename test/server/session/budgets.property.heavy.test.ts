@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { type ResumableSession, SessionRegistry } from '../../../src/server/session/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 import { hops } from '../../support/until.ts'
 
 /** Every pump has nothing left to do: less would leave out what it does after its last send. */

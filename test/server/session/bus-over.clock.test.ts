@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import { ResumableSession } from '../../../src/server/session/index.ts'
 import { collect } from '../../support/garbage.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 describe('a bus that closes', () => {
   it('closes an attached session at once', async () => {

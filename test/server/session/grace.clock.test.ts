@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
-import { activeTimers } from '../../support/bus.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { activeTimers } from '../../support/bus/bus.ts'
+import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 describe('a transport that closes', () => {
   it('detaches: its subscriber is freed, the session and its work stay', async () => {

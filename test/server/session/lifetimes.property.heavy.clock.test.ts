@@ -3,8 +3,8 @@ import { expect, it, vi } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { ResumableSession } from '../../../src/server/session/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { fakeTime } from '../../support/session.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { fakeTime } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 import { hops } from '../../support/until.ts'
 
 const now = () => performance.now()

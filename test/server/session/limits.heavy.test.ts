@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { SessionRegistry } from '../../../src/server/session/index.ts'
-import { busWith } from '../../support/bus.ts'
-import { flushed, Scene } from '../../support/session.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { busWith } from '../../support/bus/bus.ts'
+import { flushed, Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 /** JSON of so many bytes. */
 const sized = (bytes: number) => 'x'.repeat(bytes - 2)

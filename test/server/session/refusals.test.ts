@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { SessionRegistry, type SessionRegistryOptions } from '../../../src/server/session/index.ts'
-import { nested, suggestionsOf } from '../../support/session-input.ts'
+import { nested, suggestionsOf } from '../../support/session/input.ts'
 import { until } from '../../support/until.ts'
 
 function sessions(options: SessionRegistryOptions = {}) {

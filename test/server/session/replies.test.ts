@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { FENCE, flushed, Scene } from '../../support/session.ts'
-import { AsyncBus } from '../../support/session-async-bus.ts'
-import { FakeTransport } from '../../support/session-transport.ts'
+import { AsyncBus } from '../../support/session/async-bus.ts'
+import { FENCE, flushed, Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 describe('a reply', () => {
   it('goes out after every event published before it, and before those published after', async () => {

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Frame } from '../../../src/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { FENCE, flushed } from '../../support/session.ts'
-import { type Step, World } from '../../support/session-world.ts'
+import { FENCE, flushed } from '../../support/session/session.ts'
+import { type Step, World } from '../../support/session/world.ts'
 
 const lost = fc.nat({ max: 6 })
 const plain = (name: 'reply' | 'hold' | 'release' | 'open' | 'read' | 'refuse') =>

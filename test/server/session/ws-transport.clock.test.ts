@@ -3,8 +3,8 @@ import type { AddressInfo } from 'node:net'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type WebSocket, WebSocketServer, WebSocket as WsClient } from 'ws'
 import { ResumableSession, type WebSocketLike, wsTransport } from '../../../src/server/session/index.ts'
-import { busWith, publish } from '../../support/bus.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session.ts'
+import { busWith, publish } from '../../support/bus/bus.ts'
+import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 /** The platform's socket: no callbacks, and a count of what it holds. */

@@ -8,11 +8,11 @@ import { type BusLike, EventBus, type EventBusOptions } from '../../../src/index
 import { serveChannels, serveSse } from '../../../src/server/node/index.ts'
 import { channelsResponse, type SseStreamOptions, sseResponse } from '../../../src/server/web/index.ts'
 import { formatSseFrame } from '../../../src/wire/sse/index.ts'
-import { range } from '../../support/frames.ts'
-import { fakeExchange } from '../../support/http-fakes.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { range } from '../../support/bus/frames.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { TestFile } from '../../support/sqlite-bus.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
 import { hops, until } from '../../support/until.ts'
 
 const immediate = setImmediate

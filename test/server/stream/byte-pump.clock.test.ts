@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { BytePump, type EndReason, type Sink, type Source } from '../../../src/server/stream/byte-pump.ts'
-import { fakeClock } from '../../support/http-surfaces.ts'
+import { fakeClock } from '../../support/http/surfaces.ts'
 
 /** A pump between a source that has what it is given and a sink that holds what its client does not take. */
 function pumping({ heartbeatMs = Infinity, stallTimeoutMs = Infinity } = {}) {

@@ -11,7 +11,7 @@ import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { serveChannels, serveSse, toNodeHandler } from '../../../src/server/node/index.ts'
 import { channelsResponse, sseResponse } from '../../../src/server/web/index.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
 const CROWD = 300

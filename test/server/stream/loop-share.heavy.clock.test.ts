@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { LoopShare } from '../../../src/server/stream/loop-share.ts'
-import { fakeClock } from '../../support/http-surfaces.ts'
+import { fakeClock } from '../../support/http/surfaces.ts'
 
 /** An event loop whose turns a test takes, and streams that each write for a while and then want to go on. */
 function sharing() {

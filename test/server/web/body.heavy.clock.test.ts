@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { describe, expect, it } from 'vitest'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import type { RequestShape } from '../../support/http-client.ts'
+import type { RequestShape } from '../../support/http/client.ts'
 import {
   type CloseInfo,
   fakeClock,
@@ -11,8 +11,8 @@ import {
   publishNotes,
   type SseOptions,
   webRequest,
-} from '../../support/http-surfaces.ts'
-import { idsFrom, isWholeFrames, Transcript } from '../../support/http-transcript.ts'
+} from '../../support/http/surfaces.ts'
+import { idsFrom, isWholeFrames, Transcript } from '../../support/http/transcript.ts'
 import { hops, settle, until } from '../../support/until.ts'
 
 type Bus = ReturnType<typeof makeBus>

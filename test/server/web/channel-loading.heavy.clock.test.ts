@@ -4,9 +4,9 @@ import { createStore } from '../../../src/extensions/state/index.ts'
 import { EventBus } from '../../../src/index.ts'
 import { type ChannelResolver, type ChannelSource, channelsResponse } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
-import { buffering, ChannelSite, Recording } from '../../support/channels.ts'
-import { pass } from '../../support/client-server.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { pass } from '../../support/client/server.ts'
+import { buffering, ChannelSite, Recording } from '../../support/http/channels.ts'
 
 let site: ChannelSite
 beforeEach(() => {

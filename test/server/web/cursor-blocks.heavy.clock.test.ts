@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { ended, heard } from '../../support/http-client.ts'
+import { ended, heard } from '../../support/http/client.ts'
 import {
   afterSubscribe,
   fakeClock,
@@ -9,7 +9,7 @@ import {
   resuming,
   type SseOptions,
   surfaces,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { settle } from '../../support/until.ts'
 
 const complete = (replayedCount: number, lastReplayedEventId?: number) => ({

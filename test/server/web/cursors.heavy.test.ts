@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { ended, heard } from '../../support/http-client.ts'
-import { hearMarker, makeBus, publishNotes, type SseOptions, surfaces } from '../../support/http-surfaces.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { hearMarker, makeBus, publishNotes, type SseOptions, surfaces } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 const resync = (data: Record<string, unknown>) => ({ state_resync_required: data })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { heard } from '../../support/http-client.ts'
+import { heard } from '../../support/http/client.ts'
 import {
   hearMarker,
   makeBus,
@@ -9,8 +9,8 @@ import {
   type SseOptions,
   surfaces,
   web,
-} from '../../support/http-surfaces.ts'
-import { idsFrom } from '../../support/http-transcript.ts'
+} from '../../support/http/surfaces.ts'
+import { idsFrom } from '../../support/http/transcript.ts'
 
 type Format = NonNullable<SseOptions['format']>
 

@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events'
 import { describe, expect, it } from 'vitest'
-import { ended, heard } from '../../support/http-client.ts'
+import { ended, heard } from '../../support/http/client.ts'
 import {
   type CloseInfo,
   hearMarker,
@@ -8,7 +8,7 @@ import {
   publishNotes,
   resuming,
   surfaces,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 const ENDED = { stream_ended: {} }

@@ -4,8 +4,8 @@ import { expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { EventBus } from '../../../src/index.ts'
 import { channelsResponse, type SseStreamOptions, sseResponse } from '../../../src/server/web/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
-import { openNode, publishTogether } from '../../support/shared-bus.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode, publishTogether } from '../../support/log/shared-bus.ts'
 
 async function openFailing() {
   const server = new MemoryServer({ pageSize: 3 })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { ended, heard } from '../../support/http-client.ts'
+import { ended, heard } from '../../support/http/client.ts'
 import {
   hearMarker,
   makeBus,
@@ -7,7 +7,7 @@ import {
   resuming,
   type SseOptions,
   surfaces,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 
 type Format = NonNullable<SseOptions['format']>
 

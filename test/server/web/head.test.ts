@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { heard } from '../../support/http-client.ts'
-import { makeBus, publishNotes, surfaces } from '../../support/http-surfaces.ts'
+import { heard } from '../../support/http/client.ts'
+import { makeBus, publishNotes, surfaces } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 const WRITTEN_BY_NODE = ['date', 'connection', 'keep-alive', 'transfer-encoding']

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Frame, Subscription } from '../../../src/index.ts'
-import { ended, heard, type Stream } from '../../support/http-client.ts'
+import { ended, heard, type Stream } from '../../support/http/client.ts'
 import {
   busLike,
   fakeClock,
@@ -8,7 +8,7 @@ import {
   makeBus,
   publishNotes,
   surfaces,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 const started = (stream: Stream) => heard(stream, (t) => t.cursor !== undefined || t.ids.length > 0)

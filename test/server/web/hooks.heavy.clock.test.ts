@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { ended, heard, over } from '../../support/http-client.ts'
+import { ended, heard, over } from '../../support/http/client.ts'
 import {
   type AnyBus,
   busLike,
@@ -11,7 +11,7 @@ import {
   resuming,
   type SseOptions,
   surfaces,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 function hooks() {

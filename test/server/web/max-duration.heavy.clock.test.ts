@@ -10,9 +10,9 @@ import {
 } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
 import { parseCursor } from '../../../src/wire/last-event-id/index.ts'
-import { Recording } from '../../support/channels.ts'
-import { pass } from '../../support/client-server.ts'
-import { range } from '../../support/frames.ts'
+import { range } from '../../support/bus/frames.ts'
+import { pass } from '../../support/client/server.ts'
+import { Recording } from '../../support/http/channels.ts'
 
 let bus: EventBus
 beforeEach(() => {

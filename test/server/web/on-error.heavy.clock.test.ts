@@ -7,9 +7,9 @@ import { type BusLike, BusRegistry, EventBus } from '../../../src/index.ts'
 import { serveChannels, serveSse } from '../../../src/server/node/index.ts'
 import { channelsResponse, type SseStreamOptions, sseResponse } from '../../../src/server/web/index.ts'
 import { useConsole } from '../../support/console.ts'
-import { serve } from '../../support/http-server.ts'
-import { busLike } from '../../support/http-surfaces.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
+import { serve } from '../../support/http/server.ts'
+import { busLike } from '../../support/http/surfaces.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 import { until } from '../../support/until.ts'
 
 const printed = useConsole()

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { channelsResponse, sseResponse, sseTransport } from '../../../src/server/web/index.ts'
-import { badOptions, complaint } from '../../support/http-bad-options.ts'
-import { makeBus, type SseOptions, WebStream, webRequest } from '../../support/http-surfaces.ts'
-import { suggestionsOf } from '../../support/session-input.ts'
+import { badOptions, complaint } from '../../support/http/bad-options.ts'
+import { makeBus, type SseOptions, WebStream, webRequest } from '../../support/http/surfaces.ts'
+import { suggestionsOf } from '../../support/session/input.ts'
 import { settle } from '../../support/until.ts'
 
 const thrown = (work: () => unknown): unknown => {

@@ -4,8 +4,8 @@ import { connectChannels, watchBus } from '../../../src/client/index.ts'
 import { createProjection, createStore, type Projection } from '../../../src/extensions/state/index.ts'
 import { channelsResponse, sseResponse } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
-import { MemoryServer } from '../../support/memory-log.ts'
-import { openNode, publish } from '../../support/shared-bus.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode, publish } from '../../support/log/shared-bus.ts'
 import { settle } from '../../support/until.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] }))

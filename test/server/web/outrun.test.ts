@@ -7,8 +7,8 @@ import {
   publishNotes,
   type SseOptions,
   webRequest,
-} from '../../support/http-surfaces.ts'
-import { idsFrom, Transcript } from '../../support/http-transcript.ts'
+} from '../../support/http/surfaces.ts'
+import { idsFrom, Transcript } from '../../support/http/transcript.ts'
 import { until } from '../../support/until.ts'
 
 const KB = 'x'.repeat(1024)

@@ -6,8 +6,8 @@ import { connectBus, connectChannels } from '../../../src/client/index.ts'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { type BusLike, EventBus } from '../../../src/index.ts'
 import { channelsResponse } from '../../../src/server/web/index.ts'
-import { fakeBrowser } from '../../support/fake-browser.ts'
-import { loadRecipe, printedFile } from '../../support/presence-recipe.ts'
+import { fakeBrowser } from '../../support/client/fake-browser.ts'
+import { loadRecipe, printedFile } from '../../support/manual/presence-recipe.ts'
 
 const ANNOUNCE_MS = 2000
 const GRACE_MS = 10_000

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { heard } from '../../support/http-client.ts'
-import { makeBus, type SseOptions, surfaces } from '../../support/http-surfaces.ts'
+import { heard } from '../../support/http/client.ts'
+import { makeBus, type SseOptions, surfaces } from '../../support/http/surfaces.ts'
 import { until } from '../../support/until.ts'
 
 describe.each(surfaces)('`maxQueuedParam` ($name)', ({ open }) => {

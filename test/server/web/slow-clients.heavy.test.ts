@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { ended, heard } from '../../support/http-client.ts'
+import { ended, heard } from '../../support/http/client.ts'
 import {
   type CloseInfo,
   hearMarker,
@@ -9,8 +9,8 @@ import {
   type SseOptions,
   surfaces,
   webRequest,
-} from '../../support/http-surfaces.ts'
-import { idsFrom, Transcript } from '../../support/http-transcript.ts'
+} from '../../support/http/surfaces.ts'
+import { idsFrom, Transcript } from '../../support/http/transcript.ts'
 
 const KB = 'x'.repeat(1024)
 

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { formatSseFrame } from '../../../src/wire/sse/index.ts'
-import type { BusOptions } from '../../support/bus.ts'
-import { heard } from '../../support/http-client.ts'
+import type { BusOptions } from '../../support/bus/bus.ts'
+import { heard } from '../../support/http/client.ts'
 import {
   busLike,
   makeBus,
@@ -10,7 +10,7 @@ import {
   resuming,
   type SseOptions,
   web,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['performance'] }))
 afterEach(() => void vi.useRealTimers())

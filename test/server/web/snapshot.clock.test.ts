@@ -3,7 +3,7 @@ import { createProjection } from '../../../src/extensions/state/index.ts'
 import type { EventBus } from '../../../src/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { collect } from '../../support/garbage.ts'
-import { ended, heard, type Stream } from '../../support/http-client.ts'
+import { ended, heard, type Stream } from '../../support/http/client.ts'
 import {
   fakeClock,
   hearMarker,
@@ -14,7 +14,7 @@ import {
   surfaces,
   web,
   webRequest,
-} from '../../support/http-surfaces.ts'
+} from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
 const count = { initial: 0, reduce: (state: number) => state + 1 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { sseTransport as webTransport } from '../../../src/server/web/index.ts'
-import { ended, heard, over, type RequestShape, type Stream } from '../../support/http-client.ts'
-import { fakeClock, http2Open, serveTransports, WebStream, webRequest } from '../../support/http-surfaces.ts'
+import { ended, heard, over, type RequestShape, type Stream } from '../../support/http/client.ts'
+import { fakeClock, http2Open, serveTransports, WebStream, webRequest } from '../../support/http/surfaces.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 type Transport = ReturnType<typeof webTransport>['transport']

@@ -6,7 +6,7 @@ import {
   formatSseFrame,
   formatSseRetry,
 } from '../../../src/wire/sse/index.ts'
-import { onlyEvent, read, shifty } from '../../support/sse-stream.ts'
+import { onlyEvent, read, shifty } from '../../support/http/sse-stream.ts'
 
 describe('formatSseCursor', () => {
   it('is an id, the name cursor and an empty data line', () => {

@@ -9,9 +9,9 @@ import {
   formatSseFields,
   formatSseFrame,
 } from '../../../src/wire/sse/index.ts'
-import { busWith, publish } from '../../support/bus.ts'
-import { EPOCH } from '../../support/frames.ts'
-import { onlyEvent, read } from '../../support/sse-stream.ts'
+import { busWith, publish } from '../../support/bus/bus.ts'
+import { EPOCH } from '../../support/bus/frames.ts'
+import { onlyEvent, read } from '../../support/http/sse-stream.ts'
 
 /** Data that counts how often it is made JSON. */
 function counted(): { toJSON(): unknown; calls: number } {

@@ -3,8 +3,8 @@ import { isControlFrame } from '../../../src/core/event.ts'
 import type { Frame } from '../../../src/index.ts'
 import { formatCursor } from '../../../src/wire/last-event-id/index.ts'
 import { formatSseCursor, formatSseFrame, type SseFrameOptions } from '../../../src/wire/sse/index.ts'
+import { onlyEvent, read, shifty } from '../../support/http/sse-stream.ts'
 import { shown } from '../../support/shown.ts'
-import { onlyEvent, read, shifty } from '../../support/sse-stream.ts'
 
 /** A frame as somebody writes it by hand: also one that no type allows. */
 function frame(fields: Record<string, unknown>): Frame {

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Frame } from '../../../src/index.ts'
 import { formatSseComment, formatSseFields, formatSseFrame } from '../../../src/wire/sse/index.ts'
+import { type Block, onlyEvent, read } from '../../support/http/sse-stream.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { type Block, onlyEvent, read } from '../../support/sse-stream.ts'
 
 const CONTROL_TYPES = [
   'slow_client_warning',

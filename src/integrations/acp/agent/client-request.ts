@@ -3,7 +3,8 @@ import { errorResponse, type Message } from '../messages.ts'
 import type { ClientConnection } from './client-connection.ts'
 
 export const AGENT_GONE = 'the agent is no longer running'
-export const SESSION_IN_USE = 'the session is in use by another agent: close it there first, or disconnect that client'
+export const SESSION_IN_USE =
+  'the session is in use by another agent: close it there first, or disconnect that client'
 export const SESSION_CLOSED = 'the session is closed'
 
 /** A client's request, until it has a response. */

@@ -5,9 +5,9 @@
  * `stop()` no longer reaches it. After an abort, that can be a moment later.
  */
 
-import { abortError, abortReason, throwIfAborted } from '../../../client/abort.ts'
-import type { Exchange } from '../../../client/exchange.ts'
-import { CONNECT_TIMEOUT_MS } from '../../../client/retry-policy.ts'
+import { abortError, abortReason, throwIfAborted } from '../../../client/http/abort.ts'
+import type { Exchange } from '../../../client/http/exchange.ts'
+import { CONNECT_TIMEOUT_MS } from '../../../client/retry/retry-policy.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { after, sleep } from '../../../util/timer.ts'
 import { firstResponse } from './first-response.ts'

@@ -1,8 +1,8 @@
 /* Gets the first response of a call. A request is repeated only if the server is known to deduplicate it, or did not run it. */
 
-import { throwIfAborted } from '../../../client/abort.ts'
-import { isGatewayStatus } from '../../../client/refusal.ts'
-import { RetryPolicy } from '../../../client/retry-policy.ts'
+import { throwIfAborted } from '../../../client/http/abort.ts'
+import { isGatewayStatus } from '../../../client/http/refusal.ts'
+import { RetryPolicy } from '../../../client/retry/retry-policy.ts'
 import { after } from '../../../util/timer.ts'
 import { RUN_HEADER } from '../wire.ts'
 import { sendWatched } from './header-watchdog.ts'

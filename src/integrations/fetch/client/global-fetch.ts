@@ -1,4 +1,4 @@
-import { resolveUrl } from '../../../client/platform.ts'
+import { resolveUrl } from '../../../client/browser/platform.ts'
 
 /**
  * The global `fetch`, for a `resumingFetch` that may itself be installed as the global `fetch`.

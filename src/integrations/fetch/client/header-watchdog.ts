@@ -5,7 +5,7 @@
  * So the request stays open, and the watchdog asks for its run over another connection.
  */
 
-import { RetryPolicy } from '../../../client/retry-policy.ts'
+import { RetryPolicy } from '../../../client/retry/retry-policy.ts'
 import { createError } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { after, now } from '../../../util/timer.ts'

@@ -2,7 +2,7 @@ import {
   CONNECT_TIMEOUT_MS,
   NOT_FOUND_GRACE_MS,
   type RetryPolicyOptions,
-} from '../../../client/retry-policy.ts'
+} from '../../../client/retry/retry-policy.ts'
 import { wrongType } from '../../../util/check.ts'
 import { outOfRange } from '../../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../../util/read-options.ts'

@@ -1,8 +1,8 @@
 /* Interprets response headers. See `../wire.ts` for the format. */
 
-import type { Exchange } from '../../../client/exchange.ts'
-import { retryAfterMsOf } from '../../../client/refusal.ts'
-import type { FailedAttempt } from '../../../client/retry-policy.ts'
+import type { Exchange } from '../../../client/http/exchange.ts'
+import { retryAfterMsOf } from '../../../client/http/refusal.ts'
+import type { FailedAttempt } from '../../../client/retry/retry-policy.ts'
 import type { ErrorCode } from '../../../util/error-code.ts'
 import { createError } from '../../../util/errors.ts'
 import { RUN_HEADER } from '../wire.ts'

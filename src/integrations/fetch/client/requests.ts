@@ -1,9 +1,9 @@
 /* Builds and sends the requests of one call: the caller's own, and the bodiless ones that resume and stop its run. */
 
-import { throwIfAborted } from '../../../client/abort.ts'
-import { Exchange } from '../../../client/exchange.ts'
-import { isGatewayStatus } from '../../../client/refusal.ts'
-import { isRepeatable, plainHeaders } from '../../../client/requests.ts'
+import { throwIfAborted } from '../../../client/http/abort.ts'
+import { Exchange } from '../../../client/http/exchange.ts'
+import { isGatewayStatus } from '../../../client/http/refusal.ts'
+import { isRepeatable, plainHeaders } from '../../../client/stream/requests.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { KEY_HEADER, RUN_HEADER, type Verb } from '../wire.ts'
 import type { Settings } from './options.ts'

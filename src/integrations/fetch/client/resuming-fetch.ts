@@ -1,4 +1,4 @@
-import { missingApiError } from '../../../client/platform.ts'
+import { missingApiError } from '../../../client/browser/platform.ts'
 import { evictOldest } from '../../../util/evict-oldest.ts'
 import { Call, type Endpoint } from './call.ts'
 import { GlobalFetch } from './global-fetch.ts'

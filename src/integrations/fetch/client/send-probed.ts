@@ -1,4 +1,4 @@
-import { onPathAlive } from '../../../client/path-probe.ts'
+import { onPathAlive } from '../../../client/http/path-probe.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import type { Reply } from './reply.ts'
 import type { RunRequests } from './requests.ts'

@@ -1,4 +1,4 @@
-import { RetryPolicy } from '../../../client/retry-policy.ts'
+import { RetryPolicy } from '../../../client/retry/retry-policy.ts'
 import type { Settings } from './options.ts'
 import { isFinalRefusal, type Reply } from './reply.ts'
 import type { RunRequests } from './requests.ts'

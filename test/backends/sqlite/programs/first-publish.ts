@@ -1,7 +1,7 @@
 /** Reports the ids that the first publishes of a process get, the very first of which has no type. */
 
 import { createSqliteBus } from '../../../../src/backends/sqlite/index.ts'
-import { TestDatabase } from '../../../support/sqlite-database.ts'
+import { TestDatabase } from '../../../support/sqlite/database.ts'
 
 const bus = createSqliteBus({
   ...new TestDatabase(process.argv[2] as string).source,

@@ -1,7 +1,7 @@
 /** Opens a bus in the file that it is told, publishes one event, says how that went, and stays. */
 
 import { createSqliteBus } from '../../../../src/backends/sqlite/index.ts'
-import { TestDatabase } from '../../../support/sqlite-database.ts'
+import { TestDatabase } from '../../../support/sqlite/database.ts'
 
 const [path = ''] = process.argv.slice(2)
 

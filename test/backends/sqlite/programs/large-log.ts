@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createSqliteBus } from '../../../../src/backends/sqlite/index.ts'
 import { createProjection } from '../../../../src/extensions/state/index.ts'
 import { BusRegistry } from '../../../../src/index.ts'
-import { TestDatabase } from '../../../support/sqlite-database.ts'
+import { TestDatabase } from '../../../support/sqlite/database.ts'
 
 const [path = '', storeAs = ''] = process.argv.slice(2)
 const { source } = new TestDatabase(path)

@@ -6,7 +6,7 @@
 import { createServer } from 'node:http'
 import { createSqliteBus } from '../../../../src/backends/sqlite/index.ts'
 import { serveSse } from '../../../../src/server/node/index.ts'
-import { TestDatabase } from '../../../support/sqlite-database.ts'
+import { TestDatabase } from '../../../support/sqlite/database.ts'
 
 const [path = '', port = '0'] = process.argv.slice(2)
 

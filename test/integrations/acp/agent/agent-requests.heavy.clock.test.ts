@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { scene } from '../../../support/acp-bridge.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle } from '../../../support/until.ts'
 
 const CANCELLED = { outcome: { outcome: 'cancelled' } }

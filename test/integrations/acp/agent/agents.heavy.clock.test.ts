@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import type { AcpLimits } from '../../../../src/integrations/acp/index.ts'
-import { scene } from '../../../support/acp-bridge.ts'
-import { isResponseTo, prompt } from '../../../support/acp-client.ts'
-import { deploy } from '../../../support/acp-deployment.ts'
-import { TRANSPORTS } from '../../../support/acp-wires.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { isResponseTo, prompt } from '../../../support/acp/client.ts'
+import { deploy } from '../../../support/acp/deployment.ts'
+import { TRANSPORTS } from '../../../support/acp/wires.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { until } from '../../../support/until.ts'
 
 describe('the number of agents', () => {

@@ -1,9 +1,9 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { AcpBridgeOptions } from '../../../../src/integrations/acp/index.ts'
 import { toNodeHandler } from '../../../../src/server/node/index.ts'
-import type { Message } from '../../../support/acp-agent.ts'
-import { Reader, scene } from '../../../support/acp-bridge.ts'
-import { serve, spyOnWrites } from '../../../support/http-server.ts'
+import type { Message } from '../../../support/acp/agent.ts'
+import { Reader, scene } from '../../../support/acp/bridge.ts'
+import { serve, spyOnWrites } from '../../../support/http/server.ts'
 import { pause, settle, until } from '../../../support/until.ts'
 
 const numbers = (count: number) => Array.from({ length: count }, (_, n) => `${n}`)

@@ -8,12 +8,12 @@ import {
   type MessageStream,
 } from '../../../../src/integrations/acp/index.ts'
 import { toNodeHandler, toNodeUpgradeHandler } from '../../../../src/server/node/index.ts'
-import { type Message, MockAgent } from '../../../support/acp-agent.ts'
-import { scene } from '../../../support/acp-bridge.ts'
-import { isChunk, isResponseTo, texts, type User } from '../../../support/acp-client.ts'
-import { TRANSPORTS } from '../../../support/acp-wires.ts'
-import { chaosProxy } from '../../../support/chaos-proxy.ts'
-import { serve } from '../../../support/http-server.ts'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { isChunk, isResponseTo, texts, type User } from '../../../support/acp/client.ts'
+import { TRANSPORTS } from '../../../support/acp/wires.ts'
+import { serve } from '../../../support/http/server.ts'
+import { chaosProxy } from '../../../support/network/chaos-proxy.ts'
 import { within } from '../../../support/until.ts'
 
 const TURN = '_resumable_bus/turn'

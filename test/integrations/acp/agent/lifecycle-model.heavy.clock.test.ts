@@ -5,7 +5,7 @@
 
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { Deployment, flush, pass, SETUPS } from '../support/deployment.ts'
 import { textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { flush, pass, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'

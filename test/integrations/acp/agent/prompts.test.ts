@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { scene } from '../../../support/acp-bridge.ts'
-import { Tab } from '../../../support/acp-tab.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { Tab } from '../../../support/acp/tab.ts'
 import { until } from '../../../support/until.ts'
 
 import { ADA, agentOf, BY_NAME, together, twoPages } from './shared-agent.ts'

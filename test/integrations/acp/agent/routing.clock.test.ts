@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { isChunk, prompt } from '../../../support/acp-client.ts'
-import { deploy, isCall } from '../../../support/acp-deployment.ts'
-import { TRANSPORTS } from '../../../support/acp-wires.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { isChunk, prompt } from '../../../support/acp/client.ts'
+import { deploy, isCall } from '../../../support/acp/deployment.ts'
+import { TRANSPORTS } from '../../../support/acp/wires.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { until } from '../../../support/until.ts'
 
 describe.each(TRANSPORTS)('over %s', (_, connect) => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { MockAgent } from '../../../support/acp-agent.ts'
-import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp-bridge.ts'
-import { Tab } from '../../../support/acp-tab.ts'
+import { MockAgent } from '../../../support/acp/agent.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp/bridge.ts'
+import { Tab } from '../../../support/acp/tab.ts'
 import { settle, until } from '../../../support/until.ts'
 
 import { ADA, agentOf, BY_NAME, EVE, idOf, twoPages } from './shared-agent.ts'

@@ -1,8 +1,8 @@
 /* A user's pages that share one version 1 agent. */
 
-import { MockAgent } from '../../../support/acp-agent.ts'
-import { type Scene, scene } from '../../../support/acp-bridge.ts'
-import { Tab } from '../../../support/acp-tab.ts'
+import { MockAgent } from '../../../support/acp/agent.ts'
+import { type Scene, scene } from '../../../support/acp/bridge.ts'
+import { Tab } from '../../../support/acp/tab.ts'
 import { until } from '../../../support/until.ts'
 
 /** The header `who` names the user. */

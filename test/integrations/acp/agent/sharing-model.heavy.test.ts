@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import type { MockAgent } from '../../../support/acp-agent.ts'
-import { scene } from '../../../support/acp-bridge.ts'
-import { Tab } from '../../../support/acp-tab.ts'
+import type { MockAgent } from '../../../support/acp/agent.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { Tab } from '../../../support/acp/tab.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../../support/runs.ts'
 import { settle, until } from '../../../support/until.ts'
 

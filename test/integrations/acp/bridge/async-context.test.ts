@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, onTestFinished, test } from 'vitest'
-import { MockAgent } from '../../../support/acp-agent.ts'
-import { scene } from '../../../support/acp-bridge.ts'
+import { MockAgent } from '../../../support/acp/agent.ts'
+import { scene } from '../../../support/acp/bridge.ts'
 
 test('connectAgent runs in the context of its request, and onDiagnostic in that of the bridge', async () => {
   const context = new AsyncLocalStorage()

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { AcpBridgeOptions } from '../../../../src/integrations/acp/index.ts'
-import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp-bridge.ts'
-import { SocketClient, socketScene } from '../../../support/acp-socket.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp/bridge.ts'
+import { SocketClient, socketScene } from '../../../support/acp/socket.ts'
 
 type Headers = Record<string, string>
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { type Message, MockAgent } from '../../../support/acp-agent.ts'
-import { JSON_HEADERS, prompt, scene } from '../../../support/acp-bridge.ts'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { JSON_HEADERS, prompt, scene } from '../../../support/acp/bridge.ts'
 import { settle, until } from '../../../support/until.ts'
 
 const CANCELLED = { outcome: { outcome: 'cancelled' } }

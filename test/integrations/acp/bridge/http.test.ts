@@ -1,8 +1,8 @@
 import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type AgentContext, createAcpBridge } from '../../../../src/integrations/acp/index.ts'
-import { MockAgent, scriptedAgent } from '../../../support/acp-agent.ts'
-import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp-bridge.ts'
+import { MockAgent, scriptedAgent } from '../../../support/acp/agent.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp/bridge.ts'
 import { settle, until, within } from '../../../support/until.ts'
 
 const INITIALIZE_JSON = JSON.stringify(INITIALIZE)

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { type Message, MockAgent } from '../../../support/acp-agent.ts'
-import { JSON_HEADERS, prompt, scene } from '../../../support/acp-bridge.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { JSON_HEADERS, prompt, scene } from '../../../support/acp/bridge.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until, within } from '../../../support/until.ts'
 
 /** A session with a running turn. */

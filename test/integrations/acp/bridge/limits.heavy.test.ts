@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { AcpLimits } from '../../../../src/integrations/acp/index.ts'
-import { type Message, MockAgent } from '../../../support/acp-agent.ts'
-import { INITIALIZE, type Scene, scene } from '../../../support/acp-bridge.ts'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { INITIALIZE, type Scene, scene } from '../../../support/acp/bridge.ts'
 import { settle, until } from '../../../support/until.ts'
 import { rawSocket } from './raw-socket.ts'
 

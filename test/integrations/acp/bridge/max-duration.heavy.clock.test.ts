@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
-import { scene } from '../../../support/acp-bridge.ts'
-import { clientOf, isChunk, isResponseTo, prompt, texts } from '../../../support/acp-client.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { clientOf, isChunk, isResponseTo, prompt, texts } from '../../../support/acp/client.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle } from '../../../support/until.ts'
 
 test('a turn continues across handovers, which its client does not notice', async () => {

@@ -5,9 +5,9 @@ import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { createAcpBridge, createAcpHttpStream } from '../../../../src/integrations/acp/index.ts'
 import { toNodeHandler } from '../../../../src/server/node/index.ts'
-import { connected, type Message, scriptedAgent } from '../../../support/acp-agent.ts'
-import { scene } from '../../../support/acp-bridge.ts'
-import { serve } from '../../../support/http-server.ts'
+import { connected, type Message, scriptedAgent } from '../../../support/acp/agent.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { serve } from '../../../support/http/server.ts'
 import { until } from '../../../support/until.ts'
 
 /** The bridge over real HTTP. */

@@ -1,6 +1,6 @@
-import type { Message } from '../../../support/acp-agent.ts'
-import { INITIALIZE, type Scene } from '../../../support/acp-bridge.ts'
-import { SocketEnd } from '../../../support/acp-wires.ts'
+import type { Message } from '../../../support/acp/agent.ts'
+import { INITIALIZE, type Scene } from '../../../support/acp/bridge.ts'
+import { SocketEnd } from '../../../support/acp/wires.ts'
 import { until } from '../../../support/until.ts'
 
 /** A WebSocket on which the test writes the frames. Resolves when the bridge has responded to the first ones, or closed it. */

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { permission, update } from '../../../support/acp-agent.ts'
-import { prompt, scene } from '../../../support/acp-bridge.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { permission, update } from '../../../support/acp/agent.ts'
+import { prompt, scene } from '../../../support/acp/bridge.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until } from '../../../support/until.ts'
 
 describe('the stream of a session', () => {

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { flush, pass, SETUPS } from '../support/deployment.ts'
 import { SESSION } from '../support/model-agent.ts'
 import { afterTurn, delayOpening, isOpen, openWith, passSeconds } from '../support/scenes.ts'

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { AcpHttpStreamOptions } from '../../../../src/integrations/acp/index.ts'
-import { scene } from '../../../support/acp-bridge.ts'
-import { clientOf } from '../../../support/acp-client.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { clientOf } from '../../../support/acp/client.ts'
 import { until } from '../../../support/until.ts'
 
 /** The cookies of each request, from a client whose server sets these with its first response. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { network, WHOLE } from '../../../support/acp-turn.ts'
-import { type Draw, drawFate, drawFrom, type Fate } from '../../../support/chaos-plan.ts'
+import { network, WHOLE } from '../../../support/acp/turn.ts'
+import { type Draw, drawFate, drawFrom, type Fate } from '../../../support/network/chaos-plan.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../../support/runs.ts'
 import { inBatches } from '../in-batches.ts'
 

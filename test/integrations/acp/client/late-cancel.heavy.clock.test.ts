@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { isResponseTo, prompt } from '../../../support/acp-client.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { isResponseTo, prompt } from '../../../support/acp/client.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until } from '../../../support/until.ts'
 import { deployVersion, isOwn, isResync, TRANSPORTS_AND_VERSIONS } from './versioned-deployment.ts'
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import type { Message } from '../../../support/acp-agent.ts'
-import { prompt } from '../../../support/acp-client.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import type { Message } from '../../../support/acp/agent.ts'
+import { prompt } from '../../../support/acp/client.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle } from '../../../support/until.ts'
 import { deployVersion, isOwn, isResync, TRANSPORTS_AND_VERSIONS } from './versioned-deployment.ts'
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import * as acp from '../../../../src/integrations/acp/index.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { flush, SETUPS, setupsOf } from '../support/deployment.ts'
 import { SESSION } from '../support/model-agent.ts'
 import { afterTurn, deploy, isOpen, passSeconds } from '../support/scenes.ts'

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { type Fate, isResponseTo, prompt } from '../../../support/acp-client.ts'
-import { TRANSPORTS } from '../../../support/acp-wires.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { type Fate, isResponseTo, prompt } from '../../../support/acp/client.ts'
+import { TRANSPORTS } from '../../../support/acp/wires.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { until } from '../../../support/until.ts'
 import { deployVersion, isOwn, isResync, TRANSPORTS_AND_VERSIONS, VERSIONS } from './versioned-deployment.ts'
 

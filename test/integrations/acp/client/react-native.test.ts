@@ -1,10 +1,10 @@
 import { runInNewContext } from 'node:vm'
 import { build } from 'esbuild'
 import { expect, it } from 'vitest'
-import { INITIALIZE } from '../../../support/acp-bridge.ts'
-import { userOf } from '../../../support/acp-client.ts'
-import { deploy, isReopened } from '../../../support/acp-deployment.ts'
-import { overWebSocket, SocketEnd } from '../../../support/acp-wires.ts'
+import { INITIALIZE } from '../../../support/acp/bridge.ts'
+import { userOf } from '../../../support/acp/client.ts'
+import { deploy, isReopened } from '../../../support/acp/deployment.ts'
+import { overWebSocket, SocketEnd } from '../../../support/acp/wires.ts'
 
 /** As in React Native, the signal has neither `reason` nor `throwIfAborted`. */
 class BareAbortController {

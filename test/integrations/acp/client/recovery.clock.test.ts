@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { AcpBridgeOptions } from '../../../../src/integrations/acp/index.ts'
-import { type Message, MockAgent } from '../../../support/acp-agent.ts'
-import { type Scene, scene } from '../../../support/acp-bridge.ts'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { type Scene, scene } from '../../../support/acp/bridge.ts'
 import {
   clientOf,
   isChunk,
@@ -10,10 +10,10 @@ import {
   reset,
   texts,
   type User,
-} from '../../../support/acp-client.ts'
-import { type Network, overWebSocket, TRANSPORTS } from '../../../support/acp-wires.ts'
-import { fakeBrowser } from '../../../support/fake-browser.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+} from '../../../support/acp/client.ts'
+import { type Network, overWebSocket, TRANSPORTS } from '../../../support/acp/wires.ts'
+import { fakeBrowser } from '../../../support/client/fake-browser.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until } from '../../../support/until.ts'
 
 const isOwn = (type: string) => (message: Message) => message.method === `_resumable_bus/${type}`

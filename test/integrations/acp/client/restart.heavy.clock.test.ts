@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import type { Message, MockAgent } from '../../../support/acp-agent.ts'
-import { isChunk } from '../../../support/acp-client.ts'
-import { deploy, isCall, isReopened } from '../../../support/acp-deployment.ts'
-import { TRANSPORTS } from '../../../support/acp-wires.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import type { Message, MockAgent } from '../../../support/acp/agent.ts'
+import { isChunk } from '../../../support/acp/client.ts'
+import { deploy, isCall, isReopened } from '../../../support/acp/deployment.ts'
+import { TRANSPORTS } from '../../../support/acp/wires.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { until } from '../../../support/until.ts'
 
 describe.each(TRANSPORTS)('over %s, after a restart', (_, connect) => {

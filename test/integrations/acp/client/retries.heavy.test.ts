@@ -9,9 +9,9 @@ import {
   createAcpWebSocketStream,
 } from '../../../../src/integrations/acp/index.ts'
 import { toNodeHandler, toNodeUpgradeHandler } from '../../../../src/server/node/index.ts'
-import { userOf } from '../../../support/acp-client.ts'
-import { deploy, isReopened } from '../../../support/acp-deployment.ts'
-import { overWebSocket } from '../../../support/acp-wires.ts'
+import { userOf } from '../../../support/acp/client.ts'
+import { deploy, isReopened } from '../../../support/acp/deployment.ts'
+import { overWebSocket } from '../../../support/acp/wires.ts'
 import { until } from '../../../support/until.ts'
 
 type Open = typeof createAcpHttpStream

@@ -11,8 +11,8 @@ import {
   type AcpWebSocketStreamOptions,
   createAcpWebSocketStream,
 } from '../../../../src/integrations/acp/index.ts'
-import { type Message, scriptedAgent, update } from '../../../support/acp-agent.ts'
-import { freePort } from '../../../support/free-port.ts'
+import { type Message, scriptedAgent, update } from '../../../support/acp/agent.ts'
+import { freePort } from '../../../support/network/free-port.ts'
 import { until } from '../../../support/until.ts'
 
 const INITIALIZE = { protocolVersion: 1, clientCapabilities: {} }

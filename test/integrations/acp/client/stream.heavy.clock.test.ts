@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createAcpHttpStream } from '../../../../src/integrations/acp/index.ts'
-import type { Message } from '../../../support/acp-agent.ts'
-import { Reader, scene } from '../../../support/acp-bridge.ts'
+import type { Message } from '../../../support/acp/agent.ts'
+import { Reader, scene } from '../../../support/acp/bridge.ts'
 import {
   type Client,
   clientOf,
@@ -13,9 +13,9 @@ import {
   refused,
   reset,
   texts,
-} from '../../../support/acp-client.ts'
-import { fakeBrowser } from '../../../support/fake-browser.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+} from '../../../support/acp/client.ts'
+import { fakeBrowser } from '../../../support/client/fake-browser.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until, within } from '../../../support/until.ts'
 
 /** A session whose agent has sent the permission request `p`, which the client has read. */

@@ -1,11 +1,11 @@
 /* A restartable bridge whose agents speak one protocol version and store the session `s`, with the pages of one user. */
 
 import type { AcpBridgeOptions } from '../../../../src/integrations/acp/index.ts'
-import { type Message, MockAgent } from '../../../support/acp-agent.ts'
-import { scene } from '../../../support/acp-bridge.ts'
-import { type Client, isResponseTo, reset } from '../../../support/acp-client.ts'
-import { type ClientOptions, type SocketNetwork, TRANSPORTS } from '../../../support/acp-wires.ts'
-import type { fakeClock } from '../../../support/http-surfaces.ts'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { scene } from '../../../support/acp/bridge.ts'
+import { type Client, isResponseTo, reset } from '../../../support/acp/client.ts'
+import { type ClientOptions, type SocketNetwork, TRANSPORTS } from '../../../support/acp/wires.ts'
+import type { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until } from '../../../support/until.ts'
 
 type Connect = (typeof TRANSPORTS)[number][1]

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import type { Message } from '../../../support/acp-agent.ts'
-import { type Fate, isChunk, isResponseTo, prompt, reset } from '../../../support/acp-client.ts'
-import { TRANSPORTS } from '../../../support/acp-wires.ts'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import type { Message } from '../../../support/acp/agent.ts'
+import { type Fate, isChunk, isResponseTo, prompt, reset } from '../../../support/acp/client.ts'
+import { TRANSPORTS } from '../../../support/acp/wires.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until } from '../../../support/until.ts'
 import { deployVersion, isOwn, isResync, TRANSPORTS_AND_VERSIONS, VERSIONS } from './versioned-deployment.ts'
 

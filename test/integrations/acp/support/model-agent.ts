@@ -1,7 +1,7 @@
 /* An agent of either protocol version whose work the test directs. Its processes share one stored session. */
 
 import type { AgentContext, MessageStream } from '../../../../src/integrations/acp/index.ts'
-import type { Message } from '../../../support/acp-agent.ts'
+import type { Message } from '../../../support/acp/agent.ts'
 import { CHUNKS, type Version, View } from './view.ts'
 
 export const SESSION = 's'

@@ -1,8 +1,8 @@
 /* The network between one page and a bridge in the same process: a `fetch` and a `WebSocket` that can fail or be slow. */
 
 import type { AcpBridge, WebSocketConstructor } from '../../../../src/integrations/acp/index.ts'
-import { reset } from '../../../support/acp-client.ts'
-import { SocketEnd } from '../../../support/acp-wires.ts'
+import { reset } from '../../../support/acp/client.ts'
+import { SocketEnd } from '../../../support/acp/wires.ts'
 
 export class Network {
   /** Bytes delivered to the page. */

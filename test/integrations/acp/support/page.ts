@@ -1,7 +1,7 @@
 /* A page as docs/guides/acp.md describes it: it clears its view on `history`, and reopens its session on `state_resync_required`. */
 
 import type * as acp from '../../../../src/integrations/acp/index.ts'
-import type { Message } from '../../../support/acp-agent.ts'
+import type { Message } from '../../../support/acp/agent.ts'
 import { within } from '../../../support/until.ts'
 import { SESSION, textBlock } from './model-agent.ts'
 import type { Network } from './network.ts'

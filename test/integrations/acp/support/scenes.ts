@@ -2,7 +2,7 @@
 
 import { onTestFinished } from 'vitest'
 import type { AcpDiagnostic } from '../../../../src/integrations/acp/index.ts'
-import type { Message } from '../../../support/acp-agent.ts'
+import type { Message } from '../../../support/acp/agent.ts'
 import { Deployment, type DeploymentOptions, flush, pass, type Setup } from './deployment.ts'
 import { type ModelAgent, SESSION } from './model-agent.ts'
 import type { Page } from './page.ts'

@@ -2,7 +2,7 @@
 
 import { createRequire } from 'node:module'
 import { Ajv } from 'ajv'
-import type { Message } from '../../../support/acp-agent.ts'
+import type { Message } from '../../../support/acp/agent.ts'
 import type { Page } from './page.ts'
 
 const require = createRequire(import.meta.url)

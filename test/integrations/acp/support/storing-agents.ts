@@ -1,7 +1,7 @@
 /* Agent processes with shared storage. Like real ones, each reads a session only if it does not have it open. */
 
 import type { AgentContext, MessageStream } from '../../../../src/integrations/acp/index.ts'
-import type { Message } from '../../../support/acp-agent.ts'
+import type { Message } from '../../../support/acp/agent.ts'
 import type { Version } from './view.ts'
 
 interface AgentProcess {

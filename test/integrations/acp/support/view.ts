@@ -1,7 +1,7 @@
 /* What a client shows after a sequence of updates. Written from the patch rules of the ACP schemas; shares no code with the bridge. */
 
 import { isDeepStrictEqual } from 'node:util'
-import type { Message } from '../../../support/acp-agent.ts'
+import type { Message } from '../../../support/acp/agent.ts'
 
 export type Version = 1 | 2
 

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
-import { fakeClock } from '../../../support/http-surfaces.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until, untilAsync } from '../../../support/until.ts'
 import { isRunning, killAfterTest, notification, start, temporaryPath } from './agents.ts'
 import { BUSY, ENDS_LAUNCHER, IGNORES_SIGTERM, launcherOf } from './scripts.ts'

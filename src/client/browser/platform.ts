@@ -1,0 +1,38 @@
+/* What clients need from the platform. The DOM emulations of test runners provide only a part of it. */
+
+import { createError } from '../../util/errors.ts'
+
+/** The error for the first of these APIs that is undefined. No retry would fix it. */
+export function missingApiError(apis: Record<string, unknown>): Error | undefined {
+  const name = Object.keys(apis).find((key) => !apis[key])
+  return name ? createError('api_missing', `${name} is not available here: add a polyfill`) : undefined
+}
+
+/** Why a client cannot send requests with this `fetch` and read their text, if so. */
+export function whyCannotFetch(fetch: unknown = globalThis.fetch): Error | undefined {
+  const { Headers, TextDecoder } = globalThis
+  return missingApiError({ fetch, Headers, TextDecoder })
+}
+
+/**
+ * The URL to give to the global `fetch`. Under jsdom that is Node's, which ignores `location`. A browser gets the URL as it
+ * was written, since a page may have wrapped `fetch` to match on it.
+ */
+export function resolveUrl(url: string): string {
+  const { location, document } = globalThis
+  if (!location || isRequestUrl(url)) return url
+  try {
+    return new URL(url, document?.baseURI ?? location.href).href
+  } catch {
+    // The caller reports an invalid URL.
+    return url
+  }
+}
+
+function isRequestUrl(url: string): boolean {
+  try {
+    return !!new Request(url)
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,311 @@
+/*
+ * One event stream over as many connections as it takes.
+ *
+ * - *Connecting*: a request waits for its response, or the stream waits before the next request.
+ * - *Open*: the body is parsed only while a `next()` waits, and read a little ahead of that. What a reader does not take stays with the server, which can
+ *   then tell that the reader is slow. A stream that polls is also open between its polls.
+ * - *Over*: the server, the reader or too many failures ended the stream. What was read before may still be handed out.
+ *
+ * The bytes of a connection go through a `BlockParser`. A `BlockReader` makes values of the blocks, and puts them into the
+ * `FrameBuffer`, from which `next()` takes them.
+ */
+
+import { MIN_POLL_MS, REPLAY_END } from '../../protocol/stream-params.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after } from '../../util/timer.ts'
+import { onBrowserWake, type WakeReason } from '../browser/browser-wake.ts'
+import { type BudgetShare, type joinBudget, SLOW_POLL_MS, UNLIMITED } from '../browser/connection-budget.ts'
+import { type BlockHandler, BlockParser } from '../frames/block-parser.ts'
+import type { EndDetails } from '../frames/last-frame.ts'
+import { SseHttpError } from '../http/errors.ts'
+import { headProbe, onPathAlive } from '../http/path-probe.ts'
+import { RetryPolicy } from '../retry/retry-policy.ts'
+import { BaseStream, type ReaderFactory } from './base-stream.ts'
+import { SseConnection } from './connection.ts'
+import { type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
+import type { Polling } from './polling.ts'
+import type { StreamRequests } from './requests.ts'
+
+export interface StreamKind<T> {
+  /** The server is one of this package: it sends heartbeats unless it says otherwise. */
+  readonly isBus: boolean
+  /** Whether `notFoundGraceMs` applies. It does not for a protocol in which 404 has a meaning of its own. */
+  readonly hasNotFoundGrace?: boolean
+  /** The blocks belong to channels, which interpret them. */
+  readonly isMultiplexed?: boolean
+  /** Without it, the stream never falls back to long polling. */
+  readonly polling?: Polling | undefined
+  /** Without it, the stream always has a connection to itself. */
+  readonly joinBudget?: typeof joinBudget | undefined
+  /** For a stream that continues the retries of an earlier one. Default: a new policy. */
+  readonly retries?: RetryPolicy
+  readonly onEphemeral?: ConnectBusOptions['onEphemeral']
+  readonly createReader: ReaderFactory<T>
+}
+
+/** The pause of a stream that has no connection to itself. It grows with the time that a response takes. */
+const POLL_PAUSE = { minMs: 1000, maxMs: 10_000, responseTimes: 4 }
+
+export class ResumingStream<T> extends BaseStream<T> {
+  /** The last `retry:` of the server. */
+  statedRetryMs: number | undefined
+  readonly #requests: StreamRequests
+  readonly #kind: StreamKind<T>
+  readonly #retries: RetryPolicy
+  #share: BudgetShare = UNLIMITED
+  /** The present connection, or the one that was lost last. */
+  #connection: SseConnection | undefined
+  /** The next request asks for something new, so it is sent and should be answered without delay. */
+  #hasNewRequest = true
+  /** Ends the pause between two polls, or a suspension. */
+  #endRest: (() => void) | undefined
+  readonly #stopped = new AbortController()
+  #forgetSignal = () => {}
+  #forgetBrowser = () => {}
+
+  /** Throws `TypeError` or `RangeError` naming the option. */
+  constructor(requests: StreamRequests, options: SseOptions, kind: StreamKind<T>) {
+    const checked = checkStreamOptions(options)
+    super(checked, requests.startCursor, kind.createReader, kind.onEphemeral)
+    this.#requests = requests
+    this.#kind = kind
+    this.#retries =
+      kind.retries ?? new RetryPolicy(kind.hasNotFoundGrace ? checked : { ...checked, notFoundGraceMs: 0 })
+    this.#forgetSignal = onAbort(checked.signal, this.close)
+    if (this.isOver) return
+    this.#forgetBrowser = onBrowserWake((reason) => this.#onBrowserWake(reason))
+    if (kind.joinBudget) this.#share = kind.joinBudget(requests.url, () => this.#onAllowanceChange())
+    void this.#run()
+  }
+
+  readonly reconnect = (): void => {
+    this.#retries.retryNow()
+    if (this.#retries.isWaiting) return
+    if (this.#endRest) this.#endRest()
+    // Several reasons to reconnect may come together, so a request that has just left is left alone.
+    else if (this.readyState === 1 || this.#connection?.isSilent) {
+      this.#connection?.replace()
+      this.buffer.interrupt()
+    }
+  }
+
+  /**
+   * Makes the next request soon, without a disconnect. Returns false, and does nothing, while a response is about to arrive or
+   * `isOpening` says that it has only begun to.
+   */
+  handOver(isOpening: boolean): boolean {
+    const connection = this.#connection
+    if (this.#endRest) this.#endRest()
+    else if (connection?.phase === 'active') {
+      if (!connection.isLongPoll && (isOpening || !connection.wasOpen)) return false
+      this.#handOver()
+    }
+    this.#hasNewRequest = true
+    return true
+  }
+
+  protected onLastFrame(type: string, details: EndDetails): void {
+    this.#connection?.endWith(type, details)
+  }
+
+  protected announcesReplayEnd(): boolean {
+    return this.#connection?.announcesReplayEnd === true
+  }
+
+  protected abandonConnection(): void {
+    this.#connection?.end({ kind: 'lost' })
+  }
+
+  protected release(): void {
+    this.#forgetSignal()
+    this.#forgetBrowser()
+    this.#share.release()
+    this.#connection?.close()
+    this.#endRest?.()
+    this.#stopped.abort()
+  }
+
+  /** Connects, reads and waits, until the stream is over. */
+  async #run(): Promise<void> {
+    let followsHandover = false
+    while (!this.isOver) {
+      const { allowance } = this.#share
+      if (allowance === 'none') {
+        await this.#rest(Infinity)
+        continue
+      }
+      const pollMs = allowance === 'stream' ? this.#kind.polling?.waitMs(this.#hasNewRequest) : 0
+      this.#hasNewRequest = false
+      const connection: SseConnection = new SseConnection(this.#requests, this.options, {
+        isBus: this.#kind.isBus,
+        pollMs,
+        expectsOpening: this.#kind.polling?.isAutomatic === true,
+        patienceMs: Math.max(this.#kind.polling?.patienceMs ?? 0, this.reader.patienceMs ?? 0),
+        followsHandover,
+        wantsEphemeral: this.onEphemeral !== undefined,
+      })
+      this.#connection = connection
+      const error = await this.#readToEnd(connection)
+      if (this.isOver) return
+      if (connection.outcome.kind === 'final') return this.end(error)
+      this.#kind.polling?.learnFrom(connection)
+      const isHandover = connection.outcome.kind === 'handover'
+      followsHandover = isHandover && (connection.result !== undefined || connection.hasWorked)
+      if (isHandover) {
+        if (connection.result === 'done') this.onUpToDate()
+        await this.#restAfter(connection)
+      } else {
+        this.onDisconnected()
+        // The next poll waits long, so it must not be left on a dead path.
+        if (connection.wasHeldTooLong) this.#retries.schedule.isPathInDoubt = true
+        else if (connection.wasOpen) this.#retries.schedule.isPathInDoubt = connection.wentSilent
+        await this.#pause(connection, error)
+      }
+    }
+  }
+
+  /** Resolves with the error of the connection, if it fails. */
+  async #readToEnd(connection: SseConnection): Promise<unknown> {
+    const slowMs = connection.pollMs === 0 ? SLOW_POLL_MS : Infinity
+    const cancelSlow = after(slowMs, () => this.#share.setSlow(true))
+    try {
+      return await this.#read(connection)
+    } catch (error) {
+      return error
+    } finally {
+      connection.close()
+      cancelSlow()
+      this.#share.setSlow(false)
+    }
+  }
+
+  async #read(connection: SseConnection): Promise<void> {
+    const { cursor } = this.buffer
+    const stopProbe = this.#probePathOf(connection)
+    const response = await connection.open(cursor, this.#retries).finally(stopProbe)
+    if (!response || this.isOver) return
+    const head = { url: connection.url, headers: response.headers }
+    this.reader.onResponse?.(head)
+    this.onOpened({ ...head, cursor })
+    const parser = new BlockParser(
+      this.#handlerFor(connection),
+      this.reader.maxBufferSize ?? this.options.maxBufferSize,
+    )
+    while (connection.phase !== 'ended' && !this.isOver) {
+      await this.buffer.untilWanted()
+      const bytes = await connection.read()
+      if (!bytes) return
+      connection.onBytes(bytes.byteLength)
+      parser.feed(bytes)
+      this.buffer.serveReaders()
+      if (this.#share.allowance === 'stream' || connection.seen.poll) continue
+      // The response will not end by itself: it began as a stream, or the server is too old to know polls.
+      const isUpToDate = cursor === undefined ? this.buffer.cursor !== undefined : connection.seen.replayEnd
+      if (isUpToDate) this.#handOver()
+    }
+  }
+
+  /** The request may get lost on a path that is in doubt. Another one is sent as soon as the server can be reached. */
+  #probePathOf(connection: SseConnection): () => void {
+    // Another server may take a HEAD for a GET, and begin to work for it.
+    const mayProbe = this.#kind.isBus && this.#requests.canBeProbed && !connection.isLongPoll
+    if (!mayProbe || !this.#retries.schedule.isPathInDoubt) return () => {}
+    return onPathAlive(headProbe(this.#requests.url), () => {
+      this.#retries.schedule.isPathInDoubt = false
+      connection.replace()
+    })
+  }
+
+  #handlerFor(connection: SseConnection): BlockHandler {
+    // The stream or its connection may end in the middle of a chunk.
+    const isReading = () => this.readyState === 1 && connection.phase !== 'ended'
+    return {
+      onBlock: (id, event, data) => {
+        if (!isReading()) return
+        connection.onBlock(id, event, data)
+        if (this.#kind.isMultiplexed) this.reader.read(id, event, data)
+        else this.readBlock(id, event, data)
+      },
+      onTooLarge: (id, event, data) => {
+        if (isReading()) this.reader.skip(id, event, data)
+      },
+      onComment: (comment) => {
+        if (comment.trim() !== REPLAY_END) connection.onComment(comment)
+        else if (isReading()) this.reader.onReplayEnd?.()
+      },
+      // With 0 the stream would come back at once however often the server fails. Only the caller may ask for that.
+      onRetry: (ms) => {
+        this.#retries.schedule.retryMs = this.statedRetryMs = ms || 1
+      },
+    }
+  }
+
+  #handOver(): void {
+    this.#connection?.handOver()
+    this.buffer.interrupt()
+  }
+
+  async #restAfter(connection: SseConnection): Promise<void> {
+    const { result, hasWorked, seen, responseMs, pollMs, ageMs } = connection
+    if (result || hasWorked) {
+      this.#retries.schedule.restart()
+      this.#retries.schedule.isPathInDoubt = false
+    }
+    // Without progress, the next response may end just as soon: `maxDurationMs` may be too short for a snapshot.
+    if ((result === 'more' && seen.data) || this.#hasNewRequest) return
+    if (this.#share.allowance !== 'poll') {
+      // The server takes this long, but a cache in between might respond at once, again and again.
+      if (result && pollMs !== 0 && ageMs < MIN_POLL_MS) await this.#rest(MIN_POLL_MS - ageMs)
+      return
+    }
+    const { minMs, maxMs, responseTimes } = POLL_PAUSE
+    await this.#rest(pollMs === 0 ? Math.min(Math.max(minMs, responseTimes * responseMs), maxMs) : minMs)
+  }
+
+  #rest(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const end = () => {
+        cancel()
+        this.#endRest = undefined
+        resolve()
+      }
+      const cancel = after(Math.round(ms), end, 'awaited')
+      this.#endRest = end
+    })
+  }
+
+  /** Waits before the next request, or ends the stream where there were too many. */
+  async #pause({ outcome, hasWorked, status, url }: SseConnection, thrown: unknown): Promise<void> {
+    if (outcome.kind !== 'lost' && outcome.kind !== 'evicted') return
+    const { kind, retryAfterMs = 0 } = outcome
+    const error = thrown ?? outcome.error
+    const failure = { error, hasWorked, wasEvicted: kind === 'evicted', retryAfterMs, status }
+    if (await this.#retries.wait(failure, this.#stopped.signal)) return
+    this.end(
+      error instanceof SseHttpError ? error : new SseHttpError('maxRetries exceeded', status, url, '', error),
+    )
+  }
+
+  #onAllowanceChange(): void {
+    const { allowance } = this.#share
+    const connection = this.#connection
+    if (allowance === 'none') {
+      this.#handOver()
+      this.onDisconnected()
+    } else if (this.#endRest) this.#endRest()
+    else if (allowance === 'yield' || (allowance === 'poll' && !connection?.isShortPoll)) {
+      // A server with `cursor: false` never gives a cursor, so the events between two connections would be lost.
+      const canResume = this.buffer.cursor !== undefined || this.reader.needsNoCursor || connection?.seen.poll
+      if (canResume || !connection?.wasOpen) this.#handOver()
+    }
+  }
+
+  /** Connects again where the connection may have died unnoticed. */
+  #onBrowserWake(reason: WakeReason): void {
+    // Users change between pages all the time. That must not repeat a POST which costs money, nor cut a healthy connection.
+    const maySendAgain = this.#kind.isBus || this.#requests.isSafe
+    const isOpen = this.readyState === 1
+    const mayBeDead = !isOpen || reason === 'online' || this.#connection?.isOverdue
+    if (!this.#retries.isWaiting && maySendAgain && mayBeDead) this.reconnect()
+  }
+}
