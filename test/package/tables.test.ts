@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readSourceApi } from './support/api.ts'
+import { withExcerpts } from './support/excerpts.ts'
 import { ROOT } from './support/project.ts'
 import { readPages } from './support/readme.ts'
 import { findTables, withTables } from './support/tables.ts'
@@ -11,12 +12,11 @@ const api = readSourceApi()
 const pages = await readPages()
 const tables = findTables(pages, api)
 
-test.each([...new Set(tables.map(({ page }) => page))])(
-  'the tables of %s are current: npm run docs',
-  async (page) => {
-    await expect(withTables(page, pages.get(page) as string, tables)).toMatchFileSnapshot(join(ROOT, page))
-  },
-)
+test.each([...pages.keys()])('the tables and recipes of %s are current: npm run docs', async (page) => {
+  await expect(withExcerpts(withTables(page, pages.get(page) as string, tables))).toMatchFileSnapshot(
+    join(ROOT, page),
+  )
+})
 
 test('every option is in a table', () => {
   const listed = new Set(tables.flatMap(({ items }) => items.map(({ location }) => location)))

@@ -13,7 +13,7 @@
  * - `<!-- given bus req res -->`: the reader has these variables by then. `GIVEN` has their types.
  *
  * A long program is a file in `examples`. A line that links to it counts as its fence if it follows one of these comments,
- * or `<!-- check -->`, which only compiles it.
+ * or `<!-- check -->`, which only compiles it. The page shows that code in a generated fence: see `excerpts.ts`.
  */
 
 import { readFileSync } from 'node:fs'
@@ -106,6 +106,8 @@ export function fencesOf(page: string, text: string): Fence[] {
     const [, indent = '', mark = '', info = ''] = open
     const start = index + 1
     while (++index < lines.length && (lines[index] as string).trim() !== mark);
+    // A copy of a recipe, which is tested where the page links to it.
+    if (commentOf(lines.slice(0, start - 1))?.startsWith('source ')) continue
     const body = lines
       .slice(start, index)
       .map((line) => line.replace(new RegExp(`^ {0,${indent.length}}`), ''))
