@@ -1,10 +1,12 @@
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { checkPackage, createPackageFromTarballData } from '@arethetypeswrong/core'
 import { publint } from 'publint'
 import { formatMessage } from 'publint/utils'
 import { describe, expect, test } from 'vitest'
 import { entriesOf, ROOT, usePackedProject } from './support/project.ts'
+import { linksOf } from './support/readme.ts'
 
 const project = usePackedProject()
 
@@ -15,6 +17,8 @@ const WANTED = [
   /^docs\/([a-z-]+\/)?([a-z-]+|README)\.(md|svg)$/,
   /^examples\/recipes\/([a-z-]+\/)?[\w.+-]+\.(ts|tsx|mjs|svelte|vue|html|yaml|md)$/,
   /^examples\/board\/presence\.mjs$/,
+  // The manual links to these.
+  /^(examples\/live\/screenshot\.png|bench\/results\.md|\.github\/SECURITY\.md|CONTRIBUTING\.md)$/,
   /^package\.json$/,
   /^README\.md$/,
   /^CHANGELOG\.md$/,
@@ -38,6 +42,21 @@ describe('the tarball', () => {
     const wanted = names.flatMap((name) => ['js', 'cjs', 'd.ts', 'd.cts'].map((end) => `dist/${name}.${end}`))
     expect(project().files.map((file) => file.path)).toEqual(expect.arrayContaining(wanted))
     expect(project().files.filter((file) => file.size === 0)).toEqual([])
+  })
+
+  test('holds every file that its pages link to', async () => {
+    const paths = project().files.map(({ path }) => path)
+    for (const page of paths.filter((path) => path.endsWith('.md'))) {
+      const targets = linksOf(await readFile(join(project().packageDirectory, page), 'utf8')).map((link) =>
+        join(project().packageDirectory, dirname(page), link.replace(/#.*/, '')),
+      )
+      expect
+        .soft(
+          targets.filter((target) => !existsSync(target)),
+          page,
+        )
+        .toEqual([])
+    }
   })
 
   test('has CommonJS that runs as it was written', async () => {

@@ -109,6 +109,19 @@ describe('the manual', () => {
     expect(deadLinksOf(pages, (path) => existsSync(join(ROOT, path)))).toEqual([])
   })
 
+  test('shows the code of every recipe, which names its page', () => {
+    for (const { page, recipe, text } of fences) {
+      if (!recipe?.startsWith('examples/recipes/')) continue
+      expect
+        .soft(
+          pages.get(page)?.includes(`<!-- source ${recipe.slice('examples/'.length)} `),
+          `${page} shows ${recipe}`,
+        )
+        .toBe(true)
+      expect.soft(text.includes('Manual: docs/'), `${recipe} names its page`).toBe(true)
+    }
+  })
+
   test('begins with a program that is run here', () => {
     expect(snippets.find((snippet) => snippet.page === 'README.md')?.run).not.toBe('no')
   })

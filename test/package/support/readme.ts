@@ -210,10 +210,15 @@ export function deadLinksOf(texts: ReadonlyMap<string, string>, exists: (path: s
     return !exists(path) || (heading !== undefined && target !== undefined && !anchorsOf(target).has(heading))
   }
   return [...texts].flatMap(([page, text]) => {
-    const links = matches(text, /\]\((?![a-z]+:)([^)\s]+)\)/g).filter((link) => isDead(page, link))
+    const links = linksOf(text).filter((link) => isDead(page, link))
     const files = matches(text, /`((?:src|test|examples|bench)\/[^`\s]+)`/g).filter((path) => !exists(path))
     return [...links, ...files].map((name) => `${page}: ${name}`)
   })
+}
+
+/** The relative links of a page. */
+export function linksOf(text: string): string[] {
+  return matches(text, /\]\((?![a-z]+:)([^)\s]+)\)/g)
 }
 
 function matches(text: string, pattern: RegExp): string[] {
