@@ -1,3 +1,4 @@
+// Manual: docs/guides/jobs.md
 import { randomUUID } from 'node:crypto'
 import { createServer, type IncomingMessage } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,3 +1,4 @@
+// Manual: docs/guides/history.md
 import { type BusLike, readHistory } from 'resumable-bus'
 
 /** GET /messages?before=120&epoch=k3x, for a "load older" button. Check the user first. */

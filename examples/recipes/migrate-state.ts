@@ -1,3 +1,4 @@
+// Manual: docs/guides/live-state.md
 import type { BusLike } from 'resumable-bus'
 import { createProjection } from 'resumable-bus/state'
 

@@ -1,3 +1,4 @@
+// Manual: docs/start/sse.md
 import { createReadStream } from 'node:fs'
 import { createServer } from 'node:http'
 import { EventBus } from 'resumable-bus'

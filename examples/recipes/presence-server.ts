@@ -1,14 +1,18 @@
+// Manual: docs/guides/presence.md
 import { createServer, type IncomingMessage } from 'node:http'
 import { createClient } from 'redis'
 import { BusRegistry } from 'resumable-bus'
 import { serveChannels } from 'resumable-bus/node'
 import { createRedisBus } from 'resumable-bus/redis'
-import { presenceChannel } from './presence.mjs'
+import { presenceChannel } from './presence.mjs' // copy it from examples/board
 
 declare function authenticate(req: IncomingMessage): { id: string; rooms: string[] } | undefined
 
 const client = createClient({ url: 'redis://127.0.0.1:6379' })
-const buses = new BusRegistry({ create: (name) => createRedisBus({ client, key: name }) })
+const buses = new BusRegistry({
+  maxTotalBytes: 256 * 2 ** 20,
+  create: (name) => createRedisBus({ client, key: name }),
+})
 
 createServer((req, res) => {
   const user = authenticate(req)

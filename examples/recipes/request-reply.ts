@@ -1,3 +1,4 @@
+// Manual: docs/start/bus.md
 import { EventBus } from 'resumable-bus'
 import { AwaitService, handleEvents, startRouter } from 'resumable-bus/router'
 
@@ -31,7 +32,7 @@ const reply = replies.prepare({ type: 'job.(accepted|rejected)', path: 'a', time
 bus.publish({ type: 'job.start', path: 'a', data: { input: 21 } })
 const { accepted, error } = await reply.wait()
 const { event } = await replies.await({ type: 'job.result', path: 'a', since: 0 }) // finds past events, too
-console.log(accepted, error, event.data)
+console.log({ accepted, error, result: event.data })
 
 await audit.close() // waits for running calls
 await router.stop()

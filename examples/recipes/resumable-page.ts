@@ -1,3 +1,4 @@
+// Manual: docs/guides/resumable-responses.md
 import { resumingFetch } from 'resumable-bus/fetch'
 
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })

@@ -1,3 +1,4 @@
+// Manual: docs/guides/resumable-responses.md
 import { createServer } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'

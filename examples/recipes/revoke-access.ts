@@ -1,3 +1,4 @@
+// Manual: docs/guides/channels.md
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { EventBus } from 'resumable-bus'
 import { type ChannelSource, serveChannels } from 'resumable-bus/node'

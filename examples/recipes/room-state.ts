@@ -1,3 +1,4 @@
+// Manual: docs/guides/rooms.md
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { BusRegistry, EventBus, type EventOf } from 'resumable-bus'
 import { serveSse } from 'resumable-bus/node'

@@ -1,3 +1,4 @@
+// Manual: docs/guides/live-state.md
 import { formatCursor } from 'resumable-bus/last-event-id'
 import { createStore, type Projection } from 'resumable-bus/state'
 

@@ -1,3 +1,4 @@
+// Manual: docs/guides/history.md
 import type { BusLike } from 'resumable-bus'
 
 export const startOver =

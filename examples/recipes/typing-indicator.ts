@@ -1,3 +1,4 @@
+// Manual: docs/guides/presence.md
 import { connectBus } from 'resumable-bus/client'
 
 declare function showTyping(users: string[]): void

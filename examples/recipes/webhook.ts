@@ -1,3 +1,4 @@
+// Manual: docs/guides/jobs.md
 import type { Pool } from 'pg'
 import type { PostgresBus } from 'resumable-bus/postgres'
 

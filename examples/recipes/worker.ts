@@ -1,3 +1,4 @@
+// Manual: docs/guides/jobs.md
 import { type BusEvent, type BusLike, followBus } from 'resumable-bus'
 
 export interface Task {

@@ -60,6 +60,7 @@ const HOST_PAGES = [
   'docs/integrations/subscriptions.md',
   'docs/start/tutorial.md',
   'docs/guides/pages.md',
+  'docs/guides/notifications.md',
   'docs/integrations/sveltekit-and-nuxt.md',
 ]
 

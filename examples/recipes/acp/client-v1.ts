@@ -1,3 +1,4 @@
+// Manual: docs/guides/acp.md
 import { client, type NewSessionRequest, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
 import { createAcpHttpStream } from 'resumable-bus/acp'
 

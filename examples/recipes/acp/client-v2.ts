@@ -1,3 +1,4 @@
+// Manual: docs/guides/acp.md
 import {
   ContentBlock,
   client,

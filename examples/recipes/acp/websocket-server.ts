@@ -1,3 +1,4 @@
+// Manual: docs/guides/acp.md
 import { createServer } from 'node:http'
 import type { AcpBridge } from 'resumable-bus/acp'
 import { toNodeHandler, toNodeUpgradeHandler } from 'resumable-bus/node'

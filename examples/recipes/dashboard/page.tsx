@@ -1,4 +1,5 @@
 // page.tsx
+// Manual: docs/guides/live-state.md
 import { useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
 import { createStore } from 'resumable-bus/state'

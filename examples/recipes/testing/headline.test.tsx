@@ -1,4 +1,5 @@
 // @vitest-environment jsdom
+// Manual: docs/guides/testing.md
 import { useEffect, useState } from 'react'
 import { createRoot } from 'react-dom/client'
 import { EventBus } from 'resumable-bus'

@@ -1,3 +1,4 @@
+// Manual: docs/guides/testing.md
 import * as fc from 'fast-check'
 import { Hono } from 'hono'
 import type { EventBus } from 'resumable-bus'

@@ -1,3 +1,4 @@
+// Manual: docs/guides/testing.md
 import { BusRegistry } from 'resumable-bus'
 import { sseResponse } from 'resumable-bus/web'
 import { afterEach, expect, test, vi } from 'vitest'
@@ -9,7 +10,7 @@ afterEach(() => vi.useRealTimers())
 
 test('replays one room, and releases idle rooms', async () => {
   vi.useFakeTimers()
-  const rooms = new BusRegistry({ idleMs: 60_000 })
+  const rooms = new BusRegistry({ maxTotalBytes: 256 * 2 ** 20, idleMs: 60_000 })
   rooms.get('lobby').publish({ type: 'said', data: 'Hello' })
   rooms.get('staff').publish({ type: 'said', data: 'Secret' })
   rooms.get('lobby').end() // so that the response ends

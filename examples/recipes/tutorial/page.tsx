@@ -1,3 +1,4 @@
+// Manual: docs/start/tutorial.md
 import { QueryClient, QueryClientProvider, useMutation } from '@tanstack/react-query'
 import { StrictMode, useEffect, useState } from 'react'
 import { createRoot } from 'react-dom/client'
@@ -8,7 +9,7 @@ import { membersOf, projectsOf } from './users.ts'
 
 const user = new URLSearchParams(location.search).get('user') ?? 'alice'
 const headers = { 'x-user': user }
-const events = connectChannels<Channels>('/events', { headers })
+const events = connectChannels<Channels>('/events', { headers, maxRetryMs: 3000 }) // caps the backoff in an outage
 
 async function request<Result>(url: string, init?: RequestInit): Promise<Result> {
   const response = await fetch(url, { ...init, headers: { ...headers, 'content-type': 'application/json' } })

@@ -1,3 +1,4 @@
+// Manual: docs/start/tutorial.md
 import pg from 'pg'
 import { BusRegistry } from 'resumable-bus'
 import { createPostgresBus } from 'resumable-bus/postgres'
@@ -14,6 +15,7 @@ await pool.query(`create table if not exists tasks (
 
 // Buses with the same key share their events, across all processes.
 export const projects = new BusRegistry({
+  maxTotalBytes: 256 * 2 ** 20,
   create: (project) =>
     createPostgresBus({
       pool,
@@ -23,6 +25,7 @@ export const projects = new BusRegistry({
     }),
 })
 export const inboxes = new BusRegistry({
+  maxTotalBytes: 256 * 2 ** 20,
   create: (user) =>
     createPostgresBus({ pool, key: `inbox:${user}`, schemas: inboxSchemas, onDiagnostic: console.warn }),
 })

@@ -1,3 +1,4 @@
+// Manual: docs/start/tutorial.md
 import { hashKey, type QueryKey, useQuery, useQueryClient } from '@tanstack/react-query'
 import { useEffect, useState } from 'react'
 import { type Channel, watchBus } from 'resumable-bus/client'

@@ -1,0 +1,106 @@
+/** The complete apps of docs/guides/notifications.md and docs/guides/acp.md, as printed, in Chromium. */
+
+import { mkdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { build } from 'esbuild'
+import type { Browser } from 'playwright-core'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
+import { link, ROOT, usePackedProject } from '../package/support/project.ts'
+import { chaosProxy } from '../support/network/chaos-proxy.ts'
+import { describeOnNode24, fencesIn, filesIn, serve } from './support.ts'
+import { typeCheck } from './tutorial-project.ts'
+
+const eventually = <Value>(read: () => Promise<Value>) => expect.poll(read, { timeout: 30_000 })
+
+describeOnNode24('the apps of the guides', () => {
+  describeInBrowser('in Chromium', () => {
+    const project = usePackedProject()
+    let browser: Browser
+    beforeAll(async () => {
+      await link(project(), 'fastify', 'express', '@agentclientprotocol/sdk')
+      await mkdir(join(project().directory, 'public'))
+      browser = await launchBrowser()
+    })
+    afterAll(() => browser?.close())
+
+    async function buildApp(files: Record<string, string>, entry: string, outfile: string): Promise<void> {
+      const { directory } = project()
+      for (const [name, text] of Object.entries(files)) await writeFile(join(directory, name), text)
+      await build({ absWorkingDir: directory, entryPoints: [entry], bundle: true, format: 'esm', outfile })
+    }
+
+    test('notifications are private, survive a crash and a reload, and stop at logout', async () => {
+      await buildApp(await filesIn('docs/guides/notifications.md'), 'page.ts', 'page.js')
+      const typeRoots = join(import.meta.dirname, 'node_modules/@types') // new enough for node:sqlite
+      const flags = '--strict --noEmit --skipLibCheck --module nodenext --types node'.split(' ')
+      await typeCheck(project(), ...flags, '--typeRoots', typeRoots, 'page.ts')
+      const start = () => serve(project().directory, ['server.ts'])
+      let server = await start()
+      const post = (path: string, body: object, cookie = '') =>
+        fetch(server.url + path, {
+          method: 'POST',
+          headers: { cookie, 'content-type': 'application/json' },
+          body: JSON.stringify(body),
+        })
+      expect((await post('/login', { user: 'alice', password: 'wrong' })).status).toBe(401)
+      expect((await post('/notify', { to: 'bob', text: 'Anonymous' })).status).toBe(401)
+      const { headers } = await post('/login', { user: 'alice', password: 'demo' })
+      const notify = async (to: string, text: string) =>
+        expect((await post('/notify', { to, text }, headers.get('set-cookie')?.split(';')[0])).status).toBe(
+          201,
+        )
+
+      const proxy = await chaosProxy(server.port)
+      const page = await browser.newPage()
+      const shown = () => page.locator('li').allTextContents()
+      await page.goto(`http://127.0.0.1:${proxy.port}`)
+      await page.getByPlaceholder('User').fill('bob')
+      await page.getByPlaceholder('Password').fill('demo')
+      await page.getByText('Log in').click()
+      await page.getByText('live').waitFor()
+      await notify('alice', 'Private')
+      await notify('bob', 'One')
+      await eventually(shown).toEqual(['alice: One'])
+
+      server.terminate('SIGKILL')
+      await server.exited
+      server = await start()
+      await notify('bob', 'Two')
+      proxy.target = server.port
+      await eventually(shown).toEqual(['alice: One', 'alice: Two'])
+      await page.reload()
+      await eventually(shown).toEqual(['alice: One', 'alice: Two'])
+
+      await page.evaluate(() => void fetch('/logout', { method: 'POST' }))
+      await page.getByText('Log in').waitFor()
+      expect(await shown()).toEqual([])
+      await page.close()
+      server.terminate()
+      expect(await server.exited).toBe(0)
+    })
+
+    test('the ACP page prompts an agent, and shows the conversation after a reload', async () => {
+      const fences = await fencesIn('docs/guides/acp.md')
+      const printed = (part: string) => fences.find(({ text }) => text.includes(part))?.text ?? ''
+      const agent = JSON.stringify(join(ROOT, 'examples/acp-bridge/agent.mjs'))
+      const { directory } = project()
+      const files = {
+        'server.mjs': printed('express.static').replace(/'npx', \[.*?\]/, `'node', [${agent}]`),
+        'client-v1.ts': printed('loadOrCreate').replace('/home/me/project', directory),
+        'public/index.html': printed('<!doctype'),
+      }
+      await buildApp(files, 'client-v1.ts', 'public/client.js')
+      const page = await browser.newPage()
+      await page.goto((await serve(directory, ['server.mjs'])).url)
+      await page.getByLabel('Prompt').fill('Say hello')
+      await page.getByRole('button').click()
+      const shown = async () => (await page.locator('pre').textContent()) ?? ''
+      await eventually(shown).toMatch(/^Say hello\s*\w+/)
+      const before = await shown()
+      await page.reload()
+      await eventually(shown).toContain(before)
+      await page.close()
+    })
+  })
+})
