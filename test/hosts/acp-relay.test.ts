@@ -1,10 +1,11 @@
 /** The guide's relay, between a real stdio client and a bridge. */
 
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { AcpBridgeOptions } from '../../src/integrations/acp/index.ts'
 import { toNodeHandler } from '../../src/server/node/index.ts'
@@ -71,6 +72,25 @@ describeOnNode24('acpx through the relay', () => {
     await until(() => bridge.stats().connections === 0, 'the relay to close its connection')
     return { code, output, words: words() }
   }
+
+  test('fails with an error that names ACP_TOKEN if the token is wrong', async () => {
+    const server = createServer(toNodeHandler(scene({ authorize: () => false }).bridge.handleRequest))
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    onTestFinished(() => server.close().closeAllConnections())
+    const relay = `node relay.mjs http://127.0.0.1:${(server.address() as AddressInfo).port}/acp`
+    const { directory } = project()
+    const { code, stdout, stderr } = await promisify(execFile)(
+      runtime('node-24'),
+      [ACPX, '--agent', relay, 'exec', 'Say hello'],
+      {
+        cwd: directory,
+        env: { PATH: userEnvironment().PATH, HOME: directory, ACP_TOKEN: 'wrong' },
+        timeout: 60_000,
+      },
+    ).catch((error) => error)
+    expect(stdout + stderr).toContain('Check ACP_TOKEN')
+    expect(code).toBeGreaterThan(0)
+  })
 
   test('gets every word once across an outage', async () => {
     const { code, output, words } = await promptAcrossOutage({})

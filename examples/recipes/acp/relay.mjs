@@ -1,4 +1,5 @@
 // Connects an editor that speaks ACP over stdio to a bridge: ACP_TOKEN=<token> node relay.mjs <url>
+// Manual: docs/guides/acp.md
 import { randomUUID } from 'node:crypto'
 import { Readable, Writable } from 'node:stream'
 import { ndJsonStream } from '@agentclientprotocol/sdk'
@@ -37,8 +38,18 @@ const editor = ndJsonStream(
   /** @type {ReadableStream} */ (Readable.toWeb(process.stdin)),
 )
 
+// Some editors hide stderr and ignore the exit code, so a failure is also the response to each pending request.
+const pending = new Set()
+const trackRequests = new TransformStream({
+  transform(message, output) {
+    if (message.method && message.id !== undefined) pending.add(message.id)
+    output.enqueue(message)
+  },
+})
+
 const showNotices = new TransformStream({
   transform(message, output) {
+    if (!message.method) pending.delete(message.id)
     const notice = NOTICES.get(message.method)
     if (!notice) return output.enqueue(message)
     const content = { type: 'text', text: `\n\n[${notice}]\n\n` }
@@ -50,11 +61,21 @@ const showNotices = new TransformStream({
   },
 })
 
-editor.readable.pipeTo(bridge.writable).catch(() => {}) // a failure also ends the other direction
+editor.readable
+  .pipeThrough(trackRequests)
+  .pipeTo(bridge.writable)
+  .catch(() => {}) // a failure also ends the other direction
 try {
-  await bridge.readable.pipeThrough(showNotices).pipeTo(editor.writable)
+  await bridge.readable.pipeThrough(showNotices).pipeTo(editor.writable, { preventAbort: true })
 } catch (error) {
-  console.error(`${error}`)
+  const { status } = /** @type {{ status?: number }} */ (error)
+  const message =
+    status === 401 || status === 403 ? `The bridge denied access (${status}). Check ACP_TOKEN.` : `${error}`
+  console.error(message)
   process.exitCode = 1
+  const writer = editor.writable.getWriter()
+  for (const id of pending) {
+    await writer.write({ jsonrpc: '2.0', id, error: { code: -32603, message } }).catch(() => {}) // the editor has quit
+  }
 }
 process.stdin.destroy()
