@@ -1,3 +1,4 @@
+// Manual: docs/reference/router.md
 import { isMainThread, MessageChannel, type MessagePort, Worker, workerData } from 'node:worker_threads'
 import { EventBus } from 'resumable-bus'
 import { bridgePort } from 'resumable-bus/router'

@@ -28,8 +28,8 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    */
   epoch?: string | undefined
   /**
-   * Replays all retained events, or the last n. Default: live events only. Unlike `lastEventId`, it does not report
-   * events that are no longer retained. Cannot be combined with `lastEventId`.
+   * Replays all retained events with `'earliest'`, or the last n with `{ last: n }`. Default: live events only.
+   * **Unlike `lastEventId`, it reports no gap** for events that are no longer retained. Cannot be combined with `lastEventId`.
    */
   from?: 'earliest' | { readonly last: number } | undefined
   /** Aborting unsubscribes immediately and discards unread frames. Any number of subscriptions can share a signal. */

@@ -34,7 +34,7 @@ export interface SchemaIssue {
 /** An option of every bus. It is apart from the others, which say nothing about the events and so fit a bus of any type. */
 export interface SchemaOptions<Events = AnyEvents, Inputs = Events> {
   /**
-   * A Standard Schema for each event type, as of zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.
+   * A Standard Schema for each event type, such as one from zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.
    *
    * `publish`, `publishEphemeral` and `publishIn` take a schema's input, and publish its output. Invalid data, an unlisted type and an
    * asynchronous schema make an event invalid: `publishIn` rejects, and the others return undefined and report `event_rejected`,

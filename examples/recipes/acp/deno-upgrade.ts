@@ -1,3 +1,4 @@
+// Manual: docs/reference/acp.md
 import type { AcpBridge } from 'resumable-bus/acp'
 
 declare const Deno: { upgradeWebSocket(request: Request): { socket: WebSocket; response: Response } }

@@ -1,3 +1,4 @@
+// Manual: docs/reference/session.md
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { EventBus } from 'resumable-bus'

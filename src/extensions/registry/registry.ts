@@ -187,7 +187,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   /**
    * Closes every bus, including released ones; use `delete` to close one. In-memory buses close synchronously; the
    * promise resolves when all are closed and never rejects. Invalid options throw a `TypeError` before anything is
-   * closed.
+   * closed. Afterwards, `get` returns closed buses, which discard what you publish.
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkCloseOptions(options)

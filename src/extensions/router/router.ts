@@ -46,7 +46,7 @@ export type HandlerFor<Bus extends BusLike, Pattern extends RoutePattern> = Rout
 
 /** The initial handlers of `startRouter`, and settings that apply to every handler, including those added later. */
 export interface RouterOptions<Bus extends BusLike, Patterns extends readonly RoutePattern[]> {
-  /** The handlers to start with; may be empty. Each takes one subscriber slot of the bus. */
+  /** The handlers to start with, each `{ pattern, handle }`; may be empty. Each takes one subscriber slot of the bus. */
   readonly handlers: { readonly [Index in keyof Patterns]: HandlerFor<Bus, Patterns[Index]> }
   /**
    * Maximum concurrent calls per handler, started in order. Default: 1; `Infinity` for no limit.

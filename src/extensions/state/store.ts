@@ -75,7 +75,10 @@ export interface StateStore<State> {
    * unsubscribes. Exceptions of the listener are reported as uncaught in a page, and printed elsewhere.
    */
   readonly subscribe: (listener: () => void) => () => void
-  /** Whether the state is current (`'live'`), not yet or no longer current, or final (`'closed'`). Listeners are called when it changes. */
+  /**
+   * `'connecting'` until the state is first current, `'live'` while it is, `'reconnecting'` while it is stale, and `'closed'`
+   * once it is final. Listeners are called when it changes.
+   */
   readonly status: StoreStatus
   /**
    * Why the store closed: what `reduce` threw, an error of `connectBus`, or one with `code: 'no_snapshot'`, `'no_state'`,
@@ -85,7 +88,7 @@ export interface StateStore<State> {
   /**
    * Resolves when the store is live for the first time: it has a state and the events published before it connected. If it closes
    * first, rejects with `error`, or else with `code: 'ended_early'`. Rejects with `code: 'invalid_argument'` for a relative URL
-   * outside a browser. Never causes an unhandled rejection.
+   * outside a browser. Never causes an unhandled rejection. With `lazy`, it stays pending until a listener subscribes.
    */
   readonly ready: Promise<void>
   /** Disconnects for good and removes all listeners without calling them. The state stays readable. Idempotent. */

@@ -21,7 +21,7 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   nameOf?: ((request: Req) => string | undefined | Promise<string | undefined>) | undefined
   /**
    * Bytes that the handler may be ahead of the slowest reader before backpressure applies. A client that resumes from
-   * further back may get `bytes_gone`. Default: 16 MiB.
+   * further back may get `bytes_gone`. A run without a reader pauses here, and is stopped after `keepMs`. Default: 16 MiB.
    */
   maxBytes?: number | undefined
   /**

@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { basename, join, relative } from 'node:path'
 import ts from 'typescript'
 import { ROOT } from './project.ts'
+import { isOptional, signaturesOf, typeOf } from './signatures.ts'
 
 export interface Item {
   /** Such as `EventBus`, `EventBus.publish` or `serveSse(options).filter`. */
@@ -12,6 +13,10 @@ export interface Item {
   readonly location: string
   /** The interface or class that declares a member. */
   readonly owner: string | undefined
+  readonly isOptional: boolean
+  /** These two are computed on demand, since only the manual needs them. */
+  type(): string
+  signatures(): string[]
   readonly hover: string
   readonly examples: readonly string[]
   /** It is marked `@internal` or `@deprecated`. */
@@ -22,6 +27,8 @@ export interface Export extends Item {
   readonly isValue: boolean
   /** The public members of a class or of an interface with methods, and the options that functions take. */
   readonly members: readonly Item[]
+  /** The public properties and methods of any type, including plain data. */
+  readonly properties: readonly Item[]
   /** The properties of a type whose name says that it holds options. */
   readonly options: ReadonlyMap<string, Item>
 }
@@ -70,6 +77,9 @@ function readApi(directory: string, entryFiles: readonly string[]): Export[] {
       name,
       location: `${relative(directory, file.fileName)}:${line + 1}`,
       owner: ts.getNameOfDeclaration(declaration.parent as ts.Declaration)?.getText(),
+      isOptional: isOptional(symbol),
+      type: () => typeOf(checker, symbol),
+      signatures: () => signaturesOf(checker, symbol),
       hover: [ts.displayPartsToString(symbol.getDocumentationComment(checker)), ...notices].join(' ').trim(),
       examples: textsOf('example'),
       isDiscouraged: notices.length > 0,
@@ -116,6 +126,7 @@ function readApi(directory: string, entryFiles: readonly string[]): Export[] {
     return {
       ...itemOf(name, symbol),
       isValue,
+      properties: properties.map((property) => itemOf(`${name}.${property.name}`, property)),
       members: [...members, ...(isValue ? optionsTakenBy(name, symbol) : [])],
       options: new Map(options.map((option) => [option.name, itemOf(`${name}.${option.name}`, option)])),
     }

@@ -1,23 +1,21 @@
 /*
  * Writes the manual's tables from the declarations. The table below `<!-- options EventBusOptions -->` has the options of the types
- * that the comment names, and the one below `<!-- members EventBus -->` has their members.
+ * that the comment names, and the one below `<!-- members EventBus -->` has their members. The list below
+ * `<!-- signatures serveSse Cursor -->` declares those functions, constructors and types.
  */
 
 import { dirname, relative } from 'node:path'
 import type { Export, Item } from './api.ts'
 import { anchorsOf } from './readme.ts'
 
-const MARKED_TABLE = /^(<!-- (options|members) (.*) -->\n)(?:\n*(?:\|.*(?:\n|$))+)?/gm
-
-/** A sentence ends at a period outside code that a space and no lowercase letter follow. */
-const SENTENCE = /(?:`[^`]*`|[^`])+?(?:\.(?= [^a-z])|$)/g
+const MARKED_TABLE = /^(<!-- (options|members|signatures) (.*) -->\n)(?:\n*(?:\|.*(?:\n|$))+|(?:- `.*\n)+)?/gm
 
 export interface Table {
   readonly page: string
   /** Of its comment in the page. */
   readonly offset: number
   readonly anchor: string
-  readonly kind: 'options' | 'members'
+  readonly kind: 'options' | 'members' | 'signatures'
   readonly types: readonly string[]
   readonly items: readonly Item[]
 }
@@ -26,13 +24,14 @@ export function findTables(pages: ReadonlyMap<string, string>, api: readonly Exp
   return [...pages].flatMap(([page, text]) =>
     [...text.matchAll(MARKED_TABLE)].map(({ 2: kind, 3: names = '', index: offset }) => {
       const types = names.split(' ')
-      const declared = types.flatMap((type) => {
+      const declared = types.flatMap((type): readonly Item[] => {
         const exported = api.find(({ name }) => name === type)
         if (!exported) throw new Error(`${page}: ${type} is not exported`)
-        return kind === 'options' ? [...exported.options.values()] : exported.members
+        if (kind === 'signatures') return [exported]
+        return kind === 'options' ? [...exported.options.values()] : exported.properties
       })
       const listed = declared.filter(
-        ({ name, isDiscouraged }) => !isDiscouraged && /^\w+\.[a-z]\w*$/i.test(name),
+        ({ name, isDiscouraged }) => !isDiscouraged && /^(\w+\.)?[a-z]\w*$/i.test(name),
       )
       const items = [...new Map(listed.map((item) => [nameOf(item), item])).values()]
       if (items.length === 0) throw new Error(`${page}: ${names} has no ${kind}`)
@@ -45,8 +44,12 @@ export function findTables(pages: ReadonlyMap<string, string>, api: readonly Exp
 export function withTables(page: string, text: string, tables: readonly Table[]): string {
   return text.replace(MARKED_TABLE, (_, comment, _kind, _types, offset) => {
     const table = tables.find((one) => one.page === page && one.offset === offset) as Table
-    return comment + render(table, tables)
+    return comment + (table.kind === 'signatures' ? renderSignatures(table) : render(table, tables))
   })
+}
+
+function renderSignatures({ items }: Table): string {
+  return items.flatMap((item) => item.signatures().map((line) => `- ${code(line)}\n`)).join('')
 }
 
 /** An item that several types share is described once, and the other tables link there. */
@@ -55,17 +58,21 @@ function render(table: Table, tables: readonly Table[]): string {
   const rows: string[][] = []
   const shared = new Map<Table, string[]>()
   for (const item of table.items) {
+    // Such an option only tells overloads apart.
+    if (item.type() === 'never') continue
     const home = homeOf(item, tables)
     const name = `\`${nameOf(item)}\``
     if (home !== table) shared.set(home, [...(shared.get(home) ?? []), name])
-    else rows.push([name, ...(isOptions ? [defaultOf(item)] : []), summaryOf(item)])
+    else if (isOptions)
+      rows.push([name, code(item.type()), (item.isOptional ? '' : '**Required.** ') + descriptionOf(item)])
+    else rows.push([item.signatures().map(code).join('<br>'), descriptionOf(item)])
   }
   for (const [{ page, anchor, types, items }, names] of shared) {
     const file = page === table.page ? '' : relative(dirname(table.page), page)
     const label = names.length === items.length ? 'All others' : names.join(', ')
     rows.push([label, ...(isOptions ? [''] : []), `As in [\`${types[0]}\`](${file}#${anchor}).`])
   }
-  const headers = isOptions ? ['Option', 'Default', 'Description'] : ['Member', 'Description']
+  const headers = isOptions ? ['Option', 'Type', 'Description'] : ['Member', 'Description']
   const line = (cells: string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`
   return `${line(headers)}|${'---|'.repeat(headers.length)}\n${rows.map(line).join('')}`
 }
@@ -81,24 +88,16 @@ function nameOf({ name }: Item): string {
   return name.slice(name.indexOf('.') + 1)
 }
 
-function sentencesOf(paragraph: string): string[] {
-  const text = paragraph.replace(/\s+/g, ' ').replace(/\{@link (\S+) ?\}/g, '`$1`')
-  return (text.match(SENTENCE) ?? []).map((sentence) => sentence.trim())
+function code(text: string): string {
+  return text.includes('`') ? `\`\` ${text} \`\`` : `\`${text}\``
 }
 
-function defaultOf({ hover }: Item): string {
-  const sentence = hover.split('\n\n').flatMap(sentencesOf).find(isDefault) ?? ''
-  return sentence.replace(/^Default: |\.$/g, '')
-}
-
-/** The first sentence. A very short one, such as "For `trim`.", only introduces the second. */
-function summaryOf({ hover }: Item): string {
-  const [paragraph = ''] = hover.split('\n\n')
-  const sentences = sentencesOf(paragraph).filter((sentence) => !isDefault(sentence))
-  const [first = ''] = sentences
-  return first.split(' ').length < 5 ? sentences.slice(0, 2).join(' ') : first
-}
-
-function isDefault(sentence: string): boolean {
-  return sentence.startsWith('Default: ')
+/** The whole comment, since a warning can be anywhere in it. The default stays in place, since the next sentence may refer to it. */
+function descriptionOf({ hover }: Item): string {
+  return hover
+    .replace(/\n+- /g, '<br>• ')
+    .replaceAll('\n\n', '<br>')
+    .replace(/\s+/g, ' ')
+    .replace(/\{@link (\S+) ?\}/g, '`$1`')
+    .replaceAll('Default: ', '**Default:** ')
 }

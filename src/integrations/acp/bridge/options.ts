@@ -83,7 +83,8 @@ export interface AcpBridgeOptions {
    * body. An owner's connections share an agent and are inaccessible to others. Return `true` to accept a request without an
    * owner, or a `Response` to send instead. Anything else, including an empty string or an exception, results in a 401.
    *
-   * Default: all requests are accepted, and a connection is protected only by its unguessable ID.
+   * Default: no login is required. The `Host` and `Origin` checks still apply, and a connection is protected only
+   * by its unguessable ID.
    */
   authorize?:
     | ((request: Request) => boolean | string | Response | Promise<boolean | string | Response>)
