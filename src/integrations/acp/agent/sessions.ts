@@ -280,6 +280,7 @@ export class Sessions implements SessionHost {
     if (session) {
       const isActive = this.#active(sessionId) !== undefined
       if (isActive) this.#ended.set(sessionId, 'open')
+      if (session.isLive && ending !== 'moved') this.#moved.delete(sessionId)
       if (session.turns.isRunning && ending !== 'confirmed') {
         this.agent.peer.send(notification('session/cancel', { sessionId }))
       }
