@@ -1,3 +1,4 @@
+# Manual: docs/production/deploying.md
 services:
   traefik:
     image: traefik:v3.7

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/ai-sdk.md
 import type { StreamChunk, StreamDurability } from '@tanstack/ai'
 import { resolveResumeRunId, resumeServerSentEventsResponse, toServerSentEventsResponse } from '@tanstack/ai'
 import { BusRegistry, EventBus, followBus } from 'resumable-bus'

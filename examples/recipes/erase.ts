@@ -1,3 +1,4 @@
+// Manual: docs/production/erasure.md
 import type { BusEvent, BusLike } from 'resumable-bus'
 import { createProjection } from 'resumable-bus/state'
 

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/mcp.md
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 

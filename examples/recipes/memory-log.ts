@@ -1,3 +1,4 @@
+// Manual: docs/backends/custom.md
 import type { LogEntry, LogFollower, LogPosition, LogState, SharedLog } from 'resumable-bus/log'
 
 /** Stands for the rows of one key. */

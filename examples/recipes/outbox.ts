@@ -1,3 +1,4 @@
+// Manual: docs/backends/sqlite.md
 import type { SqliteBus, SqliteDatabase } from 'resumable-bus/sqlite'
 import { createProjection } from 'resumable-bus/state'
 

@@ -1,3 +1,4 @@
+// Manual: docs/backends/postgres.md
 import type { NodePgDatabase } from 'drizzle-orm/node-postgres'
 import { pgTable, serial, text } from 'drizzle-orm/pg-core'
 import type { PostgresBus } from 'resumable-bus/postgres'

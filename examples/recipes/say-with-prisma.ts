@@ -1,3 +1,4 @@
+// Manual: docs/backends/postgres.md
 import type { PostgresBus } from 'resumable-bus/postgres'
 import type { PrismaClient } from './generated/prisma/client.ts'
 

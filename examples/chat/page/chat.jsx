@@ -9,7 +9,12 @@ import { connections, listedFetch } from './connections.js'
 // `useChat` aborts its request on unmount. With 'detach', that leaves the response running.
 // Your own page needs no `fetch` option: this one lists the requests.
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: listedFetch })
-const transport = new DefaultChatTransport({ api: '/api/chat', fetch: chatFetch })
+// A run that follows a tool approval continues a saved message, so joining it must not clear that message.
+const transport = new DefaultChatTransport({
+  api: '/api/chat',
+  fetch: chatFetch,
+  resumeStreamIsReplay: false,
+})
 
 /** A body that cannot go on fails with a code. */
 const FAILURES = {

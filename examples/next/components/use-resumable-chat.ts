@@ -6,7 +6,12 @@ import { droppableFetch } from '@/lib/network'
 
 // `useChat` aborts its request on unmount. With 'detach', that leaves the response running.
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: droppableFetch })
-const transport = new DefaultChatTransport({ api: '/api/chat', fetch: chatFetch })
+// A run that follows a tool approval continues a saved message, so joining it must not clear that message.
+const transport = new DefaultChatTransport({
+  api: '/api/chat',
+  fetch: chatFetch,
+  resumeStreamIsReplay: false,
+})
 
 /** `useChat`, which also joins the chat's running response when it mounts. */
 export function useResumableChat(id: string, saved: UIMessage[]) {

@@ -1,10 +1,16 @@
+// Manual: docs/integrations/ai-sdk.md
 import { useChat } from '@ai-sdk/react'
 import { DefaultChatTransport, type UIMessage } from 'ai'
 import { useEffect, useRef } from 'react'
 import { resumingFetch } from 'resumable-bus/fetch'
 
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
-const transport = new DefaultChatTransport({ api: '/api/chat', fetch: chatFetch })
+// A run that follows a tool approval continues a saved message, so joining it must not clear that message.
+const transport = new DefaultChatTransport({
+  api: '/api/chat',
+  fetch: chatFetch,
+  resumeStreamIsReplay: false,
+})
 
 export async function load(id: string, signal?: AbortSignal): Promise<UIMessage[]> {
   const response = await fetch(`/api/chat/${encodeURIComponent(id)}`, { signal })

@@ -1,4 +1,5 @@
 // create-chat.ts
+// Manual: docs/integrations/ai-sdk.md
 import {
   convertToModelMessages,
   createUIMessageStreamResponse,

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/frameworks.md
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { BeforeApplicationShutdown, OnApplicationShutdown } from '@nestjs/common'
 import {

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/nextjs.md
 import { after } from 'next/server'
 import { createChat } from './create-chat'
 

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/nextjs.md
 import { chat } from '@/lib/chat'
 import { ownerOf, runName } from '@/lib/create-chat'
 

@@ -1,3 +1,4 @@
+// Manual: docs/production/operations.md
 import pg from 'pg'
 import { readHistory } from 'resumable-bus'
 import { createPostgresBus } from 'resumable-bus/postgres'

@@ -1,3 +1,4 @@
+// Manual: docs/production/operations.md
 import { metrics } from '@opentelemetry/api'
 import type { BusRegistry } from 'resumable-bus'
 

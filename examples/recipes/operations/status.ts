@@ -1,3 +1,4 @@
+// Manual: docs/production/operations.md
 import { createServer } from 'node:http'
 import type { BusRegistry } from 'resumable-bus'
 import type { LogBus } from 'resumable-bus/log'

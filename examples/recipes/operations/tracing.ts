@@ -1,3 +1,4 @@
+// Manual: docs/production/operations.md
 import { context, propagation, ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
 import type { BusEvent } from 'resumable-bus'
 import type { Handler } from 'resumable-bus/router'

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { EventBus, type EventOf, type FollowedItem } from 'resumable-bus'
 
 type Events = { message: { text: string } }

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { createClient as createSseClient, type Client as SseClient } from 'graphql-sse'
 import { type Client, createClient } from 'graphql-ws'
 import type { AppFrame } from './bus.js'

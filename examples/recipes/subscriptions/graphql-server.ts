@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { createServer } from 'node:http'
 import { useServer } from 'graphql-ws/use/ws'
 import { createSchema, createYoga } from 'graphql-yoga'

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import type { AppEvent, AppFrame } from './bus.js'
 
 export function handleFrames(load: () => void, apply: (event: AppEvent) => void) {

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import type { Listener } from './listener.js'
 
 export function watch(url: string, { onFrame, onEnd, signal }: Listener) {

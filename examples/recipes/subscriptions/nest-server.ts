@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { Controller, Headers, Module, Sse, SseSignal } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { followBus } from 'resumable-bus'

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { createORPCClient, getEventMeta, ORPCError } from '@orpc/client'
 import { RPCLink } from '@orpc/client/fetch'
 import type { RouterClient } from '@orpc/server'

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { createServer } from 'node:http'
 import { os, withEventMeta } from '@orpc/server'
 import { RPCHandler } from '@orpc/server/node'

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import {
   createTRPCClient,
   createWSClient,

@@ -1,3 +1,4 @@
+// Manual: docs/integrations/subscriptions.md
 import { initTRPC, tracked } from '@trpc/server'
 import { createHTTPServer } from '@trpc/server/adapters/standalone'
 import { applyWSSHandler } from '@trpc/server/adapters/ws'

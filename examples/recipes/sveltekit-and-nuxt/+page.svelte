@@ -1,4 +1,5 @@
 <!-- src/routes/+page.svelte -->
+<!-- Manual: docs/integrations/sveltekit-and-nuxt.md -->
 <script lang="ts">
 import { watchBus } from 'resumable-bus/client'
 import { onMount } from 'svelte'

@@ -1,4 +1,5 @@
 // src/lib/server/chat.ts in SvelteKit, server/utils/chat.ts in Nuxt
+// Manual: docs/integrations/sveltekit-and-nuxt.md
 import { EventBus } from 'resumable-bus'
 
 export type Message = { id: number; text: string }

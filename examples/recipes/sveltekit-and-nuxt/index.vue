@@ -1,4 +1,5 @@
 <!-- app/pages/index.vue -->
+<!-- Manual: docs/integrations/sveltekit-and-nuxt.md -->
 <script setup lang="ts">
 import { watchBus } from 'resumable-bus/client'
 import type { Events, Message } from '~~/server/utils/chat'
