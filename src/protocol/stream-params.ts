@@ -48,3 +48,6 @@ export const MIN_PATIENCE_MS = 5000
 
 /** The longest that a poll may take to load: ten seconds for a resolver, and a minute for a snapshot. */
 export const MAX_PATIENCE_MS = 70_000
+
+/** A comment that announces a greeting or heartbeats in plain text, which a reader of envelopes would report as broken frames. */
+export const TEXT_MESSAGES = 'text_messages'

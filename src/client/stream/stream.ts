@@ -10,7 +10,7 @@
  * `FrameBuffer`, from which `next()` takes them.
  */
 
-import { MIN_POLL_MS, REPLAY_END } from '../../protocol/stream-params.ts'
+import { MIN_POLL_MS, REPLAY_END, TEXT_MESSAGES } from '../../protocol/stream-params.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
 import { onBrowserWake, type WakeReason } from '../browser/browser-wake.ts'
@@ -219,10 +219,12 @@ export class ResumingStream<T> extends BaseStream<T> {
   #handlerFor(connection: SseConnection): BlockHandler {
     // The stream or its connection may end in the middle of a chunk.
     const isReading = () => this.readyState === 1 && connection.phase !== 'ended'
+    let skipsText = false
     return {
       onBlock: (id, event, data) => {
         if (!isReading()) return
         connection.onBlock(id, event, data)
+        if (skipsText && id === undefined && !/"v":\s*1/.test(data)) return
         if (this.#kind.isMultiplexed) this.reader.read(id, event, data)
         else this.readBlock(id, event, data)
       },
@@ -230,7 +232,8 @@ export class ResumingStream<T> extends BaseStream<T> {
         if (isReading()) this.reader.skip(id, event, data)
       },
       onComment: (comment) => {
-        if (comment.trim() !== REPLAY_END) connection.onComment(comment)
+        if (comment.trim() === TEXT_MESSAGES) skipsText = this.#kind.isBus
+        else if (comment.trim() !== REPLAY_END) connection.onComment(comment)
         else if (isReading()) this.reader.onReplayEnd?.()
       },
       // With 0 the stream would come back at once however often the server fails. Only the caller may ask for that.

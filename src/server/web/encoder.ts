@@ -16,6 +16,7 @@ import {
 import { cursorText } from '../../protocol/cursor.ts'
 import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
 import { cacheBlock, cursorBlock, frameBlock } from '../../wire/sse/block.ts'
+import { checkFormattedId, hasIdLine, withIdOnLastBlock } from './format-ids.ts'
 import type { StreamSettings } from './options.ts'
 import type { SerialisedSnapshot } from './snapshot-source.ts'
 import { viewEpoch } from './view.ts'
@@ -92,7 +93,7 @@ export class FrameEncoder {
     const text = this.#textOf(frame, cache)
     const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId(epoch))}\n` : ''
     if (!text) return this.#store(cache, epoch, null)
-    const bytes = this.#encode(id + text, cache)
+    const bytes = this.#encode(this.#settings.format ? withIdOnLastBlock(`${text}`, id) : id + text, cache)
     return this.#store(cache, epoch, { bytes, lastId: id ? lastEventId : undefined })
   }
 
@@ -125,8 +126,10 @@ export class FrameEncoder {
       text += this.cursor(event.id, epoch)
     }
     if (!text) return null
+    const { format, cursor } = this.#settings
+    if (format && cursor && !isLost) checkFormattedId(this.#hooks, text, cursor)
     const bytes = this.#encode(text, isLost ? undefined : cache)
-    return { bytes, lastId: /^id:/m.test(text) ? event.id : undefined, isLost }
+    return { bytes, lastId: hasIdLine(text) ? event.id : undefined, isLost }
   }
 
   #reportFailure({ id, type }: BusEvent, cache: EncodingCache, error: unknown): void {
@@ -148,7 +151,7 @@ export class FrameEncoder {
   #encode(text: string, cache: EncodingCache | undefined): Uint8Array {
     if (!this.#isShared) return this.#bytes.encode(text)
     const bytes = this.#bytes.encodeUnpooled(text)
-    if (cache) cacheBlock(cache, text, bytes, this.#settings.data)
+    if (cache && this.#settings.data !== 'text') cacheBlock(cache, text, bytes, this.#settings.data)
     return bytes
   }
 
@@ -174,7 +177,7 @@ export class FrameEncoder {
 
 /** The settings that the bytes of an event depend on, as bits. */
 function formOf({ data, event, cursor, cursorBlocks }: StreamSettings): number {
-  const flags = [data === 'envelope', event, cursor === false, cursor === 'id', cursorBlocks]
+  const flags = [data === 'envelope', data === 'text', event, cursor === false, cursor === 'id', cursorBlocks]
   return flags.reduce((bits, flag) => bits * 2 + Number(flag), 0)
 }
 

@@ -12,13 +12,7 @@ import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame } from './encoder.ts'
 import { type FeedListener, FrameFeed, type StreamPlan } from './frame-feed.ts'
 import { OpenStreams } from './open-streams.ts'
-import {
-  commentBlock,
-  HEARTBEAT,
-  type StreamClosed,
-  type StreamOpened,
-  type StreamSettings,
-} from './options.ts'
+import { commentBlock, type StreamClosed, type StreamOpened, type StreamSettings } from './options.ts'
 import type { PollProgress } from './poll.ts'
 import type { StreamClient } from './request.ts'
 
@@ -100,7 +94,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   opening(): Uint8Array {
     const { cursor, invalid } = this.#client
     if (invalid !== undefined) hooksOf(this.#bus).report({ type: 'invalid_last_event_id', value: invalid })
-    let text = this.#settings.opening
+    let text = this.#settings.opening + this.#settings.greeting
     if (!cursor && !this.#bus.closed) text += this.feed.firstCursor(this.#client)
     // In the same chunk as the cursor, which by itself tells a page that it is live.
     if (this.#opensDuringOutage) text += this.feed.countedText(controlFrame('stream_error', OUTAGE))
@@ -123,9 +117,8 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   }
 
   heartbeat(): Uint8Array {
-    const { heartbeatEvent, heartbeatMs } = this.#settings
-    let text = ''
-    if (heartbeatMs < Infinity) text = heartbeatEvent ? `event: ${heartbeatEvent}\ndata: {}\n\n` : HEARTBEAT
+    const { heartbeat, heartbeatMs } = this.#settings
+    const text = heartbeatMs < Infinity ? heartbeat : ''
     return this.#bytes.encode(this.isFull ? text : text + this.feed.cursorUpdate())
   }
 

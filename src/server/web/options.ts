@@ -3,6 +3,7 @@
 import type { SubscribeOptions } from '../../core/bus-like.ts'
 import type { AnyEvents, EventOf, Frame } from '../../core/event.ts'
 import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
+import { TEXT_MESSAGES } from '../../protocol/stream-params.ts'
 import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
@@ -10,6 +11,7 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
 import { checkMaxDuration } from '../stream/max-duration.ts'
+import { EVENT_NAME, messageBlock } from './messages.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
 
 /** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */
@@ -90,13 +92,14 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   cursorBlocks?: boolean | undefined
   /**
-   * What the `data:` line contains: the whole frame as JSON, or with `'payload'` only the frame's `data`. `connectBus`
-   * requires envelopes. Default: `'envelope'`.
+   * What the `data:` line contains: the whole frame as JSON, or with `'payload'` only the frame's `data`. `'text'` is like
+   * `'payload'`, but writes a string as it is, with one `data:` line for each of its lines. `connectBus` requires envelopes.
+   * Default: `'envelope'`.
    */
-  data?: 'envelope' | 'payload' | undefined
+  data?: 'envelope' | 'payload' | 'text' | undefined
   /**
    * Whether events have an `event:` line with their type. The types `error` and `open` never do, because they would
-   * reach an `EventSource`'s connection handlers. Default: true for envelopes, false for payloads.
+   * reach an `EventSource`'s connection handlers. Default: true for envelopes, otherwise false.
    */
   event?: boolean | undefined
   /**
@@ -106,9 +109,14 @@ export interface SseStreamOptions<Events = AnyEvents>
   heartbeatMs?: number | undefined
   /**
    * Sends heartbeats as events with this name, `{}` as data and no ID, so that an `EventSource` can observe them.
-   * Default: SSE comments.
+   * `{ event?, data }` sends that message instead, with the rules of `greeting`. Default: SSE comments.
    */
-  heartbeatEvent?: string | undefined
+  heartbeatEvent?: string | { event?: string | undefined; data: unknown } | undefined
+  /**
+   * A message without an ID at the start of each stream or poll, before any replay. A string is sent as text, and other `data` as
+   * JSON. `event` must be one line, and not the type of a control frame, `cursor`, `ephemeral`, `error` or `open`. Default: none.
+   */
+  greeting?: { event?: string | undefined; data: unknown } | undefined
   /**
    * The reconnection delay sent as `retry:`, in milliseconds. With `[min, max]`, each response gets a random one. 0
    * omits the line, so the client uses its own delay. Default: 3000.
@@ -140,6 +148,9 @@ export interface SseStreamOptions<Events = AnyEvents>
    * Returns a frame's complete SSE block, including its `id:` line and the final blank line, or undefined to skip it.
    * Called for each frame of each stream, whereas the built-in formats encode an event once for all. Disables ephemeral
    * events.
+   *
+   * An event's ID must be `<epoch>:<id>`, as `formatSseFrame` writes it with `epoch`. Otherwise a warning is printed, unless `cursor`
+   * says that this is intended. The ID of a snapshot is added to its last block.
    *
    * An exception is reported as `callback_error`. For an event, the client gets `state_resync_required` instead.
    */
@@ -192,10 +203,11 @@ const STREAM_RULES = {
   view: { type: 'string' },
   cursor: { default: 'epoch' },
   cursorBlocks: { type: 'boolean', default: true },
-  data: { type: 'string', oneOf: ['envelope', 'payload'], default: 'envelope' },
+  data: { type: 'string', oneOf: ['envelope', 'payload', 'text'], default: 'envelope' },
   event: { type: 'boolean' },
   heartbeatMs: { type: 'number', min: 0, default: 8000 },
   heartbeatEvent: {},
+  greeting: {},
   retryMs: {},
   stallTimeoutMs: { type: 'number', min: 0, default: 30_000 },
   maxDurationMs: {},
@@ -212,10 +224,13 @@ const STREAM_RULES = {
 
 /** The options of a stream, with every default filled in. */
 export interface StreamSettings
-  extends Omit<SseStreamOptions, 'headers' | 'retryMs' | keyof Defaults>,
+  extends Omit<SseStreamOptions, 'headers' | 'retryMs' | 'greeting' | 'heartbeatEvent' | keyof Defaults>,
     Defaults {
   /** The first text of a stream: the `retry:` block, and how often there are heartbeats. Each may be left out. */
   readonly opening: string
+  /** What follows the opening on the stream of a bus. May be empty. */
+  readonly greeting: string
+  readonly heartbeat: string
   /** Runs a callback in the async context of the call that passed these options. */
   readonly context: AsyncContext
 }
@@ -227,7 +242,7 @@ interface Defaults extends DurationLimits {
   closeTimeoutMs: number
   cursor: 'epoch' | 'id' | false
   cursorBlocks: boolean
-  data: 'envelope' | 'payload'
+  data: 'envelope' | 'payload' | 'text'
   event: boolean
 }
 
@@ -277,11 +292,10 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
   const checked = readOptions(options, STREAM_RULES, known)
   const { cursor, cursorBlocks, data } = checked
   if (cursor !== false) checkPattern('cursor', cursor, /^(epoch|id)$/)
-  checkPattern('heartbeatEvent', options.heartbeatEvent, /^[^\r\n\0]+$/)
   checkPattern('epoch', (options as { epoch?: string }).epoch, EPOCH_PATTERN)
   checkSnapshotOption(options)
   checkViewOption(options)
-  const { headers, retryMs, ...rest } = options
+  const { headers, retryMs, greeting, heartbeatEvent, ...rest } = options
   const heartbeatMs = checked.heartbeatMs || Infinity
   const stallTimeoutMs = checked.stallTimeoutMs || Infinity
   // A limit that nobody asked for must not lose events.
@@ -298,8 +312,26 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
     data,
     event: options.event ?? data === 'envelope',
     opening: retryBlock(retryMs) + heartbeatNotice(heartbeatMs),
+    greeting: greetingOf(options),
+    heartbeat: heartbeatOf(options),
     context: contextOf(options),
   })
+}
+
+function greetingOf({ greeting, heartbeatEvent, data = 'envelope' }: SseStreamOptions): string {
+  const hasText = [greeting, heartbeatEvent].some(
+    (one) => typeof one === 'object' && typeof one?.data === 'string',
+  )
+  const notice = hasText && data === 'envelope' ? commentBlock(TEXT_MESSAGES) : ''
+  return greeting === undefined ? notice : notice + messageBlock('greeting', greeting)
+}
+
+function heartbeatOf({ heartbeatEvent }: SseStreamOptions): string {
+  if (heartbeatEvent === undefined) return HEARTBEAT
+  if (typeof heartbeatEvent === 'object') return messageBlock('heartbeatEvent', heartbeatEvent)
+  // This form accepts reserved names, and programs may depend on that.
+  checkPattern('heartbeatEvent', heartbeatEvent, EVENT_NAME)
+  return `event: ${heartbeatEvent}\ndata: {}\n\n`
 }
 
 const anyContext: AsyncContext = (callback, ...args) => callback(...args)

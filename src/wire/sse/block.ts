@@ -7,7 +7,7 @@ import { cursorText } from '../../protocol/cursor.ts'
 
 interface BlockOptions {
   readonly epoch?: string | undefined
-  readonly data: 'envelope' | 'payload'
+  readonly data: 'envelope' | 'payload' | 'text'
   readonly event: boolean
   /** Leaves out the `id:` line. */
   readonly omitsId?: boolean
@@ -23,6 +23,8 @@ export function frameBlock(
   const isControl = CONTROL_TYPES.has(type)
   const idLine = isControl || omitsId || id === undefined ? '' : `id: ${cursorText(id, epoch)}\n`
   const eventLine = isControl || (event && canBeNamed(type)) ? `event: ${type}\n` : ''
+  if (data === 'text' && typeof frame.data === 'string')
+    return `${idLine}${eventLine}${prefixed('data: ', frame.data)}\n`
   const json = (data === 'envelope' ? envelopeJson : payloadJson)(frame as never, cache)
   return `${idLine}${eventLine}data: ${json}\n\n`
 }
@@ -32,18 +34,23 @@ export function cacheBlock(
   cache: EncodingCache,
   text: string,
   bytes: Uint8Array,
-  form: BlockOptions['data'],
+  form: 'envelope' | 'payload',
 ): void {
   const dataLine = text.startsWith('data: ') ? 0 : text.indexOf('\ndata: ') + 1
   replaceJson(cache, bytes, form, dataLine + 'data: '.length, text.length - '\n\n'.length)
 }
 
 /** `error` and `open` would call a page's handlers for the connection. */
-function canBeNamed(type: string): boolean {
+export function canBeNamed(type: string): boolean {
   return type !== 'error' && type !== 'open' && type !== ''
 }
 
 /** Moves a client's cursor and shows nothing: see `formatSseCursor`. */
 export function cursorBlock(id: number, epoch: string | undefined): string {
   return `id: ${cursorText(id, epoch)}\nevent: cursor\ndata:\n\n`
+}
+
+/** Each line of the text after the prefix. */
+export function prefixed(prefix: string, text: string): string {
+  return `${prefix}${text.replace(/\r\n?|\n/g, `\n${prefix}`)}\n`
 }

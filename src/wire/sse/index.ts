@@ -16,7 +16,7 @@ import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
-import { cursorBlock, frameBlock } from './block.ts'
+import { cursorBlock, frameBlock, prefixed } from './block.ts'
 
 export type { Cursor, CursorInput }
 
@@ -28,12 +28,13 @@ export interface SseFrameOptions {
    */
   readonly epoch?: string | undefined
   /**
-   * What the `data:` line holds: the whole frame (`'envelope'`) or only `frame.data` (`'payload'`).
+   * What the `data:` line holds: the whole frame (`'envelope'`) or only `frame.data` (`'payload'`). `'text'` is like
+   * `'payload'`, but writes a string as it is, with one `data:` line for each of its lines.
    * Default: `'envelope'`.
    */
-  readonly data?: 'envelope' | 'payload' | undefined
+  readonly data?: 'envelope' | 'payload' | 'text' | undefined
   /**
-   * Whether to write the `event:` line. Default: true, or false with `data: 'payload'`. Always written for control
+   * Whether to write the `event:` line. Default: true for envelopes, otherwise false. Always written for control
    * frames. Never written for the types `error` and `open`, which would trigger the connection handlers of an
    * `EventSource`.
    */
@@ -85,7 +86,8 @@ const ONE_LINE = /^[^\r\n\0]*$/
 export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): string {
   warnOfMisspelledOptions(options, FRAME_OPTIONS)
   const { epoch, data = 'envelope', event = data === 'envelope' } = check('options', options, 'object')
-  if (data !== 'envelope' && data !== 'payload') throw invalidArgument("data must be 'envelope' or 'payload'")
+  if (data !== 'envelope' && data !== 'payload' && data !== 'text')
+    throw invalidArgument("data must be 'envelope', 'payload' or 'text'")
   if (typeof event !== 'boolean') throw invalidArgument('event must be a boolean')
   const type = checkText('type', frame?.type, ONE_LINE)
   if (frame.id !== undefined) checkCursor(frame.id, epoch)
@@ -149,11 +151,6 @@ export function formatSseComment(comment: string): string {
  */
 export function formatSseRetry(retry: number): string {
   return `retry: ${checkInteger('retry', retry)}\n\n`
-}
-
-/** Each line of the text after the prefix. */
-function prefixed(prefix: string, text: string): string {
-  return `${prefix}${text.replace(/\r\n?|\n/g, `\n${prefix}`)}\n`
 }
 
 function checkText(name: string, value: unknown, pattern = /^/): string {
