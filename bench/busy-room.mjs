@@ -3,8 +3,6 @@
  * request takes meanwhile. `harness/room-load.mjs` generates the load.
  */
 
-import { once } from 'node:events'
-import { createServer } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { EventBus } from '../dist/index.js'
 import { serveChannels, serveSse } from '../dist/node.js'
@@ -14,6 +12,7 @@ import { sseResponse } from '../dist/web.js'
 import { startNchan } from './harness/nchan-server.mjs'
 import { startPrivatePostgres } from './harness/postgres-server.mjs'
 import { STEP_SECONDS, startLoad, UNPACED } from './harness/room-load.mjs'
+import { nodeServer } from './harness/room-server.mjs'
 import { retainedMemory } from './harness/tools.mjs'
 
 /** Offered events per second. */
@@ -142,25 +141,6 @@ async function prepareOverload({ start, clients, isQuick }) {
       await finished
       return { used: await Promise.all(readings), peak: (process.resourceUsage().maxRSS * 1024) / 1e6 }
     },
-  }
-}
-
-/** Has the routes of `startNchan`. `create` returns a function that publishes, and one that takes a subscriber's request. */
-function nodeServer(create) {
-  return async ({ clients }) => {
-    const server = createServer({ keepAliveTimeout: 0 }, (req, res) => {
-      if (req.url === '/unrelated') return res.writeHead(204).end()
-      if (req.method === 'GET') return room.subscribe(req, res)
-      const chunks = []
-      req.on('data', (chunk) => chunks.push(chunk))
-      req.on('end', async () => {
-        await room.publish(JSON.parse(Buffer.concat(chunks)))
-        res.end()
-      })
-    })
-    const room = await create({ server, clients })
-    await once(server.listen(0, '127.0.0.1'), 'listening')
-    return server.address()
   }
 }
 

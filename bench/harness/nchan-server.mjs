@@ -8,7 +8,7 @@ import { fail, freePort } from './tools.mjs'
 const { NGINX = '/usr/sbin/nginx', NCHAN_MODULE = '/usr/lib/nginx/modules/ngx_nchan_module.so' } = process.env
 
 /**
- * Serves one channel, which retains as many events as the default ring: `GET /` subscribes, and `POST /` publishes. `/unrelated`
+ * Serves a channel for each `?room=`, which retains as many events as the default ring: `GET /` subscribes, and `POST /` publishes. `/unrelated`
  * responds with 204. It ends with this process.
  * @returns {Promise<{ port: number, cpuUs(): number }>}
  */
@@ -59,7 +59,7 @@ function configuration(port, clients) {
         location = /unrelated { return 204; }
         location = / {
           nchan_pubsub http eventsource;
-          nchan_channel_id all;
+          nchan_channel_id room$arg_room;
           nchan_subscriber_first_message newest;
           nchan_message_buffer_length 8000;
         }

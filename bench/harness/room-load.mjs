@@ -24,7 +24,9 @@ const BYSTANDER_PAUSE_MS = 23
 const MARK = '^'
 const MARK_BYTE = MARK.charCodeAt(0)
 const DIGITS = 8
-const PADDING = ''.padEnd(164, 'the quick brown fox jumps over the lazy dog and ')
+const FILLER = 'the quick brown fox jumps over the lazy dog and '
+/** What the type and the number add to the padding in an event's JSON. */
+const OVERHEAD = 36
 const READ_BUFFER = Buffer.alloc(256 * 1024)
 
 const SSE = ['Accept: text/event-stream']
@@ -35,8 +37,9 @@ const UPGRADE = [
   `Sec-WebSocket-Key: ${Buffer.alloc(16).toString('base64')}`,
 ]
 const get = (path, headers) => [`GET ${path} HTTP/1.1`, 'Host: localhost', ...headers, '\r\n'].join('\r\n')
-const HANDSHAKES = {
-  sse: [{ send: get('/', SSE), expect: '200 OK' }],
+const pathOf = (room) => (room === 0 ? '/' : `/?room=${room}`)
+const handshakesFor = (room) => ({
+  sse: [{ send: get(pathOf(room), SSE), expect: '200 OK' }],
   channels: [{ send: get(`/?channels=${encodeURIComponent('[["room"]]')}`, SSE), expect: '200 OK' }],
   ws: [{ send: get('/', UPGRADE), expect: '101 Switching' }],
   'socket.io': [
@@ -44,11 +47,12 @@ const HANDSHAKES = {
     // A text frame with a mask of zeros, which joins the default namespace.
     { send: Buffer.from('\x81\x82\x00\x00\x00\x0040', 'latin1'), expect: '40{"sid"' },
   ],
-}
+})
 
 /**
  * Connects the clients in another process. The returned function offers load, and resolves once every client has every event.
- * @param {{ port: number, clients: number, protocol?: keyof typeof HANDSHAKES }} options
+ * Clients and events are spread evenly over the rooms.
+ * @param {{ port: number, clients: number, protocol?: string, rooms?: number, bytes?: number }} options
  * @returns {Promise<(step: { rate: number | typeof UNPACED, seconds: number }) =>
  *   Promise<{ events: number, perSecond: number, p99Ms: number, unrelatedMs: number }>>}
  */
@@ -62,20 +66,26 @@ export async function startLoad(options) {
   }
 }
 
-export async function runLoad({ port, clients, protocol = 'sse' }) {
+export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, bytes = 200 }) {
+  const padding = ''.padEnd(bytes - OVERHEAD, FILLER)
   const readers = []
   while (readers.length < clients) {
     const length = Math.min(GROUP, clients - readers.length)
-    const group = Array.from({ length }, (_, index) => (index === length - 1 ? new Probe() : new Counter()))
-    await Promise.all(group.map((reader) => subscribe(port, HANDSHAKES[protocol], reader)))
+    const group = Array.from({ length }, (_, index) =>
+      index === length - 1 ? new Probe() : new Counter(padding.length),
+    )
+    for (const [index, reader] of group.entries()) reader.room = (readers.length + index) % rooms
+    await Promise.all(group.map((reader) => subscribe(port, handshakesFor(reader.room)[protocol], reader)))
     readers.push(...group)
   }
   const [bystander, ...users] = await Promise.all(Array.from({ length: USERS + 1 }, () => openUser(port)))
-  process.on('message', async (step) => process.send(await runStep({ ...step, readers, users, bystander })))
+  process.on('message', async (step) =>
+    process.send(await runStep({ ...step, readers, users, bystander, rooms, padding })),
+  )
   process.send('ready')
 }
 
-async function runStep({ rate, seconds, readers, users, bystander }) {
+async function runStep({ rate, seconds, readers, users, bystander, rooms, padding }) {
   for (const reader of readers) reader.reset()
   const start = performance.now()
   const end = start + seconds * 1000
@@ -90,8 +100,8 @@ async function runStep({ rate, seconds, readers, users, bystander }) {
       dueTimes.push(due)
       const earlyMs = due - performance.now()
       if (earlyMs > 0) await sleep(Math.ceil(earlyMs))
-      const data = MARK + `${number}`.padStart(DIGITS, '0') + PADDING
-      await post('/', JSON.stringify({ type: 'message', data }))
+      const data = MARK + `${number}`.padStart(DIGITS, '0') + padding
+      await post(pathOf(number % rooms), JSON.stringify({ type: 'message', data }))
     }
   }
 
@@ -106,13 +116,16 @@ async function runStep({ rate, seconds, readers, users, bystander }) {
 
   await Promise.all([browse(), ...users.map(publish)])
   const events = dueTimes.length
-  while (readers.some(({ count }) => count < events)) await sleep(2)
+  const missing = ({ count, room }) => Math.ceil((events - room) / rooms) - count
+  while (readers.some((reader) => missing(reader) > 0)) await sleep(2)
   const perSecond = (events * 1000) / (performance.now() - start)
 
-  if (readers.some(({ count }) => count > events)) fail('A client received too many events')
+  if (readers.some((reader) => missing(reader) < 0)) fail('A client received too many events')
   const latencies = readers
     .filter((reader) => reader instanceof Probe)
-    .flatMap(({ arrivals }) => dueTimes.map((due, number) => arrivals.get(number) - due))
+    .flatMap(({ arrivals, room }) =>
+      dueTimes.flatMap((due, number) => (number % rooms === room ? arrivals.get(number) - due : [])),
+    )
   if (latencies.some(Number.isNaN)) fail('A client missed an event')
   return { events, perSecond, p99Ms: quantileOf(latencies, 0.99), unrelatedMs: quantileOf(unrelated, 0.5) }
 }
@@ -154,9 +167,14 @@ async function subscribe(port, handshake, reader) {
 
 class Counter {
   count = 0
+  #padding
+
+  constructor(padding) {
+    this.#padding = padding
+  }
 
   read(bytes) {
-    for (let at = bytes.indexOf(MARK_BYTE); at !== -1; at = bytes.indexOf(MARK_BYTE, at + PADDING.length)) {
+    for (let at = bytes.indexOf(MARK_BYTE); at !== -1; at = bytes.indexOf(MARK_BYTE, at + this.#padding)) {
       this.count++
     }
   }
