@@ -79,5 +79,10 @@ export async function ask(text: string) {
   const sessionId = await opened
   if (view.ariaBusy === 'true') throw new Error('Wait for the end of the turn') // or the prompt would appear inside its reply
   view.append(text)
-  await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text }] })
+  view.ariaBusy = 'true' // the sender gets no notification of its own turn
+  try {
+    await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text }] })
+  } finally {
+    view.ariaBusy = 'false'
+  }
 }
