@@ -1,0 +1,123 @@
+/** Unmodified clients of hand-written routes, on the routes of docs/guides/switching.md. */
+
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { createServer, type RequestListener, type ServerResponse } from 'node:http'
+import { createRequire } from 'node:module'
+import type { AddressInfo } from 'node:net'
+import { json } from 'node:stream/consumers'
+import type { Browser } from 'playwright-core'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { EventBus } from '../../src/index.ts'
+import { serveSse } from '../../src/server/node/index.ts'
+import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
+import { describeOnNode24, fencesIn } from './support.ts'
+
+/** The clients are resolved at run time, because the type check does not install them. */
+const { resolve } = createRequire(import.meta.url)
+const eventually = <Value>(read: () => Value) => expect.poll(read, { timeout: 30_000 })
+
+async function listen(handler: RequestListener): Promise<string> {
+  const server = createServer(handler).listen(0, '127.0.0.1')
+  onTestFinished(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+async function startRoute(options: Parameters<typeof serveSse>[3], page = '') {
+  const bus = new EventBus()
+  onTestFinished(() => bus.close())
+  let stream: ServerResponse | undefined
+  let failures = 0
+  const url = await listen((req, res) => {
+    if (!req.url?.startsWith('/events')) {
+      res.setHeader('content-type', 'text/html; charset=utf-8')
+      res.end(page.replace('CURSOR', `${bus.epoch}:${bus.lastEventId}`))
+    } else if (failures-- > 0) {
+      res.writeHead(502).end()
+    } else {
+      stream = res
+      void serveSse(bus, req, res, { retryMs: 10, heartbeatMs: 20, ...options })
+    }
+  })
+
+  /** Publishes before, during and after a disconnect, and expects the client to get the `received` events. */
+  async function disconnectOnce(
+    dataOf: (step: number) => unknown,
+    read: () => number[] | Promise<number[]>,
+    { badGateways = 0, received = [1, 2, 3, 4] } = {},
+  ): Promise<void> {
+    const publish = (step: number) => bus.publish({ type: 'row', data: dataOf(step) })
+    await eventually(() => bus.subscriberCount).toBe(1)
+    publish(1)
+    await eventually(read).toEqual([1])
+    failures = badGateways
+    const dropped = stream?.destroy()
+    publish(2)
+    publish(3)
+    await eventually(() => stream !== dropped).toBe(true)
+    publish(4)
+    await eventually(read).toEqual(received)
+  }
+  return { url, disconnectOnce }
+}
+
+describeOnNode24('clients of a route that has switched', () => {
+  test('smee-client forwards every webhook once across a dropped connection', async () => {
+    const { SmeeClient } = await import(resolve('smee-client'))
+    const { url, disconnectOnce } = await startRoute({
+      data: 'payload',
+      greeting: { event: 'ready', data: {} },
+      heartbeatEvent: { event: 'ping', data: {} },
+    })
+    const steps: number[] = []
+    const target = await listen(async (req, res) => {
+      steps.push(((await json(req)) as { step: number }).step)
+      res.end()
+    })
+    const client = new SmeeClient({ source: `${url}/events`, target, logger: { info() {}, error() {} } })
+    onTestFinished(() => client.stop())
+    await client.start()
+    // It forwards concurrently, so the order may differ.
+    await disconnectOnce(
+      (step) => ({ 'x-github-event': 'push', body: { step } }),
+      () => [...steps].sort(),
+    )
+  })
+
+  describeInBrowser("htmx's SSE extension in Chromium", () => {
+    const PLAIN = '<div hx-ext="sse" sse-connect="/events"><ul sse-swap="row" hx-swap="beforeend"></ul></div>'
+    let browser: Browser
+    beforeAll(async () => {
+      browser = await launchBrowser()
+    })
+    afterAll(() => browser?.close())
+
+    async function check(body: string, outage?: { badGateways: number; received?: number[] }): Promise<void> {
+      let head = '<!doctype html>'
+      for (const file of ['htmx.org/dist/htmx.min.js', 'htmx-ext-sse/sse.js']) {
+        const code = await readFile(new URL(`node_modules/${file}`, import.meta.url), 'base64')
+        head += `<script src="data:text/javascript;base64,${code}"></script>`
+      }
+      const { url, disconnectOnce } = await startRoute(
+        { data: 'text', event: true, greeting: { data: 'connected' }, heartbeatEvent: { data: 'ping' } },
+        head + body,
+      )
+      const page = await browser.newPage()
+      onTestFinished(() => page.close())
+      await page.goto(url)
+      const read = async () => (await page.locator('li.row').allTextContents()).map(Number)
+      await disconnectOnce((step) => `<li class="row">\n\n${step}\n</li>`, read, outage)
+    }
+
+    test('gets every event once across a dropped connection', () => check(PLAIN))
+
+    test('loses events after a 502, as the guide says', () =>
+      check(PLAIN, { badGateways: 1, received: [1, 4] }))
+
+    test("gets every event once after a 502 with the guide's markup", async () => {
+      const fences = await fencesIn('docs/guides/switching.md')
+      await check(fences.find(({ text }) => text.includes('sse-connect'))?.text ?? '', { badGateways: 2 })
+    })
+  })
+})
