@@ -114,7 +114,8 @@ describe.each(ROUTES)('$name', ({ request, channelName }) => {
     await request(bus, { from: 'earliest', onError })
     await Promise.all([writer.close(), bus.close()])
     expect(onError.mock.calls).toEqual(calledWith({ code: 'denied' }))
-    expect(printed).toEqual([])
+    // The route has the failure of its stream. That the bus cannot read is for its operator.
+    expect(printed).toEqual([expect.stringContaining('the backend is unavailable')])
   })
 
   test('prints the error only if neither handler exists', async () => {
