@@ -224,7 +224,7 @@ export class ResumingStream<T> extends BaseStream<T> {
       onBlock: (id, event, data) => {
         if (!isReading()) return
         connection.onBlock(id, event, data)
-        if (skipsText && id === undefined && !/"v":\s*1/.test(data)) return
+        if (skipsText && id === undefined && !/"v":\s*1\b/.test(data)) return
         if (this.#kind.isMultiplexed) this.reader.read(id, event, data)
         else this.readBlock(id, event, data)
       },

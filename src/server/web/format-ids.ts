@@ -29,7 +29,7 @@ export function checkFormattedId(bus: object, text: string, needs: 'epoch' | 'id
       ? 'an event without an ID, so clients get events again after a reconnect'
       : 'an ID that is not a cursor, such as "id: undefined", so clients cannot resume'
   printUnhandled(
-    `format wrote ${mistake}. Use data: 'text' or 'payload' instead, or return formatSseFrame(frame, { epoch: bus.epoch }). ` +
+    `format wrote ${mistake}. Use data: 'text' or 'payload' instead, or write the ID as <bus.epoch>:<frame.id>, as formatSseFrame does with its epoch option. ` +
       `If this is intended, set cursor: ${cursor ? "'id'" : 'false'}`,
   )
 }

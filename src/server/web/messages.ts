@@ -5,18 +5,22 @@ import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
 import { wrongType } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { toJson } from '../../util/json-depth.ts'
+import { warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import { canBeNamed, prefixed } from '../../wire/sse/block.ts'
 
 export const EVENT_NAME = /^[^\r\n\0]+$/
+const KEYS = { event: true, data: true }
 
 /** A block without an ID. Throws a `TypeError` naming the option. */
 export function messageBlock(
   option: string,
   message: { readonly event?: unknown; readonly data: unknown },
 ): string {
-  if (typeof message !== 'object' || !message || !('data' in message))
-    throw wrongType(option, '{ event?, data }', message)
+  if (typeof message !== 'object' || !message) throw wrongType(option, '{ event?, data }', message)
+  warnOfMisspelledOptions(message, KEYS)
   const { event, data } = message
+  if (data === undefined || typeof data === 'function')
+    throw wrongType(`${option}.data`, 'a string or a JSON value', data)
   return `${eventLine(option, event)}${prefixed('data: ', typeof data === 'string' ? data : jsonOf(option, data))}\n`
 }
 

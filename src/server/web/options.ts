@@ -318,12 +318,15 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
   })
 }
 
-function greetingOf({ greeting, heartbeatEvent, data = 'envelope' }: SseStreamOptions): string {
+function greetingOf({ greeting, heartbeatEvent, heartbeatMs, data = 'envelope' }: SseStreamOptions): string {
   const hasText = [greeting, heartbeatEvent].some(
     (one) => typeof one === 'object' && typeof one?.data === 'string',
   )
   const notice = hasText && data === 'envelope' ? commentBlock(TEXT_MESSAGES) : ''
-  return greeting === undefined ? notice : notice + messageBlock('greeting', greeting)
+  if (greeting === undefined) return notice
+  // A client would otherwise take a greeting named `ping` for the first of regular heartbeats.
+  const noHeartbeats = heartbeatMs === 0 && data === 'envelope' ? heartbeatNotice(0) : ''
+  return notice + noHeartbeats + messageBlock('greeting', greeting)
 }
 
 function heartbeatOf({ heartbeatEvent }: SseStreamOptions): string {

@@ -98,7 +98,12 @@ describe.each(Object.entries(ROUTES))('%s', (_, route) => {
       'error',
       'open',
     ]
-    for (const message of [...names.map((event) => ({ event, data: '' })), { data: 1n }]) {
+    for (const message of [
+      ...names.map((event) => ({ event, data: '' })),
+      { data: 1n },
+      { data: Date.now },
+      { event: 'ping' },
+    ]) {
       await expect(route(new EventBus(), { [option]: message })).rejects.toMatchObject({
         code: 'invalid_argument',
       })
@@ -162,4 +167,13 @@ describe.each([false, true])('our clients (longPolling: %s)', (longPolling) => {
       expect(onError).not.toHaveBeenCalled()
     },
   )
+})
+
+it('a greeting named ping does not make a client expect heartbeats', async () => {
+  const options = { greeting: { event: 'ping', data: {} }, heartbeatMs: 0 }
+  const fetch = vi.fn(async (url, init) => sseResponse(new EventBus(), new Request(url, init), options))
+  const stop = watchBus('http://localhost/', { fetch })
+  await vi.advanceTimersByTimeAsync(120_000)
+  stop()
+  expect(fetch).toHaveBeenCalledOnce()
 })
