@@ -3,8 +3,9 @@
 import type { EventBus } from '../core/bus.ts'
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
 import type { WireBlock } from './endpoint-connection.ts'
+import { IdDiagnosis } from './id-diagnosis.ts'
 import { type ReceivedFrame, ReplayAudit, type StreamExpectations } from './invariants.ts'
-import { show } from './values.ts'
+import { isTextOf, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 export class EndpointClient {
@@ -17,6 +18,7 @@ export class EndpointClient {
   /** Its cursor is from before a restart, and no resync or snapshot has said so yet. */
   isResyncDue = false
   readonly audit: ReplayAudit
+  readonly diagnosis: IdDiagnosis
   readonly #bus: EventBus
   readonly #published: BusEvent[]
 
@@ -24,6 +26,7 @@ export class EndpointClient {
   constructor(bus: EventBus, published: BusEvent[], after: 0 | undefined, expectations: StreamExpectations) {
     this.#bus = bus
     this.#published = published
+    this.diagnosis = new IdDiagnosis(published)
     this.cursor = after?.toString()
     this.audit = new ReplayAudit([{ events: published }], after, expectations)
   }
@@ -32,10 +35,12 @@ export class EndpointClient {
     return this.audit.isBehind
   }
 
-  /** Returns the frame in a block. A cursor block or a heartbeat has none. */
+  /** Returns the frame in a block. A cursor block, a greeting or a heartbeat has none. */
   take(block: WireBlock): ReceivedFrame | undefined {
     const id = block.id === undefined ? undefined : Number(/\d+$/.exec(block.id)?.[0])
     const frame = this.#frameIn(block, id)
+    if (frame ? !isReservedType(frame.type) : block.data !== '' && block.event !== 'cursor')
+      this.diagnosis.note({ block, id, payload: frame ? frame.data : parseOrKeep(block.data) })
     if (frame?.type === 'state_resync_required') this.#checkResync(frame.data ?? {})
     if (frame?.type === 'snapshot' && !Number.isInteger(id)) {
       throw new Violation(
@@ -72,15 +77,20 @@ export class EndpointClient {
     )
   }
 
-  /** Accepts whole frames as JSON, and bare payloads with `id:` and `event:` lines. */
+  /** Accepts whole frames as JSON, and bare payloads, as JSON or text, with `id:` and `event:` lines. */
   #frameIn({ event, data }: WireBlock, id: number | undefined): ReceivedFrame | undefined {
-    if (data === '' || event === 'cursor') return undefined
+    if (event === 'cursor') return undefined
+    // A block without data only sets the cursor, unless an empty text is due.
+    if (data === '' && id !== this.audit.position.due) return undefined
+    const published = id === undefined ? undefined : this.#published[id - 1]
+    if (published && !isReservedType(event ?? '') && isTextOf(data, published.data))
+      return { ...published, type: event ?? published.type }
+    if (data === '') return undefined
     const value = parseOrKeep(data)
     const envelope = value as (ReceivedFrame & { v?: unknown }) | null
     if (envelope?.v === 1 && typeof envelope.type === 'string') return { ...envelope, id: envelope.id ?? id }
     if (event && isReservedType(event)) return { id, type: event, data: value }
     if (id === undefined) return undefined
-    const published = this.#published[id - 1]
     return { ...published, id, type: event ?? published?.type ?? 'message', data: value }
   }
 

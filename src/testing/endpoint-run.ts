@@ -36,6 +36,8 @@ interface BusSettings {
 const READ_PATIENCE_MS = 10
 /** How long a new client waits for its first ID at the end. None may be due, and the route may keep its response open. */
 const FIRST_ID_PATIENCE_MS = 100
+/** A route with frequent heartbeats never falls silent. */
+const MAX_BLOCKS_WITHOUT_ID = 20
 /** Reconnects in a row that may bring nothing. */
 const MAX_FRUITLESS = 2
 /** A long replay that needs only microtasks would starve concurrent checks, which would then fail as hung. */
@@ -97,6 +99,7 @@ export class EndpointRun {
     trial.step(`create a bus with ringSize ${settings.ringSize} and maxQueued ${settings.maxQueued}`)
     this.bus = new ObservedBus({ ...busOptionsFor(trial), ...settings })
     this.client = new EndpointClient(this.bus, this.bus.published, 0, expectations)
+    trial.explain = (error) => this.client.diagnosis.explain(error)
     trial.defer(() => this.stop())
   }
 
@@ -230,8 +233,11 @@ export class EndpointRun {
 
   /** Reads what the route sends without delay. */
   async readAvailable(): Promise<void> {
-    while (this.#connection && (await waitAtMost(READ_PATIENCE_MS, this.#connection.receive())))
+    for (let idle = 0; idle < MAX_BLOCKS_WITHOUT_ID && this.#connection; ) {
+      if (!(await waitAtMost(READ_PATIENCE_MS, this.#connection.receive()))) return
+      idle = this.#connection?.blocks[0]?.id === undefined ? idle + 1 : 0
       this.#readBlock()
+    }
   }
 
   /** Whether a block or the end of the response arrives soon. */

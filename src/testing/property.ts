@@ -47,6 +47,8 @@ export class Trial {
   slowestMs = 0
   /** Fails the scenario from outside its own control flow. */
   fail: (error: unknown) => void = () => {}
+  /** Adds the cause to the error that is reported, if the check knows it. */
+  explain: (error: unknown) => unknown = (error) => error
   readonly #timeoutMs: number
   readonly #cleanups: (() => unknown)[] = []
   #timer: ReturnType<typeof setTimeout> | undefined
@@ -146,7 +148,7 @@ export async function assertProperty<Scenario>(
   const timeoutMs = Math.min(checked.timeout ?? readConfigureGlobal().timeout ?? 1500, MAX_TIMER_MS)
   const seed = checked.seed ?? readConfigureGlobal().seed ?? Math.floor(Math.random() * 2 ** 31)
   let numRuns = 0
-  let failure: { steps: string[]; error: unknown; scenario?: Scenario } | undefined
+  let failure: { steps: string[]; error: unknown; hasHung?: boolean; scenario?: Scenario } | undefined
   let slowestMs = 0
   // Each hang while shrinking costs a timeout. Together they may take one more, so that the test runner's limit is not reached.
   let hangBudgetMs = timeoutMs
@@ -157,17 +159,14 @@ export async function assertProperty<Scenario>(
     await nextTurn()
     if (!failure) numRuns++
     const startedAt = RealDate.now()
-    const limitMs =
-      failure && isHang(failure.error)
-        ? Math.min(timeoutMs, MIN_SHRINK_TIMEOUT_MS + 2 * slowestMs)
-        : timeoutMs
+    const limitMs = failure?.hasHung ? Math.min(timeoutMs, MIN_SHRINK_TIMEOUT_MS + 2 * slowestMs) : timeoutMs
     const trial = new Trial(limitMs)
     try {
       await trial.run(() => run(scenario, trial))
     } catch (error) {
       if (PreconditionFailure.isFailure(error)) throw error
       if (failure && isHang(error)) hangBudgetMs -= RealDate.now() - startedAt
-      failure = { steps: trial.steps, error, scenario }
+      failure = { steps: trial.steps, error: trial.explain(error), hasHung: isHang(error), scenario }
       throw error
     } finally {
       slowestMs = Math.max(slowestMs, trial.slowestMs)

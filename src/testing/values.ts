@@ -49,6 +49,11 @@ export function isEqualOverJson(received: unknown, sent: unknown): boolean {
   }
 }
 
+/** Whether `sent` is a string that arrives as `received` in `data:` lines, which carry neither CR nor lone surrogates. */
+export function isTextOf(received: string, sent: unknown): boolean {
+  return typeof sent === 'string' && received === sent.replace(/\r\n?/g, '\n').replace(/\p{Cs}/gu, '\uFFFD')
+}
+
 function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice(8, -1)
 }
