@@ -5,6 +5,7 @@ import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, option, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
+import { randomHex } from '../util/random.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import type { CloseOptions, SubscribeOptions } from './bus-like.ts'
 import { cursorIdIn } from './cursor-option.ts'
@@ -176,7 +177,7 @@ function countOf(from: NonNullable<SubscribeOptions['from']>, lastEventId: numbe
   return check('from.last', check('from', from, 'string or object').last, 'number', 0)
 }
 
-/** 64 random bits. Not `randomUUID`, which pages on plain http do not have. */
+/** 64 random bits. */
 export function freshEpoch(): string {
-  return (crypto.getRandomValues(new BigUint64Array(1))[0] as bigint).toString(36)
+  return BigInt(`0x${randomHex(8)}`).toString(36)
 }

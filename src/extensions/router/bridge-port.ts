@@ -39,7 +39,7 @@ export interface PortMessage {
 }
 
 /**
- * A `MessagePort` or `Worker` of a browser or Node.js, or any object with `postMessage` and either `addEventListener`
+ * A `MessagePort` or `Worker` of a browser, Node.js or Electron, or any object with `postMessage` and either `addEventListener`
  * or `on`.
  */
 export interface PortLike {
@@ -49,7 +49,7 @@ export interface PortLike {
   addEventListener?(type: string, listener: never): void
   /** Removes those listeners when the bridge closes. */
   removeEventListener?(type: string, listener: never): void
-  /** Used if there is no `addEventListener`. The `message` listener receives the request itself. */
+  /** Used if there is no `addEventListener`. The `message` listener receives the request itself, or Electron's `{ data, ports }`. */
   on?(type: string, listener: never): unknown
   /** Removes the listeners added with `on` when the bridge closes. */
   off?(type: string, listener: never): unknown
@@ -112,6 +112,11 @@ export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions 
     throw wrongType('port', 'a MessagePort', port)
   }
   return new Bridge(bus, port, readOptions(options, BRIDGE_RULES).label)
+}
+
+function isElectronEvent(message: unknown): boolean {
+  const { op, ports } = (message ?? {}) as { op?: unknown; ports?: unknown }
+  return op === undefined && Array.isArray(ports)
 }
 
 class Bridge implements PortBridge {
@@ -181,8 +186,9 @@ class Bridge implements PortBridge {
   }
 
   #receive(message: unknown): void {
-    // The web's listeners get an event around the message, those of Node the message itself.
-    const request = this.#port.addEventListener ? (message as MessageEvent).data : message
+    // Listeners get an event around the message on the web and on Electron's ports, and the message itself in Node.
+    const request =
+      this.#port.addEventListener || isElectronEvent(message) ? (message as MessageEvent).data : message
     try {
       const { op, id, ...patterns } = (request ?? {}) as PortRequest
       if (op !== 'subscribe' && op !== 'unsubscribe') return

@@ -1,4 +1,4 @@
-import { once } from 'node:events'
+import { EventEmitter, once } from 'node:events'
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { bridgePort, type EventPattern, type PortMessage } from '../../../src/extensions/router/index.ts'
@@ -30,6 +30,21 @@ async function ask({ port, other }: ReturnType<typeof channel>, ...requests: unk
 }
 
 describe('a bridged port', () => {
+  it.each([
+    ['MessagePortMain', (data: unknown) => ({ data, ports: [] })],
+    ['UtilityProcess', (data: unknown) => data],
+  ])('reads requests in the shape of Electron’s %s', (_, wrap) => {
+    const bus = new EventBus()
+    const got: unknown[] = []
+    const port = Object.assign(new EventEmitter(), { postMessage: (message: unknown) => got.push(message) })
+    bridgePort(bus, port)
+    for (const request of [null, { op: 'subscribe', id: 'all' }]) port.emit('message', wrap(request))
+    bus.publish({ type: 'done' })
+    expect(got).toMatchObject([{ subscription: 'all', type: 'done' }])
+    port.emit('close')
+    expect(bus.subscriberCount).toBe(0)
+  })
+
   it('gets what its subscriptions match, once for each of them', async () => {
     const bus = new EventBus()
     const one = channel(bus)

@@ -5,6 +5,7 @@ import { Exchange } from '../../../client/http/exchange.ts'
 import { isGatewayStatus } from '../../../client/http/refusal.ts'
 import { isRepeatable, plainHeaders } from '../../../client/stream/requests.ts'
 import { onAbort } from '../../../util/on-abort.ts'
+import { randomHex } from '../../../util/random.ts'
 import { KEY_HEADER, RUN_HEADER, type Verb } from '../wire.ts'
 import type { Settings } from './options.ts'
 import { type Reply, replyOf } from './reply.ts'
@@ -32,7 +33,7 @@ export class RunRequests {
   readonly method: string
   readonly signal: AbortSignal | undefined
   /** The digits of the end mark. They also prove who started the run, so the key, which gets logged, is independent of them. */
-  readonly mark: string = randomHex()
+  readonly mark: string = randomHex(16)
   /** The key was generated here, so it cannot name the run of another call. */
   readonly hasUniqueKey: boolean
   /** Known from the first response. */
@@ -56,7 +57,7 @@ export class RunRequests {
     this.#headers = new Headers(init?.headers ?? request?.headers)
     // The server ignores an empty key, so a retry or a stop would reach the handler.
     this.hasUniqueKey = this.method === 'POST' && !this.#headers.get(KEY_HEADER)
-    if (this.hasUniqueKey) this.#headers.set(KEY_HEADER, randomHex())
+    if (this.hasUniqueKey) this.#headers.set(KEY_HEADER, randomHex(16))
   }
 
   /** False for a stream or an async iterable. */
@@ -127,7 +128,7 @@ export class RunRequests {
 
   /** Tests whether the server is reachable, by resuming a run that does not exist. It refuses that at once. */
   async ping(signal: AbortSignal): Promise<Reply> {
-    const reply = await this.send({ verb: 'resume', otherRun: randomHex(), signal })
+    const reply = await this.send({ verb: 'resume', otherRun: randomHex(16), signal })
     reply.exchange.cut()
     return reply
   }
@@ -210,11 +211,4 @@ function sizeOf(body: unknown): number {
   if (Symbol.iterator in body)
     return [...(body as FormData)].reduce((sum, field) => sum + sizeOf(field[1]), 0)
   return 'size' in body ? Number(body.size) : Infinity
-}
-
-/** 128 random bits. React Native has no `crypto` without a polyfill, and pages on plain HTTP have no `randomUUID`. */
-function randomHex(): string {
-  const bytes = new Uint8Array(16)
-  const random = globalThis.crypto?.getRandomValues?.(bytes) ?? bytes.map(() => Math.random() * 256)
-  return Array.from(random, (byte) => byte.toString(16).padStart(2, '0')).join('')
 }
