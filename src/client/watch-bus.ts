@@ -44,7 +44,10 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
    * Called with `'connecting'`, and then with each change. `error` is set only with `'closed'`: if the stream has failed, or has ended
    * before `onReset` could be retried.
    */
-  onStatus?: ((status: WatchStatus, error: Error | undefined) => unknown) | undefined
+  // biome-ignore lint/suspicious/noExplicitAny: `onReset` may throw an error with any `code`, and callbacks may declare their own.
+  onStatus?:
+    | ((status: WatchStatus, error: (Error & { readonly code?: any }) | undefined) => unknown)
+    | undefined
 }
 
 const WATCH_RULES = {

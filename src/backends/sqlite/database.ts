@@ -26,8 +26,9 @@ export interface SqliteDatabase {
   prepare(sql: string): SqliteStatement
   /** Closes the connection. The bus never calls it on a `database` that you passed. */
   close(): unknown
-  /** False once the connection is closed, in `better-sqlite3` and `libsql`. */
-  readonly open?: boolean
+  /** False once the connection is closed, in `better-sqlite3` and `libsql`. In `node:sqlite` it is a method, which the bus never calls. */
+  // biome-ignore lint/suspicious/noExplicitAny: a union would break programs that read it as a boolean.
+  readonly open?: any
   /** Whether a transaction is open, in `better-sqlite3`, `libsql` and `bun:sqlite`. Events then wait for its end. */
   readonly inTransaction?: boolean
   /** Whether a transaction is open, in `node:sqlite`. */
