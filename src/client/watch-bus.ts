@@ -45,9 +45,7 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
    * before `onReset` could be retried.
    */
   // biome-ignore lint/suspicious/noExplicitAny: `onReset` may throw an error with any `code`, and callbacks may declare their own.
-  onStatus?:
-    | ((status: WatchStatus, error: (Error & { readonly code?: any }) | undefined) => unknown)
-    | undefined
+  onStatus?: ((status: WatchStatus, error: (Error & { code?: any }) | undefined) => unknown) | undefined
 }
 
 const WATCH_RULES = {
