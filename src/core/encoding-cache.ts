@@ -1,8 +1,7 @@
 /*
  * The JSON of an event is made once and kept with the event, however many subscribers, formats and transports want it.
  *
- * Once the event is encoded for an event stream, those bytes replace the JSON text, so that a retained event holds one
- * encoding. The JSON is then decoded from them, never made again: the publisher may have changed its object since.
+ * It is never made again: the publisher may have changed its object since.
  *
  * The cache is a private field, which is stamped onto the plain event object before that is frozen. That takes 5 ns an
  * event; a hidden symbol property takes 200 ns, a WeakMap 870 ns. A copy of an event (`{...event}`) does not have the field:
@@ -20,29 +19,20 @@ interface Envelope {
   readonly [extra: string]: unknown
 }
 
-/** The JSON of one event in two pieces, and the bytes that adapters made of it. */
+/** The JSON of one event in two pieces. */
 export interface EncodingCache {
-  /** JSON of `data`; `null` where JSON gives nothing. Undefined once `block` has it. */
+  /** JSON of `data`; `null` where JSON gives nothing. */
   data?: string | undefined
-  /** JSON of the keys that follow `data`, with the closing brace. Undefined once `block` has it. */
+  /** Takes the place of `data` after `compactJson`. */
+  dataAsUtf8?: Uint8Array
+  /** JSON of the keys that follow `data`, with the closing brace. */
   tail?: string | undefined
   /** UTF-8 bytes of the envelope's JSON, once somebody has asked. */
-  bytes?: number
-  block?: EncodedJson
+  bytes?: number | undefined
   /** JSON cannot carry the event, and that was reported. */
   failed?: boolean
-  /** Encoded frames in the built-in formats. Their type is the business of the adapter. */
-  encodings?: unknown
-}
-
-/** UTF-8 text that contains the JSON of an event. The offsets are those of the decoded string. */
-export interface EncodedJson {
-  readonly bytes: Uint8Array
-  readonly dataStart: number
-  readonly dataEnd: number
-  /** Undefined if the text has `data` alone. */
-  readonly envelopeStart: number | undefined
-  readonly envelopeEnd: number
+  /** The SSE block of an ephemeral event. */
+  encodings?: Uint8Array
 }
 
 /** A base constructor that returns an object makes the derived class install its private fields on that object. */
@@ -58,7 +48,8 @@ class Slot extends Adopt {
 
   static of(object: object): EncodingCache {
     if (!(#cache in object)) return {}
-    object.#cache ??= {}
+    // With its usual keys, so that V8 allocates no spare ones.
+    object.#cache ??= { data: undefined, tail: undefined, bytes: undefined }
     return object.#cache
   }
 }
@@ -78,8 +69,7 @@ export function cacheOf(frame: object): EncodingCache {
 
 /** JSON of `data` alone. Throws what `toJson` throws. */
 export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
-  const { block } = cache
-  if (block) return textOf(block).slice(block.dataStart, block.dataEnd)
+  if (cache.dataAsUtf8) return textOf(cache.dataAsUtf8)
   cache.data ??= toJson(frame.data, frame.type === 'snapshot' ? MAX_STATE_DEPTH : MAX_JSON_DEPTH)
   return cache.data
 }
@@ -89,10 +79,6 @@ export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(fram
  * uses too, so that a payload's `toJSON` is called once for both. Throws what `toJson` throws.
  */
 export function envelopeJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
-  const { block } = cache
-  if (block?.envelopeStart !== undefined) {
-    return textOf(block).slice(block.envelopeStart, block.envelopeEnd)
-  }
   const { id, type } = frame
   const tail = tailOf(frame, cache)
   // Both are written as they are, so they must be a number and 1, whatever a frame written by hand has there.
@@ -115,25 +101,17 @@ function tailOf(frame: Envelope, cache: EncodingCache): string {
   return cache.tail
 }
 
-/**
- * Drops the JSON text in favor of `bytes`, whose text has it from `start` to `end`: the result of `envelopeJson` or of
- * `payloadJson`, as `form` says. Does nothing if other bytes have replaced the text before.
- */
-export function replaceJson(
-  cache: EncodingCache,
-  bytes: Uint8Array,
-  form: 'envelope' | 'payload',
-  start: number,
-  end: number,
-): void {
-  const { data, tail = '' } = cache
-  if (data === undefined || cache.block) return
-  const isEnvelope = form === 'envelope'
-  const dataEnd = isEnvelope ? end - tail.length : end
-  const envelopeStart = isEnvelope ? start : undefined
-  cache.block = { bytes, dataStart: dataEnd - data.length, dataEnd, envelopeStart, envelopeEnd: end }
+/** Below this many characters, a buffer's own objects would take what it saves. */
+const MIN_COMPACTED_LENGTH = 1024
+
+/** One character outside Latin-1 makes V8 store a whole string with two bytes for each. UTF-8 is kept instead if it is smaller. */
+export function compactJson(cache: EncodingCache): void {
+  const { data = '' } = cache
+  if (data.length < MIN_COMPACTED_LENGTH || !/[\u0100-\uffff]/.test(data)) return
+  const bytes = utf8(data)
+  if (bytes.length >= 2 * data.length) return
+  cache.dataAsUtf8 = bytes
   cache.data = undefined
-  if (isEnvelope) cache.tail = undefined
 }
 
 /** UTF-8 bytes of an event's JSON; 0 if it has none. */
@@ -156,7 +134,7 @@ let lastTypeBytes = 2
 /** Adds up the pieces of `envelopeJson`. Joining them takes as long as serializing a small event. */
 function measure(event: Envelope, cache: EncodingCache): number {
   const { id, type } = event
-  if (cache.block || typeof id !== 'number') return utf8Length(envelopeJson(event, cache))
+  if (typeof id !== 'number') return utf8Length(envelopeJson(event, cache))
   const tail = tailOf(event, cache)
   const bytes =
     ENVELOPE_BYTES + (tail.length === 1 ? 1 : utf8Length(tail)) + utf8Length(payloadJson(event, cache))
@@ -227,7 +205,7 @@ export function utf8(text: string): Uint8Array {
   return encoder.encode(text)
 }
 
-function textOf({ bytes }: EncodedJson): string {
+function textOf(bytes: Uint8Array): string {
   decoder ??= new TextDecoder()
   return decoder.decode(bytes)
 }

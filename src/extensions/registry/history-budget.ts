@@ -8,9 +8,9 @@
 
 import type { EventRing, RingBudget } from '../../core/ring.ts'
 
-/** An event is retained as its object and as one encoding, each about as large as its JSON. */
+/** An event is retained as its object and as its JSON, which are about the same size. */
 const COPIES_PER_EVENT = 2
-/** The envelope, the encoding cache and the buffer objects of an event that was sent over SSE, in V8. */
+/** Generous for the envelope and its cache, since the small objects of `data` take more than their JSON. */
 const EVENT_OVERHEAD_BYTES = 640
 /** A queue with no more stale entries than this is not worth filtering. */
 const MIN_STALE_ENTRIES = 1024

@@ -40,7 +40,7 @@ export interface BusRegistryOptions<Made> {
   /**
    * Limits the memory of retained events across all buses, released ones included. Default: no limit.
    *
-   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes, an estimate of its object and one encoding. Beyond the
+   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes, an estimate of its object and its JSON. Beyond the
    * limit, the oldest events of all buses are dropped, and a subscriber that needs one gets `state_resync_required`. An event
    * that exceeds the limit by itself is delivered live and clears only its own bus's history. A persistent bus loses no events:
    * it reads those that were dropped from its backend.

@@ -1,10 +1,7 @@
-/*
- * Frames as bytes of an event stream. The bytes of an event are kept with it: it is encoded once for each built-in format and
- * epoch, however many streams carry it.
- */
+/* Frames as bytes of an event stream. */
 
 import type { BusHooks } from '../../core/bus-hooks.ts'
-import { type EncodingCache, envelopeJson } from '../../core/encoding-cache.ts'
+import { compactJson, type EncodingCache, envelopeJson } from '../../core/encoding-cache.ts'
 import {
   type BusEvent,
   controlFrame,
@@ -15,17 +12,15 @@ import {
 } from '../../core/event.ts'
 import { cursorText } from '../../protocol/cursor.ts'
 import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
-import { cacheBlock, cursorBlock, frameBlock } from '../../wire/sse/block.ts'
+import { cursorBlock, frameBlock } from '../../wire/sse/block.ts'
 import { checkFormattedId, hasIdLine, withIdOnLastBlock } from './format-ids.ts'
 import type { StreamSettings } from './options.ts'
+import { type Encoding, SharedEncodings } from './shared-encodings.ts'
 import type { SerialisedSnapshot } from './snapshot-source.ts'
 import { viewEpoch } from './view.ts'
 
 /** One frame, ready to be written. */
-export interface EncodedFrame {
-  readonly bytes: Uint8Array
-  /** The id that a client has once it has read this; undefined if that does not change. */
-  readonly lastId: number | undefined
+export interface EncodedFrame extends Encoding {
   /** JSON cannot carry the event, or the format threw. The bytes say that it is missing. */
   readonly isLost?: boolean
   readonly completesReplay?: boolean
@@ -39,42 +34,53 @@ export interface Bytes {
   join(chunks: readonly Uint8Array[], size: number): Uint8Array
 }
 
-/** The encodings of one event, as a linked list. Most events have one, and an object keyed by epoch has a shape per bus. */
-interface Encoding {
-  /** See `formOf`. */
-  readonly form: number
-  readonly epoch: string
-  readonly encoded: EncodedFrame | null
-  readonly next: Encoding | undefined
-}
-
 export class FrameEncoder {
   /** For reports: what `format` throws, and which events JSON cannot carry. */
   readonly #hooks: BusHooks
   readonly #settings: StreamSettings
   readonly #bytes: Bytes
-  readonly #form: number
-  /**
-   * Whether other streams may use the same bytes. The result of a `format` may depend on the user of its async context. There may
-   * be a `view` per user, and the ring would retain a copy of each event for each one.
-   */
-  readonly #isShared: boolean
-  /** The last result of `viewEpoch`. */
-  #hashed: { readonly epoch: string; readonly hash: string } | undefined
+  /** Only between `open` and `close`. */
+  #shared: SharedEncodings | undefined
+  #epoch: string | undefined
+  /** What stands for that epoch in IDs. */
+  #epochInId: string | undefined
 
   constructor(hooks: BusHooks, settings: StreamSettings, bytes: Bytes) {
     this.#hooks = hooks
     this.#settings = settings
     this.#bytes = bytes
-    this.#form = formOf(settings)
-    this.#isShared = settings.format === undefined && settings.view === undefined
+  }
+
+  /** Shares encodings with the streams that write the same bytes, until `close`. */
+  open(epoch: string): void {
+    const { data, event, cursor, view, format } = this.#settings
+    this.close()
+    this.#setEpoch(epoch)
+    this.#shared = SharedEncodings.join(
+      [epoch, view !== undefined && this.#epochInId, format ? 'format' : data, event, cursor].join(),
+    )
+  }
+
+  close(): void {
+    this.#shared?.leave()
+    this.#shared = undefined
   }
 
   /** An event, or null if the format leaves it out. */
-  event(frame: BusEvent, epoch: string): EncodedFrame | null {
-    const cache = this.#hooks.cacheOf(frame)
-    const known = this.#find(cache, epoch)
-    return known ? known.encoded : this.#store(cache, epoch, this.#encodeEvent(frame, cache, epoch))
+  event(event: BusEvent, epoch: string): EncodedFrame | null {
+    this.#setEpoch(epoch)
+    const cache = this.#hooks.cacheOf(event)
+    try {
+      if (this.#settings.format) return this.#formatted(event, cache)
+      const known = this.#shared?.get(cache)
+      if (known) return known
+      // An event that was lost stays lost, unless only its envelope may be at fault.
+      if (!cache.failed || this.#settings.data !== 'envelope')
+        return this.#share(cache, this.#textOf(event, cache) as string, event.id)
+    } catch (error) {
+      this.#reportFailure(event, cache, error)
+    }
+    return this.#lost(event, epoch)
   }
 
   /** Has one form only: a stream with a `format` or without envelopes carries no ephemeral events. */
@@ -83,18 +89,22 @@ export class FrameEncoder {
     cache.encodings ??= this.#bytes.encode(
       `event: ${EPHEMERAL_EVENT}\ndata: ${envelopeJson(event, cache)}\n\n`,
     )
-    return cache.encodings as Uint8Array
+    return cache.encodings
   }
 
   /** A snapshot with the id of its last event, or null if the format leaves it out. Throws what the format throws. */
   snapshot({ frame, cache, lastEventId, epoch }: SerialisedSnapshot): EncodedFrame | null {
-    const known = this.#find(cache, epoch)
-    if (known) return known.encoded
+    this.#setEpoch(epoch)
+    const known = this.#shared?.get(cache)
+    if (known) return known
     const text = this.#textOf(frame, cache)
-    const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId(epoch))}\n` : ''
-    if (!text) return this.#store(cache, epoch, null)
-    const bytes = this.#encode(this.#settings.format ? withIdOnLastBlock(`${text}`, id) : id + text, cache)
-    return this.#store(cache, epoch, { bytes, lastId: id ? lastEventId : undefined })
+    if (!text) return null
+    const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId)}\n` : ''
+    if (!this.#settings.format) return this.#share(cache, id + text, lastEventId)
+    return {
+      bytes: this.#bytes.encode(withIdOnLastBlock(`${text}`, id)),
+      lastId: id ? lastEventId : undefined,
+    }
   }
 
   /** A control frame; empty if the format leaves it out, or throws. */
@@ -110,26 +120,44 @@ export class FrameEncoder {
   /** Moves a client's cursor and shows it nothing; empty if the stream has no such blocks. */
   cursor(id: number, epoch: string): string {
     const { cursor, cursorBlocks } = this.#settings
-    return cursor && cursorBlocks ? cursorBlock(id, this.#epochInId(epoch)) : ''
+    this.#setEpoch(epoch)
+    return cursor && cursorBlocks ? cursorBlock(id, this.#epochInId) : ''
   }
 
-  #encodeEvent(event: BusEvent, cache: EncodingCache, epoch: string): EncodedFrame | null {
-    let text: string | undefined
-    let isLost = false
-    try {
-      text = this.#textOf(event, cache, this.#epochInId(epoch))
-    } catch (error) {
-      isLost = true
-      this.#reportFailure(event, cache, error)
-      // The client is told that the event is lost, and its cursor moves past it.
-      text = this.control(controlFrame('state_resync_required', lostEventData(event, epoch)))
-      text += this.cursor(event.id, epoch)
+  /** Encodes a block of a built-in format. */
+  #share(cache: EncodingCache, text: string, id: number): Encoding {
+    const encoding = {
+      bytes: this.#bytes.encodeUnpooled(text),
+      lastId: this.#settings.cursor ? id : undefined,
     }
+    if (this.#shared?.hasOthers) this.#shared.set(cache, encoding)
+    compactJson(cache)
+    return encoding
+  }
+
+  #formatted(event: BusEvent, cache: EncodingCache): Encoding | null {
+    const text = this.#textOf(event, cache)
     if (!text) return null
-    const { format, cursor } = this.#settings
-    if (format && cursor && !isLost) checkFormattedId(this.#hooks, text, cursor)
-    const bytes = this.#encode(text, isLost ? undefined : cache)
-    return { bytes, lastId: hasIdLine(text) ? event.id : undefined, isLost }
+    const known = this.#shared?.get(cache)
+    if (known?.text === text) return known
+    const { cursor } = this.#settings
+    if (cursor) checkFormattedId(this.#hooks, text, cursor)
+    const lastId = hasIdLine(text) ? event.id : undefined
+    if (known || !this.#shared?.hasOthers || typeof text !== 'string')
+      return { bytes: this.#bytes.encode(text), lastId }
+    const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId, text }
+    this.#shared.set(cache, encoding)
+    return encoding
+  }
+
+  /** The client is told that the event is lost, and its cursor moves past it. */
+  #lost(event: BusEvent, epoch: string): EncodedFrame | null {
+    const text =
+      this.control(controlFrame('state_resync_required', lostEventData(event, epoch))) +
+      this.cursor(event.id, epoch)
+    return text
+      ? { bytes: this.#bytes.encode(text), lastId: hasIdLine(text) ? event.id : undefined, isLost: true }
+      : null
   }
 
   #reportFailure({ id, type }: BusEvent, cache: EncodingCache, error: unknown): void {
@@ -140,45 +168,21 @@ export class FrameEncoder {
     }
   }
 
-  #textOf(frame: Frame, cache: EncodingCache, epoch?: string): string | undefined {
+  #textOf(frame: Frame, cache: EncodingCache): string | undefined {
     const { format, context, data, event, cursor } = this.#settings
     return format
       ? context(format, frame)
-      : frameBlock(frame, cache, { epoch, data, event, omitsId: !cursor })
+      : frameBlock(frame, cache, { epoch: this.#epochInId, data, event, omitsId: !cursor })
   }
 
-  /** `cache` is that of the frame whose JSON is in the text, if there is one. */
-  #encode(text: string, cache: EncodingCache | undefined): Uint8Array {
-    if (!this.#isShared) return this.#bytes.encode(text)
-    const bytes = this.#bytes.encodeUnpooled(text)
-    if (cache && this.#settings.data !== 'text') cacheBlock(cache, text, bytes, this.#settings.data)
-    return bytes
-  }
-
-  #find(cache: EncodingCache, epoch: string): Encoding | undefined {
-    if (!this.#isShared) return undefined
-    let encoding = cache.encodings as Encoding | undefined
-    while (encoding && (encoding.form !== this.#form || encoding.epoch !== epoch)) encoding = encoding.next
-    return encoding
-  }
-
-  #store(cache: EncodingCache, epoch: string, encoded: EncodedFrame | null): EncodedFrame | null {
-    if (this.#isShared) cache.encodings = { form: this.#form, epoch, encoded, next: cache.encodings }
-    return encoded
-  }
-
-  #epochInId(epoch: string): string | undefined {
+  #setEpoch(epoch: string): void {
+    if (epoch === this.#epoch) return
     const { cursor, view } = this.#settings
-    if (view === undefined) return cursor === 'id' ? undefined : epoch
-    if (this.#hashed?.epoch !== epoch) this.#hashed = { epoch, hash: viewEpoch(epoch, view) }
-    return this.#hashed.hash
+    this.#epoch = epoch
+    if (view !== undefined) this.#epochInId = viewEpoch(epoch, view)
+    else if (cursor !== 'id') this.#epochInId = epoch
+    if (this.#shared) this.open(epoch)
   }
-}
-
-/** The settings that the bytes of an event depend on, as bits. */
-function formOf({ data, event, cursor, cursorBlocks }: StreamSettings): number {
-  const flags = [data === 'envelope', data === 'text', event, cursor === false, cursor === 'id', cursorBlocks]
-  return flags.reduce((bits, flag) => bits * 2 + Number(flag), 0)
 }
 
 /** The data of a `state_resync_required` in place of an event that JSON cannot carry. The client's cursor moves past the event. */

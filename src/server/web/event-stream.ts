@@ -173,7 +173,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
       if (!chunk) break
       this.pump.send(chunk)
     }
-    this.pump.wakeSoon()
+    if (!this.pump.canSend || this.feed.peek()) this.pump.wakeSoon()
   }
 
   /** See `OpenStreams`. */

@@ -109,6 +109,7 @@ export class FrameFeed {
     this.#bytes = bytes
     this.#listener = listener
     this.#encoder = new FrameEncoder(hooksOf(bus, this.subscription), settings, bytes)
+    this.#encoder.open(this.subscription.epoch)
     this.#startId = this.subscription.lastDeliveredId
     if (options.lastEventId !== undefined || options.from !== undefined) this.#replay = new ReplayTally()
   }
@@ -152,6 +153,7 @@ export class FrameFeed {
   /** Drops what was not taken. */
   close(): void {
     this.reader.close()
+    this.#encoder.close()
     this.#upcoming = null
   }
 

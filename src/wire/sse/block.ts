@@ -1,6 +1,6 @@
 /* The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
 
-import { type EncodingCache, envelopeJson, payloadJson, replaceJson } from '../../core/encoding-cache.ts'
+import { type EncodingCache, envelopeJson, payloadJson } from '../../core/encoding-cache.ts'
 import type { Frame } from '../../core/event.ts'
 import { CONTROL_TYPES } from '../../protocol/control-types.ts'
 import { cursorText } from '../../protocol/cursor.ts'
@@ -27,17 +27,6 @@ export function frameBlock(
     return `${idLine}${eventLine}${prefixed('data: ', frame.data)}\n`
   const json = (data === 'envelope' ? envelopeJson : payloadJson)(frame as never, cache)
   return `${idLine}${eventLine}data: ${json}\n\n`
-}
-
-/** Makes `bytes` the only copy of a frame's JSON. They encode `text`, which ends with the frame's `frameBlock`. */
-export function cacheBlock(
-  cache: EncodingCache,
-  text: string,
-  bytes: Uint8Array,
-  form: 'envelope' | 'payload',
-): void {
-  const dataLine = text.startsWith('data: ') ? 0 : text.indexOf('\ndata: ') + 1
-  replaceJson(cache, bytes, form, dataLine + 'data: '.length, text.length - '\n\n'.length)
 }
 
 /** `error` and `open` would call a page's handlers for the connection. */

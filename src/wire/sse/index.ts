@@ -16,6 +16,7 @@ import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { runSoon } from '../../util/run-soon.ts'
 import { cursorBlock, frameBlock, prefixed } from './block.ts'
 
 export type { Cursor, CursorInput }
@@ -62,6 +63,11 @@ const FIELDS: OptionNames<SseFields> = { id: true, event: true, data: true, retr
 const ID = /^[!-~]([ -~]{0,254}[!-~])?$/
 const ONE_LINE = /^[^\r\n\0]*$/
 
+/** The `format` of each stream in a room asks for the same block. It is dropped in the next microtask, so that no event is kept. */
+let last:
+  | (SseFrameOptions & { readonly frame: Frame; readonly cache: object; readonly block: string })
+  | undefined
+
 /**
  * Formats a frame as an SSE block: `id: 7`, `event: <type>`, `data: <JSON>` and a blank line.
  *
@@ -89,10 +95,18 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
   if (data !== 'envelope' && data !== 'payload' && data !== 'text')
     throw invalidArgument("data must be 'envelope', 'payload' or 'text'")
   if (typeof event !== 'boolean') throw invalidArgument('event must be a boolean')
+  // A frame that no bus made may have changed, and has a new cache each time.
+  if (last && last.frame === frame && last.cache === cacheOf(frame)) {
+    if (last.epoch === epoch && last.data === data && last.event === event) return last.block
+  }
   const type = checkText('type', frame?.type, ONE_LINE)
   if (frame.id !== undefined) checkCursor(frame.id, epoch)
   const checked = type === frame.type ? frame : ({ ...frame, type } as Frame)
-  return frameBlock(checked, cacheOf(frame), { epoch, data, event })
+  const cache = cacheOf(frame)
+  const block = frameBlock(checked, cache, { epoch, data, event })
+  if (!last) runSoon(() => (last = undefined))
+  last = { frame, cache, epoch, data, event, block }
+  return block
 }
 
 /**

@@ -1,0 +1,102 @@
+/*
+ * Lets streams that write the same bytes for an event encode it once. The bytes are short-lived, since those of a small event take
+ * several times the memory of the event. A stream that comes later encodes the retained JSON again.
+ *
+ * Entries are keyed weakly, so they keep no trimmed or expired event alive. All of them are dropped at once, which costs only the
+ * events in flight a second encoding.
+ */
+
+import type { EncodingCache } from '../../core/encoding-cache.ts'
+import { SharedTimer } from '../../util/shared-timer.ts'
+import { now } from '../../util/timer.ts'
+import { CHUNK_BYTES } from '../stream/chunk.ts'
+
+/** For all buses of the process. */
+const MAX_BYTES = 32 * 2 ** 20
+const MAX_AGE_MS = 500
+/** An entry and its buffer objects, in V8. */
+const OVERHEAD_BYTES = 400
+
+export interface Encoding {
+  readonly bytes: Uint8Array
+  /** The ID that a client has once it has read this; undefined if that does not change. */
+  readonly lastId: number | undefined
+  /** What a `format` returned. Another stream may use the bytes only if its own call returns the same. */
+  readonly text?: string | undefined
+}
+
+const groups = /* @__PURE__ */ new Map<string, SharedEncodings>()
+const filled = /* @__PURE__ */ new Set<SharedEncodings>()
+const timer = /* @__PURE__ */ new SharedTimer(now, clearAll)
+let totalBytes = 0
+
+function clearAll(): void {
+  for (const group of filled) group.clear()
+}
+
+/** The encodings of one group of streams. */
+export class SharedEncodings {
+  readonly #key: string
+  #streams = 0
+  #small: WeakMap<EncodingCache, Encoding> | undefined
+  #bytes = 0
+  /** Shared while any response holds them. Within the limit, a few would displace each other, and every client would get a copy. */
+  #large: WeakMap<EncodingCache, { bytes: WeakRef<Uint8Array>; lastId: number | undefined }> | undefined
+
+  /** `key` has everything that the bytes depend on, apart from the event. To be followed by `leave`. */
+  static join(key: string): SharedEncodings {
+    const group = groups.get(key) ?? new SharedEncodings(key)
+    groups.set(key, group)
+    group.#streams++
+    return group
+  }
+
+  private constructor(key: string) {
+    this.#key = key
+  }
+
+  leave(): void {
+    if (--this.#streams > 0) return
+    groups.delete(this.#key)
+    this.clear()
+  }
+
+  /** Whether another stream could use what one encodes. */
+  get hasOthers(): boolean {
+    return this.#streams > 1
+  }
+
+  get(event: EncodingCache): Encoding | undefined {
+    const small = this.#small?.get(event)
+    if (small) return small
+    const large = this.#large?.get(event)
+    const bytes = large?.bytes.deref()
+    return large && bytes && { bytes, lastId: large.lastId }
+  }
+
+  set(event: EncodingCache, encoding: Encoding): void {
+    const { bytes, lastId, text = '' } = encoding
+    if (bytes.length > CHUNK_BYTES && typeof WeakRef === 'function') {
+      this.#large ??= new WeakMap()
+      this.#large.set(event, { bytes: new WeakRef(bytes), lastId })
+      return
+    }
+    const size = OVERHEAD_BYTES + bytes.length + 2 * text.length
+    if (totalBytes + size > MAX_BYTES) clearAll()
+    if (!this.#small) {
+      this.#small = new WeakMap()
+      filled.add(this)
+      timer.fireWithin(MAX_AGE_MS)
+    }
+    this.#small.set(event, encoding)
+    this.#bytes += size
+    totalBytes += size
+  }
+
+  clear(): void {
+    totalBytes -= this.#bytes
+    this.#bytes = 0
+    this.#small = undefined
+    if (filled.delete(this) && filled.size === 0) timer.stop()
+  }
+}
