@@ -30,6 +30,7 @@ const ownChunks = {
   'own-chunk-event': 'src/core/event.ts',
   'own-chunk-errors': 'src/core/errors.ts',
   'own-chunk-queue': 'src/core/queue.ts',
+  'own-chunk-random': 'src/util/random.ts',
   'own-chunk-registry': 'src/extensions/registry/registry.ts',
 }
 
