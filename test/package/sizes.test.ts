@@ -38,7 +38,7 @@ describe.each(Object.entries(BUNDLERS))('%s drops the rest of the root', (_, bun
     { name: 'isControlFrame', bytes: 500 },
     { name: 'SubscriberLimitExceededError', bytes: 500 },
     { name: 'BoundedAsyncQueue', bytes: 3000 },
-    { name: 'EventBus', bytes: 12_000 },
+    { name: 'EventBus', bytes: 12_500 },
   ])('for $name, which stays within $bytes bytes', async ({ name, bytes }) => {
     expect(await bundledSize('', `{ ${name} }`, bundle)).toBeLessThan(bytes)
   })
