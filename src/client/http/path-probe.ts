@@ -1,3 +1,5 @@
+import { after } from '../../util/timer.ts'
+
 /** So that a page is right again within a second after the path is back. */
 const PROBE_EVERY_MS = 700
 
@@ -19,10 +21,11 @@ export function headProbe(url: string): Probe {
 export function onPathAlive(send: Probe, callback: () => void): () => void {
   let probe: AbortController | undefined
   const stop = () => {
-    clearInterval(timer)
+    cancelTimer()
     probe?.abort()
   }
-  const timer = setInterval(() => {
+  const sendProbe = () => {
+    cancelTimer = after(PROBE_EVERY_MS, sendProbe, 'awaited')
     // A browser opens no more than six connections to a server, so only one probe waits.
     probe?.abort()
     probe = new AbortController()
@@ -35,6 +38,7 @@ export function onPathAlive(send: Probe, callback: () => void): () => void {
       },
       () => {},
     )
-  }, PROBE_EVERY_MS)
+  }
+  let cancelTimer = after(PROBE_EVERY_MS, sendProbe, 'awaited')
   return stop
 }
