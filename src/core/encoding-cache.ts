@@ -31,6 +31,8 @@ export interface EncodingCache {
   bytes?: number | undefined
   /** JSON cannot carry the event, and that was reported. */
   failed?: boolean
+  /** The fault is in `data`, so no format can carry the event. */
+  dataFailed?: boolean
   /** The SSE block of an ephemeral event. */
   encodings?: Uint8Array
 }

@@ -74,8 +74,8 @@ export class FrameEncoder {
       if (this.#settings.format) return this.#formatted(event, cache)
       const known = this.#shared?.get(cache)
       if (known) return known
-      // An event that was lost stays lost, unless only its envelope may be at fault.
-      if (!cache.failed || this.#settings.data !== 'envelope')
+      // An event that was lost stays lost, even if its publisher has changed it since.
+      if (!(this.#settings.data === 'envelope' ? cache.failed : cache.dataFailed))
         return this.#share(cache, this.#textOf(event, cache) as string, event.id)
     } catch (error) {
       this.#reportFailure(event, cache, error)
@@ -161,11 +161,12 @@ export class FrameEncoder {
   }
 
   #reportFailure({ id, type }: BusEvent, cache: EncodingCache, error: unknown): void {
-    if (this.#settings.format) this.#hooks.report({ type: 'callback_error', error })
-    else if (!cache.failed) {
-      cache.failed = true
-      this.#hooks.report({ type: 'event_not_serialisable', id, eventType: type })
-    }
+    if (this.#settings.format) return void this.#hooks.report({ type: 'callback_error', error })
+    // The rest of an envelope is serialized first.
+    cache.dataFailed ||= this.#settings.data !== 'envelope' || cache.tail !== undefined
+    if (cache.failed) return
+    cache.failed = true
+    this.#hooks.report({ type: 'event_not_serialisable', id, eventType: type })
   }
 
   #textOf(frame: Frame, cache: EncodingCache): string | undefined {

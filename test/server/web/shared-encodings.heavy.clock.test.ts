@@ -103,3 +103,16 @@ it('bounds the shared bytes of all buses, which keep their own events even with 
   expect(flooded.text.includes('whisper')).toBe(false)
   expect((await connect(quiet, { from: 'earliest' })).text).toContain('whisper')
 })
+
+it.each(['envelope', 'payload', 'text'] as const)(
+  'an event that was lost as %s is lost in a replay too',
+  async (data) => {
+    const bus = new EventBus({ onDiagnostic() {} })
+    const live = await connect(bus, { data })
+    const value: unknown[] = [1n]
+    await say(bus, value)
+    value[0] = 'changed'
+    const replay = await connect(bus, { data, from: 'earliest' })
+    for (const { text } of [live, replay]) expect(text).toContain('not_serialisable')
+  },
+)
