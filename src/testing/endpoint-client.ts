@@ -19,6 +19,8 @@ export class EndpointClient {
   isResyncDue = false
   readonly audit: ReplayAudit
   readonly diagnosis: IdDiagnosis
+  /** The route has sent a string as JSON, so its clients would parse plain text too. */
+  #quotesStrings = false
   readonly #bus: EventBus
   readonly #published: BusEvent[]
 
@@ -83,7 +85,7 @@ export class EndpointClient {
     // A block without data only sets the cursor, unless an empty text is due.
     if (data === '' && id !== this.audit.position.due) return undefined
     const published = id === undefined ? undefined : this.#published[id - 1]
-    if (published && !isReservedType(event ?? '') && isTextOf(data, published.data))
+    if (published && !this.#quotesStrings && !isReservedType(event ?? '') && isTextOf(data, published.data))
       return { ...published, type: event ?? published.type }
     if (data === '') return undefined
     const value = parseOrKeep(data)
@@ -91,6 +93,7 @@ export class EndpointClient {
     if (envelope?.v === 1 && typeof envelope.type === 'string') return { ...envelope, id: envelope.id ?? id }
     if (event && isReservedType(event)) return { id, type: event, data: value }
     if (id === undefined) return undefined
+    this.#quotesStrings ||= typeof value === 'string' && value === published?.data
     return { ...published, id, type: event ?? published?.type ?? 'message', data: value }
   }
 

@@ -34,7 +34,10 @@ export class IdDiagnosis {
     const named = this.#published[Number(last.id) - 1]
     if (named && (carries(last, named) || !this.#carriesAnEvent(last))) return error
     const cause = `the route sent the ID ${show(last.block.id)}, which is not the bus's ID of that event`
-    return new Violation(error.code, `${cause}. ${REMEDY}\n${error.message}`)
+    return new Violation(
+      error.code,
+      `${cause}. ${REMEDY}\nIf the ID is right, its data is not: ${error.message}`,
+    )
   }
 
   #explainMissingIds(error: Violation): Violation {

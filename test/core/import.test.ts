@@ -119,7 +119,7 @@ describe('the core entry', () => {
     ])
     for (const input of inputs)
       expect(input).toMatch(
-        /^src\/(index|access\/|core\/|extensions\/(follow|history|registry)\/|wire\/last-event-id\/|util\/|protocol\/)/,
+        /^src\/(index|bus-internals\/|core\/|extensions\/(follow|history|registry)\/|wire\/last-event-id\/|util\/|protocol\/)/,
       )
   })
 })

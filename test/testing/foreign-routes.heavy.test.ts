@@ -4,6 +4,7 @@ import { expect, it } from 'vitest'
 import type { BusEvent, EventBus } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
+import { formatSseFrame } from '../../src/wire/sse/index.ts'
 
 const dataLine = (value: unknown): string => `data: ${JSON.stringify(value)}\n\n`
 const MISSING = 'without an ID'
@@ -42,4 +43,14 @@ it.each([
       events: constant(payloads.map((data) => ({ type: 'message', data }))),
     },
   )
+})
+
+it('fails a JSON route that leaves a numeric string unquoted', async () => {
+  const route = (bus: EventBus) => (request: Request) =>
+    sseResponse(bus, request, {
+      format: (frame) =>
+        formatSseFrame(frame, { epoch: bus.epoch, data: frame.data === '42' ? 'text' : 'payload' }),
+    })
+  const events = constant(['a', '42'].map((data) => ({ type: 'message', data })))
+  await expect(checkEndpoint(route, { seed: 1, numRuns: 20, events })).rejects.toThrow('42')
 })
