@@ -70,17 +70,22 @@ export class FrameEncoder {
   event(event: BusEvent, epoch: string): EncodedFrame | null {
     this.#setEpoch(epoch)
     const cache = this.#hooks.cacheOf(event)
-    try {
-      if (this.#settings.format) return this.#formatted(event, cache)
+    const { format, data } = this.#settings
+    if (!format) {
       const known = this.#shared?.get(cache)
       if (known) return known
       // An event that was lost stays lost, even if its publisher has changed it since.
-      if (!(this.#settings.data === 'envelope' ? cache.failed : cache.dataFailed))
-        return this.#share(cache, this.#textOf(event, cache) as string, event.id)
+      if (data === 'envelope' ? cache.failed : cache.dataFailed) return this.#lost(event, epoch)
+    }
+    let text: string | undefined
+    try {
+      text = this.#textOf(event, cache)
     } catch (error) {
       this.#reportFailure(event, cache, error)
+      return this.#lost(event, epoch)
     }
-    return this.#lost(event, epoch)
+    if (!text) return null
+    return format ? this.#shareFormatted(cache, text, event.id) : this.#share(cache, text, event.id)
   }
 
   /** Has one form only: a stream with a `format` or without envelopes carries no ephemeral events. */
@@ -135,14 +140,12 @@ export class FrameEncoder {
     return encoding
   }
 
-  #formatted(event: BusEvent, cache: EncodingCache): Encoding | null {
-    const text = this.#textOf(event, cache)
-    if (!text) return null
+  #shareFormatted(cache: EncodingCache, text: string, id: number): Encoding {
     const known = this.#shared?.get(cache)
     if (known?.text === text) return known
     const { cursor } = this.#settings
     if (cursor) checkFormattedId(this.#hooks, text, cursor)
-    const lastId = hasIdLine(text) ? event.id : undefined
+    const lastId = hasIdLine(text) ? id : undefined
     if (known || !this.#shared?.hasOthers || typeof text !== 'string')
       return { bytes: this.#bytes.encode(text), lastId }
     const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId, text }
