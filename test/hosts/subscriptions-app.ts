@@ -35,7 +35,8 @@ export async function buildApp(project: Project): Promise<void> {
   for (const name of HOST_PACKAGES) {
     await symlink(join(import.meta.dirname, 'node_modules', name), inProject(`node_modules/${name}`))
   }
-  for (const { directive, line, text } of await fencesIn('docs/integrations/subscriptions.md')) {
+  for (const { directive, language, line, text } of await fencesIn('docs/integrations/subscriptions.md')) {
+    if (language === 'sh') continue
     if (directive.kind !== 'file') throw new Error(`the code at line ${line} has no file name`)
     await writeFile(inProject(directive.file), text)
   }
