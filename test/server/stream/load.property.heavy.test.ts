@@ -88,7 +88,7 @@ async function play(protocol: string, route: Route, size: number, script: (room:
   await script({ bus, stop, responses, publish })
   const results = await Promise.all(clients.map(({ result }) => result))
   agent.destroy()
-  await once(server.close(), 'close')
+  await new Promise((resolve) => server.close(resolve))
   return [...new Set(results)]
 }
 
