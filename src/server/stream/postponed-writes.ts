@@ -5,8 +5,11 @@
  * the sink is busy with the joined write.
  */
 
-import { CHUNK_BYTES, type Chunk } from './chunk.ts'
+import type { Chunk } from './chunk.ts'
 import { eventLoop, type Writer } from './loop-share.ts'
+
+/** With less, a room of large events writes out of turn. More would cost memory and save few system calls. */
+const MAX_HELD_BYTES = 262_144
 
 /** The pump. */
 interface Owner {
@@ -28,7 +31,6 @@ export class PostponedWrites implements Writer {
   room: object | undefined
   isInLine = false
   sinkState: SinkState = 'blocked'
-  /** At most `CHUNK_BYTES`. More would cost memory and save few system calls. */
   heldBytes = 0
   #held: Uint8Array[] | undefined
   readonly #owner: Owner
@@ -45,7 +47,7 @@ export class PostponedWrites implements Writer {
   /** Writes a chunk now or later, also without `hasRoom`. */
   send(chunk: Chunk): void {
     const isReady = this.sinkState === 'ready'
-    if (this.heldBytes + chunk.length > CHUNK_BYTES) {
+    if (this.heldBytes + chunk.length > MAX_HELD_BYTES) {
       const whenBusy = isReady && this.#held ? 'absorbing' : 'blocked'
       this.flush()
       this.#write(chunk, whenBusy)

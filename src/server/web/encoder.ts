@@ -29,7 +29,7 @@ export interface EncodedFrame extends Encoding {
 /** How a runtime makes bytes. */
 export interface Bytes {
   encode(text: string): Uint8Array
-  /** For bytes that are retained: a slice of a pool would keep the whole pool alive. */
+  /** For bytes that are cached: a slice of a pool would keep the whole pool alive. */
   encodeUnpooled(text: string): Uint8Array
   join(chunks: readonly Uint8Array[], size: number): Uint8Array
 }
@@ -131,12 +131,11 @@ export class FrameEncoder {
 
   /** Encodes a block of a built-in format. */
   #share(cache: EncodingCache, text: string, id: number): Encoding {
-    const encoding = {
-      bytes: this.#bytes.encodeUnpooled(text),
-      lastId: this.#settings.cursor ? id : undefined,
-    }
-    if (this.#shared?.hasOthers) this.#shared.set(cache, encoding)
     compactJson(cache)
+    const lastId = this.#settings.cursor ? id : undefined
+    if (!this.#shared?.hasOthers) return { bytes: this.#bytes.encode(text), lastId }
+    const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId }
+    this.#shared.set(cache, encoding)
     return encoding
   }
 
@@ -180,9 +179,11 @@ export class FrameEncoder {
   }
 
   #setEpoch(epoch: string): void {
-    if (epoch === this.#epoch) return
-    const { cursor, view } = this.#settings
+    const isSame = epoch === this.#epoch
+    // Even then: a snapshot brings a copy of the string, which would be compared character by character for every event.
     this.#epoch = epoch
+    if (isSame) return
+    const { cursor, view } = this.#settings
     if (view !== undefined) this.#epochInId = viewEpoch(epoch, view)
     else if (cursor !== 'id') this.#epochInId = epoch
     if (this.#shared) this.open(epoch)

@@ -76,12 +76,13 @@ export class SharedEncodings {
 
   set(event: EncodingCache, encoding: Encoding): void {
     const { bytes, lastId, text = '' } = encoding
-    if (bytes.length > CHUNK_BYTES && typeof WeakRef === 'function') {
+    if (bytes.length > CHUNK_BYTES && !text && typeof WeakRef === 'function') {
       this.#large ??= new WeakMap()
       this.#large.set(event, { bytes: new WeakRef(bytes), lastId })
       return
     }
     const size = OVERHEAD_BYTES + bytes.length + 2 * text.length
+    if (size > MAX_BYTES) return
     if (totalBytes + size > MAX_BYTES) clearAll()
     if (!this.#small) {
       this.#small = new WeakMap()
