@@ -1,6 +1,7 @@
 /* Frames as bytes of an event stream. */
 
 import type { BusHooks } from '../../core/bus-hooks.ts'
+import type { Subscription } from '../../core/bus-like.ts'
 import { compactJson, type EncodingCache, envelopeJson } from '../../core/encoding-cache.ts'
 import {
   type BusEvent,
@@ -62,12 +63,13 @@ export class FrameEncoder {
   }
 
   close(): void {
-    this.#shared?.leave()
+    this.#shared?.leave(this)
     this.#shared = undefined
   }
 
   /** An event, or null if the format leaves it out. */
-  event(event: BusEvent, epoch: string): EncodedFrame | null {
+  event(event: BusEvent, subscription: Subscription): EncodedFrame | null {
+    const { epoch } = subscription
     this.#setEpoch(epoch)
     const cache = this.#hooks.cacheOf(event)
     const { format, data } = this.#settings
@@ -85,7 +87,10 @@ export class FrameEncoder {
       return this.#lost(event, epoch)
     }
     if (!text) return null
-    return format ? this.#shareFormatted(cache, text, event.id) : this.#share(cache, text, event.id)
+    const { isReplaying } = subscription
+    return format
+      ? this.#shareFormatted(cache, text, event.id, isReplaying)
+      : this.#share(cache, text, event.id, isReplaying)
   }
 
   /** Has one form only: a stream with a `format` or without envelopes carries no ephemeral events. */
@@ -105,7 +110,7 @@ export class FrameEncoder {
     const text = this.#textOf(frame, cache)
     if (!text) return null
     const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId)}\n` : ''
-    if (!this.#settings.format) return this.#share(cache, id + text, lastEventId)
+    if (!this.#settings.format) return this.#share(cache, id + text, lastEventId, false)
     return {
       bytes: this.#bytes.encode(withIdOnLastBlock(`${text}`, id)),
       lastId: id ? lastEventId : undefined,
@@ -130,22 +135,22 @@ export class FrameEncoder {
   }
 
   /** Encodes a block of a built-in format. */
-  #share(cache: EncodingCache, text: string, id: number): Encoding {
+  #share(cache: EncodingCache, text: string, id: number, isReplaying: boolean): Encoding {
     compactJson(cache)
     const lastId = this.#settings.cursor ? id : undefined
-    if (!this.#shared?.hasOthers) return { bytes: this.#bytes.encode(text), lastId }
+    if (!this.#shared?.isUsefulToOthers(this, isReplaying)) return { bytes: this.#bytes.encode(text), lastId }
     const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId }
     this.#shared.set(cache, encoding)
     return encoding
   }
 
-  #shareFormatted(cache: EncodingCache, text: string, id: number): Encoding {
+  #shareFormatted(cache: EncodingCache, text: string, id: number, isReplaying: boolean): Encoding {
     const known = this.#shared?.get(cache)
     if (known?.text === text) return known
     const { cursor } = this.#settings
     if (cursor) checkFormattedId(this.#hooks, text, cursor)
     const lastId = hasIdLine(text) ? id : undefined
-    if (known || !this.#shared?.hasOthers || typeof text !== 'string')
+    if (known || !this.#shared?.isUsefulToOthers(this, isReplaying) || typeof text !== 'string')
       return { bytes: this.#bytes.encode(text), lastId }
     const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId, text }
     this.#shared.set(cache, encoding)

@@ -249,7 +249,7 @@ export class FrameFeed {
   }
 
   #encodeEvent(event: BusEvent): EncodedFrame | null {
-    const encoded = this.#encoder.event(event, this.subscription.epoch)
+    const encoded = this.#encoder.event(event, this.subscription)
     if (encoded?.isLost && this.#snapshotReader)
       return this.#encodeControl(this.#snapshotReader.replace(event))
     if (encoded) this.#replay?.add(event.id, encoded.lastId !== undefined)

@@ -40,6 +40,8 @@ export class SharedEncodings {
   #streams = 0
   #small: WeakMap<EncodingCache, Encoding> | undefined
   #bytes = 0
+  /** The first stream that has encoded a replayed event since the last `clear`. */
+  #firstToReplay: object | undefined
   /** Shared while any response holds them. Within the limit, a few would displace each other, and every client would get a copy. */
   #large: WeakMap<EncodingCache, { bytes: WeakRef<Uint8Array>; lastId: number | undefined }> | undefined
 
@@ -55,15 +57,24 @@ export class SharedEncodings {
     this.#key = key
   }
 
-  leave(): void {
+  leave(stream: object): void {
+    if (stream === this.#firstToReplay) this.#firstToReplay = undefined
     if (--this.#streams > 0) return
     groups.delete(this.#key)
     this.clear()
   }
 
-  /** Whether another stream could use what one encodes. */
-  get hasOthers(): boolean {
-    return this.#streams > 1
+  /**
+   * Whether another stream is likely to want what this one encodes. A lone replay would fill the cache with bytes that only a full
+   * garbage collection frees, which pauses the live streams.
+   */
+  isUsefulToOthers(stream: object, isReplaying: boolean): boolean {
+    if (this.#streams === 1 || !isReplaying) return this.#streams > 1
+    if (!this.#firstToReplay) {
+      this.#firstToReplay = stream
+      this.#clearSoon()
+    }
+    return stream !== this.#firstToReplay
   }
 
   get(event: EncodingCache): Encoding | undefined {
@@ -86,18 +97,22 @@ export class SharedEncodings {
     if (totalBytes + size > MAX_BYTES) clearAll()
     if (!this.#small) {
       this.#small = new WeakMap()
-      filled.add(this)
-      timer.fireWithin(MAX_AGE_MS)
+      this.#clearSoon()
     }
     this.#small.set(event, encoding)
     this.#bytes += size
     totalBytes += size
   }
 
+  #clearSoon(): void {
+    filled.add(this)
+    timer.fireWithin(MAX_AGE_MS)
+  }
+
   clear(): void {
     totalBytes -= this.#bytes
     this.#bytes = 0
-    this.#small = undefined
+    this.#small = this.#firstToReplay = undefined
     if (filled.delete(this) && filled.size === 0) timer.stop()
   }
 }

@@ -116,3 +116,21 @@ it.each(['envelope', 'payload', 'text'] as const)(
     for (const { text } of [live, replay]) expect(text).toContain('not_serialisable')
   },
 )
+
+it('keeps the bytes of a replay only once a second client replays', async () => {
+  const bus = new EventBus()
+  await say(bus, 'x'.repeat(20_000))
+  // Without control frames, the last buffer is that of the event.
+  const options = {
+    from: 'earliest',
+    cursor: false,
+    format: ({ id, data }) => (id ? `data: ${data}\n\n` : undefined),
+  } satisfies SseStreamOptions
+  await connect(bus, { ...options, from: undefined })
+  const clients = [await connect(bus, options), await connect(bus, options), await connect(bus, options)]
+  await collect()
+  const [first, second, third] = clients.map(({ last }) => last.deref())
+  expect(first).toBeUndefined()
+  expect(second).toHaveLength(20_008)
+  expect(third).toBe(second)
+})
