@@ -1,42 +1,58 @@
-// Manual: docs/backends/sqlite.md
-import type { SqliteBus, SqliteDatabase } from 'resumable-bus/sqlite'
-import { createProjection } from 'resumable-bus/state'
+// Manual: docs/guides/publishing-once.md
+import { randomUUID } from 'node:crypto'
+import type { BusLike } from 'resumable-bus'
+import type { SqliteDatabase } from 'resumable-bus/sqlite'
 
-export function createOutbox(database: SqliteDatabase, bus: SqliteBus) {
-  // `autoincrement` never reuses the ID of a deleted row.
-  database.exec(
-    'create table if not exists outbox (id integer primary key autoincrement, event text not null)',
+/** `name` tells this bus's rows from those of others, so pass its key. */
+export function createOutbox(database: SqliteDatabase, bus: BusLike, name: string) {
+  database.exec(`
+    create table if not exists event_outbox (
+      position integer primary key, id text not null unique, bus text not null, event text not null);
+    create index if not exists event_outbox_bus on event_outbox (bus)`)
+  const oldest = database.prepare(
+    'select id, event from event_outbox where bus = ? order by position limit 1',
   )
-  // The bus itself records the last relayed row, so a crash cannot make one repeat.
-  const stored = createProjection(bus, {
-    initial: 0,
-    reduce: (last, event) => (event._meta?.outboxId as number | undefined) ?? last,
-    storeAs: 'outbox',
-  })
-  let published = stored.value
+  let isRelaying = false
 
-  function relay() {
-    const rows = database.prepare('select id, event from outbox where id > ? order by id').all(published)
-    for (const { id, event } of rows as { id: number; event: string }[]) {
-      if (!bus.publish({ ...JSON.parse(event), _meta: { outboxId: id } })) break // the next call tries again
-      published = id
+  async function relay() {
+    if (isRelaying) return
+    isRelaying = true
+    while (!bus.ended) {
+      try {
+        const [row] = oldest.all(name) as { id: string; event: string }[]
+        if (!row) break
+        const event = await bus.publish(JSON.parse(row.event), { idempotencyKey: row.id })
+        // SQLite can return an event that it has yet to store.
+        if (!event || event.id > bus.lastEventId) throw new Error(`Outbox row ${row.id} was not published`)
+        database.prepare('delete from event_outbox where id = ?').run(row.id)
+      } catch (error) {
+        if (bus.ended) break
+        console.error(error)
+        await new Promise((resolve) => setTimeout(resolve, 1000))
+      }
     }
-    database.prepare('delete from outbox where id <= ?').run(stored.value)
+    isRelaying = false
   }
-  relay() // what the last process left
+  void relay() // what the last process left
 
   /** Runs a synchronous change, and publishes the event that it returns if it commits. */
   return function commit(change: () => { type: string; data: unknown }) {
     database.exec('begin immediate')
     try {
-      const { type, data } = change()
-      if (!type) throw new TypeError('the change must return an event, and must not be async')
-      database.prepare('insert into outbox (event) values (?)').run(JSON.stringify({ type, data }))
+      const event = change()
+      if (!event.type) throw new TypeError('The change must return an event, and must not be async')
+      // A counter would repeat IDs after a restore, and the bus would take new events for duplicates.
+      const row = [randomUUID(), name, JSON.stringify(event)]
+      database.prepare('insert into event_outbox (id, bus, event) values (?, ?, ?)').run(...row)
       database.exec('commit')
     } catch (error) {
-      database.exec('rollback')
+      try {
+        database.exec('rollback')
+      } catch {
+        // On a full disk, SQLite has already rolled back.
+      }
       throw error
     }
-    relay()
+    void relay()
   }
 }

@@ -10,6 +10,7 @@ import type {
   PublishInput,
   StateResyncRequired,
 } from './event.ts'
+import type { PublishArgument } from './publish-options.ts'
 import type { TrimOptions } from './trim.ts'
 
 /** Where a subscription starts, which events it receives, and what happens when it falls behind. */
@@ -183,9 +184,13 @@ export interface BusLike {
   subscribe(options?: SubscribeOptions): Subscription<Frame>
   /**
    * Assigns the next ID, retains the event and delivers it. Returns the event, or undefined if the bus has ended or the
-   * input is invalid. On a shared log, returns a promise, which rejects if storing fails.
+   * input is invalid. On a shared log, returns a promise, which rejects if storing fails. With `{ idempotencyKey }`, a retry returns the
+   * first event.
    */
-  publish(input: PublishInput): BusEvent | undefined | Promise<BusEvent | undefined>
+  publish(
+    input: PublishInput,
+    options?: PublishArgument,
+  ): BusEvent | undefined | Promise<BusEvent | undefined>
   /**
    * Delivers an event without an ID to `onEphemeral` callbacks, and never retains it. Returns undefined like `publish`.
    * Every bus of this package has it; a custom one may not.

@@ -13,6 +13,7 @@ import {
   checkSubscribeOptions,
   type EventBusOptions,
 } from './options.ts'
+import { idempotencyKeyOf, type PublishArgument } from './publish-options.ts'
 import { resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
 import type { SchemaOptions } from './schemas.ts'
@@ -123,21 +124,27 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    * consumes no ID, reaches no subscriber and is reported as `event_rejected`. If the bus or its registry has a byte
    * limit, data must be JSON-serializable.
    *
+   * With `{ idempotencyKey }`, a retry returns the first event and delivers nothing, for as long as that event is retained.
+   *
    * When called from a bus callback, the event is assigned its ID and retained immediately, then delivered after the
    * current event.
    */
-  publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
+  publish(input: PublishInput<Inputs>, options?: PublishArgument): EventOf<Events> | undefined {
     if (this.#ended) return undefined
     const { measured, schemas } = this.#options
     const draft = draftOf(input, measured || this.#ring.isWatched, schemas)
+    const key = idempotencyKeyOf(options)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#ended) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)
+    if (typeof key === 'object') return this.#core.reject({ ...key, eventType: draft.type })
+    const firstId = key && this.#ring.idOfKey(key)
+    if (firstId) return this.#ring.slice(firstId - 1, firstId)[0] as EventOf<Events>
     draft.id = this.lastEventId + 1
     if (draft.id > Number.MAX_SAFE_INTEGER) return this.#core.reject(rejection('ids_exhausted', draft.type))
     const event = Object.freeze(draft) as BusEvent
     const bytes = measured ? sizeOf(event) : 0
-    this.#ring.append(event, bytes)
+    this.#ring.append(event, bytes, undefined, key)
     this.#core.deliver(event, bytes)
     return event as EventOf<Events>
   }

@@ -3,7 +3,7 @@ import type { SchemaIssue } from './schemas.ts'
 
 /** Why `publish` rejected an input: the `reason` of an `event_rejected` diagnostic. */
 export type RejectionReason =
-  /** The input is not an object, one of its getters threw, or its schema does not accept its data. */
+  /** The input is not an object, one of its getters threw, its schema does not accept its data, or its `idempotencyKey` is invalid. */
   | 'invalid_input'
   /** The type is not a non-empty string, contains CR, LF or NUL, or is not listed in `schemas`. */
   | 'invalid_type'
@@ -15,7 +15,7 @@ export type RejectionReason =
   | 'ids_exhausted'
   /** It exceeds `maxEventBytes` on a shared log, or 64 KiB as an ephemeral event. */
   | 'too_large'
-  /** The SQLite file cannot be written, the bus is read-only, or the backend rejects ephemeral events. `error` has the cause. */
+  /** The SQLite file cannot be written, the bus is read-only, or the backend rejects ephemeral events or keys. `error` has the cause. */
   | 'not_stored'
 
 /** A control frame sent to a subscriber, with the subscriber's `label` if set. */
@@ -37,7 +37,7 @@ export type Diagnostic =
       readonly type: 'event_rejected'
       readonly reason: RejectionReason
       readonly eventType?: string
-      /** Only with the reason `not_stored`. */
+      /** Only with the reason `not_stored`, and for an invalid `idempotencyKey`. */
       readonly error?: unknown
       /** Only if `schemas` rejected the event: the first 100 issues. */
       readonly issues?: readonly SchemaIssue[]

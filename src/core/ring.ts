@@ -10,6 +10,7 @@
 import { sizeOf } from './encoding-cache.ts'
 import type { BusEvent } from './event.ts'
 import { EventAges } from './event-ages.ts'
+import { KeyIndex } from './key-index.ts'
 
 /** Events in neighbouring slots. A slot whose event was evicted is undefined. */
 type Chunk = (BusEvent | undefined)[]
@@ -36,6 +37,8 @@ export class EventRing {
   /** Set if storage has the events too. Those that a budget drops from memory then stay retained. */
   archive: RingArchive | undefined
   readonly #ages: EventAges | undefined
+  /** Created with the first idempotency key. */
+  #keys: KeyIndex | undefined
   readonly #ringSize: number
   readonly #maxBytes: number
   /** log2 of a chunk's length. About the root of the ring's, which balances copying a chunk with copying the list of them. */
@@ -95,9 +98,9 @@ export class EventRing {
   /**
    * Retains an event, whose id must be the next one. `measuredBytes` is its `sizeOf`, or 0 on a bus that does not measure. An event
    * larger than the byte cap empties the ring. Returns `earliestId` as it was before the watcher could drop more.
-   * Its age counts from `storedAt`, a time of `Date.now()`, or from now.
+   * Its age counts from `storedAt`, a time of `Date.now()`, or from now. `key` is its idempotency key.
    */
-  append(event: BusEvent, measuredBytes: number, storedAt?: number): number {
+  append(event: BusEvent, measuredBytes: number, storedAt?: number, key?: string): number {
     const watcher = this.#watcher
     const bytes = watcher ? sizeOf(event) : measuredBytes
     this.lastId = event.id
@@ -114,8 +117,19 @@ export class EventRing {
     while (this.bytes + (archive?.bytes ?? 0) > this.#maxBytes) this.#deleteOldest()
     this.#ages?.note(storedAt)
     const { earliestId } = this
+    if (key !== undefined) {
+      this.#keys ??= new KeyIndex()
+      this.#keys.add(key, event.id)
+    }
+    this.#keys?.deleteBefore(earliestId)
     watcher?.(bytes)
     return earliestId
+  }
+
+  /** The ID of the retained event that has this idempotency key. */
+  idOfKey(key: string): number | undefined {
+    this.expire()
+    return this.#keys?.idOf(key)
   }
 
   /** Drops the oldest event in memory, for a budget. There must be one. */
@@ -123,6 +137,7 @@ export class EventRing {
     const { bytes } = this
     this.#freeOldest()
     this.archive?.add(bytes - this.bytes)
+    this.#keys?.deleteBefore(this.earliestId)
   }
 
   /** Takes back the newest archived event. */
@@ -156,6 +171,7 @@ export class EventRing {
     this.trimmedId = Math.max(this.trimmedId, Math.min(toId, this.lastId))
     if (this.earliestId > this.trimmedId) return
     while (this.earliestId <= this.trimmedId) this.#deleteOldest()
+    this.#keys?.deleteBefore(this.earliestId)
     this.#watcher?.()
   }
 
@@ -168,7 +184,7 @@ export class EventRing {
     this.#ages?.stop()
     this.#chunks = this.#openChunk = []
     this.size = this.bytes = 0
-    this.archive = undefined
+    this.archive = this.#keys = undefined
     this.#watcher?.()
   }
 

@@ -4,6 +4,7 @@ import { isLastFrame } from '../client/frames/last-frame.ts'
 import { EventBus } from '../core/bus.ts'
 import type { SubscribeOptions, Subscription } from '../core/bus-like.ts'
 import type { BusEvent, Frame, PublishInput } from '../core/event.ts'
+import type { PublishArgument } from '../core/publish-options.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { EndpointClient } from './endpoint-client.ts'
@@ -60,8 +61,8 @@ class ObservedBus extends EventBus {
     return super.subscribe(options)
   }
 
-  override publish(input: PublishInput): BusEvent | undefined {
-    const event = super.publish(input)
+  override publish(input: PublishInput, options?: PublishArgument): BusEvent | undefined {
+    const event = super.publish(input, options)
     // By ID, since a nested publish returns first.
     if (event) this.published[event.id - 1] = event
     return event

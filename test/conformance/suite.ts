@@ -25,6 +25,7 @@ import { envelopes } from './envelopes.ts'
 import { ephemeral } from './ephemeral.ts'
 import { filters } from './filters.ts'
 import { following } from './following.ts'
+import { idempotency } from './idempotency.ts'
 import { nodes } from './nodes.ts'
 import { options } from './options.ts'
 import { paging } from './paging.ts'
@@ -60,6 +61,7 @@ const parts = {
   trim: trimming,
   readHistory: paging,
   maxAgeMs: aging,
+  idempotencyKey: idempotency,
   'async context': asyncContext,
 }
 

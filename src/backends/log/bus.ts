@@ -20,6 +20,7 @@ import {
 } from '../../core/event.ts'
 import type { JsonEvents } from '../../core/json-view.ts'
 import { checkCloseOptions, checkSubscribeOptions } from '../../core/options.ts'
+import { idempotencyKeyOf, type PublishArgument } from '../../core/publish-options.ts'
 import { resyncFor, startCursor } from '../../core/replay.ts'
 import type { SchemaOptions } from '../../core/schemas.ts'
 import type { RetainedEvents } from '../../core/subscription.ts'
@@ -30,6 +31,7 @@ import type { RemoteStateKeeper } from '../../extensions/snapshot/state-keeper.t
 import { afterTurn } from '../../util/after-turn.ts'
 import { check } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
+import { hasCode } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
@@ -125,7 +127,6 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   readonly #stateSavers = new Set<() => Promise<void>>()
   /** The calls of `trim` without an ID that are in progress. */
   #trims: Set<TrimTarget> | undefined
-  #published = 0
   #received = 0
   #ended = false
   #closed = false
@@ -224,14 +225,17 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    *
    * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend does not confirm within
    * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. Rejects immediately if the backend is
-   * unavailable and 10,000 publishes are pending. The event may still be stored, so retry only if duplicates are
-   * harmless. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, with `'read_only'`, and with a fatal
+   * unavailable and 10,000 publishes are pending. The event may still be stored, so use an `idempotencyKey` if you
+   * retry. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, with `'read_only'`, and with a fatal
    * error of the driver, such as a missing permission.
+   *
+   * With `{ idempotencyKey }`, a retry in any process resolves with the first event and delivers nothing, for as long as that event is
+   * retained. A backend that cannot store keys rejects with `code: 'backend_unsupported'` or `'schema_outdated'`.
    *
    * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
    */
-  publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
-    const published = this.#publish(input)
+  publish(input: PublishInput<Inputs>, options?: PublishArgument): Promise<EventOf<Events> | undefined> {
+    const published = this.#publish(input, options)
     // Prevents an unhandled rejection.
     published.catch(() => {})
     return published
@@ -388,7 +392,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     const { lastEventId, earliestAvailableId } = this
     return {
       ...this.#core.counts,
-      published: this.#published,
+      published: this.#queue.publishedCount,
       received: this.#received,
       backendAvailable:
         this.#tail.backend.health.isAvailable && this.#tail.isHealthy && !this.#queue.isFailing,
@@ -431,13 +435,18 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return error
   }
 
-  async #publish(input: PublishInput<Inputs>): Promise<EventOf<Events> | undefined> {
+  async #publish(
+    input: PublishInput<Inputs>,
+    options?: PublishArgument,
+  ): Promise<EventOf<Events> | undefined> {
     if (this.readOnly) throw this.#refuseWrite('publish')
     if (this.#isEnding) return dropLatePublish(this.#core)
     const draft = draftOf(input, true, this.#options.schemas)
+    const key = idempotencyKeyOf(options)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isEnding) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)
+    if (typeof key === 'object') return this.#core.reject({ ...key, eventType: draft.type })
     if (this.#tail.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
       return this.#core.reject(rejection('ids_exhausted', draft.type))
     }
@@ -449,13 +458,15 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       throw error
     }
     try {
-      const event = await this.#queue.publish(json)
-      if (event === undefined) return undefined
-      this.#published++
-      this.#tail.backend.health.onSuccess('store')
-      return event as EventOf<Events>
+      const { publishedCount } = this.#queue
+      const event = await this.#queue.publish(json, key)
+      // A duplicate does not show that the backend can write.
+      if (event && this.#queue.publishedCount > publishedCount) this.#tail.backend.health.onSuccess('store')
+      return event as EventOf<Events> | undefined
     } catch (error) {
-      this.#queue.reportLoss(error)
+      const lacksKeys = key && (hasCode(error, 'backend_unsupported') || hasCode(error, 'schema_outdated'))
+      if (lacksKeys) this.#core.reject({ ...rejection('not_stored', draft.type), error })
+      else this.#queue.reportLoss(error)
       throw error
     }
   }

@@ -4,7 +4,7 @@ import { createError } from '../../util/errors.ts'
 
 /**
  * The backend did not confirm an operation in time. It may still succeed: if the backend stores an in-flight publish, every
- * subscriber receives it, so retry only if duplicates are harmless. `cause` is the driver's last error, if any.
+ * subscriber receives it, so use an `idempotencyKey` if you retry. `cause` is the driver's last error, if any.
  */
 export class BackendUnavailableError extends Error implements CodedError {
   /** Check this instead of using `instanceof`, since the ESM and CommonJS builds have separate classes. */

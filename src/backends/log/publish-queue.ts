@@ -6,6 +6,8 @@
  *
  * - *stored*: its events are confirmed as the bus delivers them.
  * - *rejected*, as by a backend that is out of memory: it is sent again.
+ * - *a duplicate* in part, because the log has some of its idempotency keys: those publishes resolve with the first event if that is
+ *   still retained, and the others are sent as a new batch.
  * - *unknown*, because the reply was lost: the bus reads the log, and sends the batch again if it is not there. The first
  *   request may still arrive, so the repeat is the same batch, even if some of its publishes have timed out. If the log has
  *   trimmed unread events, the batch may have been among them, and its publishes fail.
@@ -19,7 +21,9 @@ import { runSoon } from '../../util/run-soon.ts'
 import { after, now, sleep } from '../../util/timer.ts'
 import { retryDelay } from './backend.ts'
 import { checkId, parseEvent } from './entries.ts'
+import { unsupported } from './errors.ts'
 import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
+import { readRetained } from './read-range.ts'
 import type { LogTail, Restart } from './tail.ts'
 
 const MAX_BATCH_EVENTS = 500
@@ -33,6 +37,8 @@ const ASSUME_WRITABLE_MS = 10_000
 interface PendingPublish {
   /** The event without its ID. Undefined for the end of the log. */
   readonly json: string | undefined
+  /** Its idempotency key, or empty. */
+  readonly key: string
   readonly deadline: number
   readonly resolve: (event: BusEvent | undefined) => void
   readonly reject: (error: unknown) => void
@@ -54,12 +60,16 @@ interface Batch {
 }
 
 export class PublishQueue {
+  /** How many publishes have resolved with a new event. */
+  publishedCount = 0
   readonly #tail: LogTail
   readonly #options: CheckedLogOptions
   /** Names this bus in its dedup keys. */
   readonly #publisher = freshEpoch()
   /** Unsettled publishes, the oldest first. */
   readonly #pending = new Set<PendingPublish>()
+  /** The outcomes of those that have an idempotency key, which concurrent copies share. Created on first use. */
+  #outcomes: Map<string, Promise<BusEvent | undefined>> | undefined
   #unsent: PendingPublish[] = []
   /** The batch that was sent, until the bus has delivered it. */
   #batch: Batch | undefined
@@ -96,13 +106,13 @@ export class PublishQueue {
    * Appends an event, given as JSON without its ID. Resolves with the event once the bus has delivered it, or with undefined if
    * the log has ended. Rejects with `BackendUnavailableError` or a fatal error of the driver.
    */
-  publish(json: string): Promise<BusEvent | undefined> {
-    return this.#add(json)
+  publish(json: string, key = ''): Promise<BusEvent | undefined> {
+    return this.#outcomes?.get(key) ?? this.#add(json, key)
   }
 
   /** Ends the log after everything that was published before. Resolves once the bus has read that far. */
   async end(): Promise<void> {
-    await this.#add(undefined)
+    await this.#add(undefined, '')
   }
 
   /** Resolves when nothing is pending. */
@@ -174,18 +184,19 @@ export class PublishQueue {
     this.#lastError = undefined
   }
 
-  #add(json: string | undefined): Promise<BusEvent | undefined> {
-    return new Promise((resolve, reject) => {
-      const publish = { json, deadline: now() + this.#options.timeoutMs, resolve, reject }
-      if (!this.#tail.backend.isAvailable && this.#unsent.length >= MAX_WAITING) {
-        reject(this.#timeoutOf(publish))
-        return
-      }
+  #add(json: string | undefined, key: string): Promise<BusEvent | undefined> {
+    if (!this.#tail.backend.isAvailable && this.#unsent.length >= MAX_WAITING) {
+      return Promise.reject(this.#timeoutOf(json))
+    }
+    const outcome = new Promise<BusEvent | undefined>((resolve, reject) => {
+      const publish = { json, key, deadline: now() + this.#options.timeoutMs, resolve, reject }
       this.#pending.add(publish)
       this.#unsent.push(publish)
       this.#startTimer()
       this.flushSoon()
     })
+    if (key) this.#outcomes = (this.#outcomes ?? new Map()).set(key, outcome)
+    return outcome
   }
 
   #flush(): void {
@@ -227,15 +238,16 @@ export class PublishQueue {
     try {
       const result = await this.#append(batch)
       this.#lastError = undefined
+      if (Array.isArray(result)) return await this.#resolveDuplicates(batch, result)
       if (result !== 'epoch' && result !== 'ended') {
         this.#failures = 0
-        return this.#stored(batch, checkId('the result of append', result))
+        return this.#stored(batch, checkId('the result of append', result as number))
       }
       // Without a pause, a driver whose `sync` contradicts this result would keep the event loop busy.
       if (this.#failures++ > 0) await sleep(retryDelay(this.#failures - 2))
     } catch (error) {
       const kind = backend.classify(error)
-      if (kind === 'fatal') return this.#abandon(batch, error)
+      if (kind === 'fatal') return this.#refuse(batch, error)
       this.#lastError = error
       isUnknown ||= kind === 'unknown'
       if (backend.isAvailable) {
@@ -246,13 +258,13 @@ export class PublishQueue {
     await this.#recover(batch, isUnknown)
   }
 
-  #append(batch: Batch): Promise<number | 'epoch' | 'ended'> {
+  #append(batch: Batch): Promise<number | 'epoch' | 'ended' | readonly number[]> {
     const { log } = this.#tail.backend
     const { epoch, dedupKey, publishes, sentAfter: afterId, isRepeat } = batch
     if (publishes[0]?.json === undefined) return log.end(epoch)
     const { ringSize, maxRingBytes: maxBytes, maxAgeMs } = this.#options
     const events = publishes.map(({ json }) => json as string)
-    return log.append({
+    const request = {
       epoch,
       dedupKey,
       afterId,
@@ -261,7 +273,44 @@ export class PublishQueue {
       maxEntries: maxEntriesOf(ringSize),
       maxBytes,
       ...(maxAgeMs < Infinity && { maxAgeMs }),
-    })
+    }
+    if (!publishes.some(({ key }) => key)) return log.append(request)
+    if (!log.appendWithKeys) throw unsupported('idempotencyKey', 'a log with appendWithKeys')
+    return log.appendWithKeys(
+      request,
+      publishes.map(({ key }) => key),
+      this.#tail.earliestId,
+    )
+  }
+
+  /** The log keeps more events than the bus retains, so some of the IDs that it has found may not count. */
+  async #resolveDuplicates(batch: Batch, ids: readonly number[]): Promise<void> {
+    for (const id of ids) checkId('the result of appendWithKeys', id)
+    const events = await readRetained(this.#tail, batch.epoch, ids)
+    for (const [at, publish] of batch.publishes.entries()) {
+      const first = events.get(ids[at] as number)
+      if (first) this.#settle(publish, first)
+    }
+    // Without a pause, an ID that is found again and again but cannot be read would keep the event loop busy.
+    if (events.size > 0) this.#failures = 0
+    else if (this.#failures++ > 0) await sleep(retryDelay(this.#failures - 2))
+    this.#sendRest(batch)
+  }
+
+  /** A backend that refuses only the keys must not fail the other events of the batch. */
+  #refuse(batch: Batch, error: unknown): void {
+    const keyed = batch.publishes.filter(({ key }) => key)
+    for (const publish of keyed) this.#fail(publish, error)
+    if (keyed.length > 0 && !batch.isRepeat) this.#sendRest(batch)
+    else this.#abandon(batch, error)
+  }
+
+  /** Sends what is pending of a batch that was not stored. Later publishes do not join, or their duplicates could delay it forever. */
+  #sendRest(batch: Batch): void {
+    if (this.#batch !== batch || batch.firstId > 0) return
+    const rest = batch.publishes.filter((publish) => this.#pending.has(publish))
+    if (rest.length > 0 && this.#tail.isFollowing) void this.#send(rest)
+    else this.#requeue(rest)
   }
 
   /** The reply serves as a hint, so a publish never depends on the driver's. */
@@ -305,8 +354,12 @@ export class PublishQueue {
     if (isUnknown && pending.length > 0 && batch.epoch === tail.epoch) {
       return this.#send(batch.publishes, batch)
     }
+    this.#requeue(pending)
+  }
+
+  #requeue(publishes: readonly PendingPublish[]): void {
     this.#batch = undefined
-    this.#unsent = [...pending, ...this.#unsent]
+    this.#unsent = [...publishes, ...this.#unsent]
     this.#flush()
   }
 
@@ -322,6 +375,7 @@ export class PublishQueue {
     for (; batch.confirmedCount < count; batch.confirmedCount++) {
       const publish = batch.publishes[batch.confirmedCount] as PendingPublish
       const id = batch.firstId + batch.confirmedCount
+      if (this.#pending.has(publish)) this.publishedCount++
       this.#settle(publish, id === last?.id ? last : parseEvent(id, publish.json as string))
     }
     if (count < batch.publishes.length) return
@@ -331,17 +385,19 @@ export class PublishQueue {
 
   #settle(publish: PendingPublish, event: BusEvent | undefined): void {
     if (!this.#pending.delete(publish)) return
+    this.#outcomes?.delete(publish.key)
     publish.resolve(event)
     this.#checkIdle()
   }
 
   #fail(publish: PendingPublish, error?: unknown): void {
     if (!this.#pending.delete(publish)) return
-    publish.reject(error ?? this.#timeoutOf(publish))
+    this.#outcomes?.delete(publish.key)
+    publish.reject(error ?? this.#timeoutOf(publish.json))
     this.#checkIdle()
   }
 
-  #timeoutOf({ json }: PendingPublish): Error {
+  #timeoutOf(json: string | undefined): Error {
     const { backend } = this.#tail
     return backend.unavailable(json === undefined ? 'end' : 'publish', this.#lastError ?? backend.lastError)
   }

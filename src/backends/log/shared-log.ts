@@ -146,6 +146,18 @@ export interface SharedLog {
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
   /**
+   * For `idempotencyKey`. Like `append`, with a key for each event, or `''`. No key occurs twice. Store each with its entry, and
+   * delete it with that entry.
+   *
+   * After the checks of `append`, and in the same transaction, look up the newest entry with each key, ignoring IDs below `fromId`.
+   * If there is any, append nothing, and return for each event the ID that has its key, or 0.
+   */
+  appendWithKeys?(
+    batch: LogBatch,
+    keys: readonly string[],
+    fromId: number,
+  ): Promise<number | 'epoch' | 'ended' | readonly number[]>
+  /**
    * Returns the oldest stored entries with `afterId < id <= toId`, in order; empty if there are none. Any page size works, but
    * replays hold their pages in memory, so keep it to about 1 MiB or one entry.
    */

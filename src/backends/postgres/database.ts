@@ -12,7 +12,7 @@ import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
 import { copyOf, identityOf, type Pool } from './pool.ts'
 import { RequestPool } from './request-pool.ts'
-import { HISTORY_REVISION, isSchemaMissing, outdatedFor } from './schema.ts'
+import { isSchemaMissing, outdatedFor } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
@@ -101,18 +101,18 @@ export class Database {
     return rows
   }
 
-  /** Whether the schema was below `HISTORY_REVISION` at the last check. Rejects like `request`. */
-  async lacksHistory(): Promise<boolean> {
+  /** Whether the schema was below this revision at the last check. Rejects like `request`. */
+  async lacksRevision(revision: number): Promise<boolean> {
     await this.#listener.ready()
-    return this.#listener.revision < HISTORY_REVISION
+    return this.#listener.revision < revision
   }
 
   /** Rejects with `code: 'schema_outdated'`. Calling a function that is missing would instead restart the listener. */
-  async requireHistory(feature: string): Promise<void> {
-    if (!(await this.lacksHistory())) return
+  async requireRevision(revision: number, feature: string): Promise<void> {
+    if (!(await this.lacksRevision(revision))) return
     // Its owner may have upgraded it since.
     this.#listener.requireCheck()
-    if (await this.lacksHistory()) throw outdatedFor(feature)
+    if (await this.lacksRevision(revision)) throw outdatedFor(feature)
   }
 
   /** Runs one statement in a transaction of its own. */

@@ -17,7 +17,7 @@ import type {
 import { Database } from './database.ts'
 import { classify } from './errors.ts'
 import { type CheckedPostgresOptions, checkKey } from './options.ts'
-import { OUTAGE_REVISION } from './schema.ts'
+import { HISTORY_REVISION, KEYS_REVISION, OUTAGE_REVISION } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
 type EventRow = [id: string, epoch: string, json: string, dedupKey: string]
@@ -81,7 +81,9 @@ export class PostgresLog implements Driver {
     const values = [epoch, lastId, dedupKey, maxEntriesOf(ringSize), byteLimitOf(maxBytes), intervalOf(ttlMs)]
     if (maxAgeMs) await this.#requireHistory('maxAgeMs')
     // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
-    const setsAge = maxAgeMs || (epoch === '' && !(await this.#send((database) => database.lacksHistory())))
+    const setsAge =
+      maxAgeMs ||
+      (epoch === '' && !(await this.#send((database) => database.lacksRevision(HISTORY_REVISION))))
     const bounds = await (setsAge
       ? this.#json<LogBounds>(
           'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
@@ -113,6 +115,18 @@ export class PostgresLog implements Driver {
     this.#ownBatchKey = dedupKey
     const sql = 'select resumable_bus.append($1, $2, $3, $4, $5, $6)'
     return this.#json(sql, epoch, dedupKey, afterId, events.length, events.join('\n'))
+  }
+
+  async appendWithKeys(
+    { epoch, dedupKey, afterId, events }: LogBatch,
+    keys: readonly string[],
+    fromId: number,
+  ): Promise<number | 'epoch' | 'ended' | number[]> {
+    await this.#send((database) => database.requireRevision(KEYS_REVISION, 'idempotencyKey'))
+    this.#ownBatchKey = dedupKey
+    const sql = 'select resumable_bus.append_with_keys($1, $2, $3, $4, $5, $6, $7, $8)'
+    const keyLines = keys.map((key) => key && JSON.stringify(key)).join('\n')
+    return this.#json(sql, epoch, dedupKey, afterId, events.length, events.join('\n'), keyLines, fromId)
   }
 
   async checkWritable(): Promise<void> {
@@ -214,7 +228,7 @@ export class PostgresLog implements Driver {
   }
 
   #requireHistory(feature: string): Promise<void> {
-    return this.#send((database) => database.requireHistory(feature))
+    return this.#send((database) => database.requireRevision(HISTORY_REVISION, feature))
   }
 
   /** `$1` is the key. */

@@ -1,4 +1,4 @@
--- The schema of resumable-bus, version 1, revision 5. One statement, which installs or upgrades it, and otherwise does nothing.
+-- The schema of resumable-bus, version 1, revision 6. One statement, which installs or upgrades it, and otherwise does nothing.
 --
 -- How an event from a transaction gets its ID:
 --   1. publish() inserts it into "pending" and takes no lock, so an open transaction blocks nobody.
@@ -18,7 +18,7 @@
 -- mark, percent sign, backslash, numbered parameter, or name after a single colon.
 do $install$
 declare
-  revision constant integer := 5;
+  revision constant integer := 6;
   -- Null until the schema is installed.
   schema_owner name;
   installed_revision integer;
@@ -211,7 +211,21 @@ create table if not exists resumable_bus.queued_marks (
   primary key (key, n)
 );
 
+-- The newest event with each idempotency key. A key is a JSON string, since text cannot hold NUL.
+create table if not exists resumable_bus.idempotency_keys (
+  key text collate "C",
+  idempotency_key text collate "C",
+  id bigint not null,
+  primary key (idempotency_key, key)
+);
+-- An older dump that is restored over the schema leaves this table, whose IDs would then stand for other events.
+if installed_revision < 6 then delete from resumable_bus.idempotency_keys where true; end if;
+
 -- IF NOT EXISTS would lock the table first, and so wait for its writers.
+if to_regclass('resumable_bus.idempotency_keys_id_idx') is null then
+  -- The condition always holds. It keeps a plan that was made for an empty table from using this index to look up a key.
+  create index idempotency_keys_id_idx on resumable_bus.idempotency_keys (key, id) where id > 0;
+end if;
 if to_regclass('resumable_bus.receipts_expires_at_idx') is null then
   create index receipts_expires_at_idx on resumable_bus.receipts (expires_at);
 end if;
@@ -251,6 +265,7 @@ end $$;
 create or replace function resumable_bus.delete_contents(log_key text) returns void language plpgsql as $$
 begin
   delete from resumable_bus.events where key = log_key;
+  delete from resumable_bus.idempotency_keys where key = log_key and id > 0;
   delete from resumable_bus.marks where key = log_key;
   delete from resumable_bus.age_limits where key = log_key;
   delete from resumable_bus.holds where key = log_key;
@@ -341,6 +356,7 @@ end $$;
 create or replace function resumable_bus.delete_before(log resumable_bus.logs, kept_id bigint) returns resumable_bus.logs
 language plpgsql as $$
 begin
+  delete from idempotency_keys where key = log.key and id > 0 and id between log.first_id - 64 and kept_id - 1;
   if kept_id <= log.first_id then return log; end if;
   delete from events where key = log.key and id between log.first_id and kept_id - 1;
   delete from marks where key = log.key and last_id between log.first_id and kept_id - 1;
@@ -377,6 +393,10 @@ begin
   end if;
   if kept_id > log.first_id then
     delete from events where key = log.key and id between log.first_id and kept_id - 1;
+    -- Once in 64 events, so that a log without keys does not pay for them. Lookups ignore the keys of deleted events.
+    if kept_id / 64 > log.first_id / 64 then
+      delete from idempotency_keys where key = log.key and id > 0 and id between log.first_id - 64 and kept_id - 1;
+    end if;
     log.first_id := kept_id;
   end if;
   select max_age is not null and due_at is null into needs_due_time from age_limits where key = log.key;
@@ -420,6 +440,24 @@ begin
   -- A payload must be shorter than 8,000 bytes.
   perform notify(case when octet_length(header) + octet_length(lines) < 7999 then header || chr(10) || lines else header end);
   return save(log, after_id + 1);
+end $$;
+
+-- Gives idempotency keys to the next events of a locked log, and returns null. If events from from_id on have any of them, it
+-- changes nothing, and returns the ID for each key, or 0.
+create or replace function resumable_bus.claim_keys(log resumable_bus.logs, keys text[], from_id bigint) returns json
+language plpgsql set plan_cache_mode = force_generic_plan as $$
+declare
+  -- -1 for a key whose event is no longer retained.
+  ids bigint[];
+begin
+  ids := array(
+    select coalesce((select case when id >= from_id then id else -1 end from idempotency_keys where idempotency_key = name and key = log.key), 0)
+    from unnest(keys) as name);
+  if 0 < any (ids) then return to_json(array_replace(ids, -1, 0)); end if;
+  if -1 = any (ids) then delete from idempotency_keys where idempotency_key = any (keys) and key = log.key; end if;
+  insert into idempotency_keys
+  select log.key, name, log.last_id + place from unnest(keys) with ordinality as given (name, place) where name is not null;
+  return null;
 end $$;
 
 -- Whether a bus may still have the log open. Not if spare() has extended it, and nothing has renewed it since.
@@ -850,8 +888,9 @@ begin
   end loop;
 end $$;
 
--- SharedLog.append
-create or replace function resumable_bus.append(log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text)
+-- SharedLog.appendWithKeys. key_lines has a line for each event, which is empty if it has no key.
+create or replace function resumable_bus.append_with_keys(
+  log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text, key_lines text, from_id bigint)
 returns json
 language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
 declare
@@ -862,6 +901,7 @@ declare
   log resumable_bus.logs;
   stored_id bigint;
   receipt record;
+  duplicates json;
 begin
   perform refuse_readers();
   log := lock_log(log_key);
@@ -877,6 +917,10 @@ begin
     if receipt.batch_number > number then return '"epoch"'; end if;
   end if;
   if log.ended then return '"ended"'; end if;
+  if key_lines is not null then
+    duplicates := claim_keys(log, string_to_array(key_lines, chr(10), ''), greatest(from_id, log.first_id));
+    if duplicates is not null then return duplicates; end if;
+  end if;
   log := store(log, batch_key, lines);
   -- Kept for longer than a network or pooler delays a request. Rounded, so that most updates leave the indexes alone.
   insert into receipts values (sender, log_key, log.epoch, number, log.last_id, date_trunc('hour', now()) + interval '2 hours')
@@ -884,6 +928,13 @@ begin
   set (epoch, batch_number, last_id, expires_at) = (excluded.epoch, excluded.batch_number, excluded.last_id, excluded.expires_at)
   where receipts.batch_number <= excluded.batch_number;
   return to_json(log.last_id);
+end $$;
+
+-- SharedLog.append
+create or replace function resumable_bus.append(log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text)
+returns json language plpgsql as $$
+begin
+  return resumable_bus.append_with_keys(log_key, seen_epoch, batch_key, after_id, batch_size, lines, null, null);
 end $$;
 
 -- SharedLog.read. A page has up to 500 events within 1 MiB, or one larger event.

@@ -11,13 +11,15 @@ export const POSTGRES_SCHEMA_SQL: string = sql
 
 /** See the header of schema.sql. */
 const SCHEMA_VERSION = 1
-export const SCHEMA_REVISION = 5
+export const SCHEMA_REVISION = 6
 /** The first revision with the functions for `maxAgeMs`, `trim` and `readOnly`. */
 export const HISTORY_REVISION = 3
 /** The first revision that says when something expires. */
 export const DUE_TIME_REVISION = 4
 /** The first revision that knows which logs are open, and can test a write. */
 export const OUTAGE_REVISION = 5
+/** The first revision that stores idempotency keys. */
+export const KEYS_REVISION = 6
 
 const HOW_TO_UPGRADE = 'Run POSTGRES_SCHEMA_SQL as its owner'
 

@@ -1,12 +1,14 @@
 -- Appends a batch of events, all or none, and announces it. See stream.lua for both formats.
 -- ARGV: epoch, maximum entries, time to live, byte limit (0 for none), dedup key, the last ID that is older than the batch,
--- database, 1 for a repeat, 1 to record the time, then the JSON of each event.
--- Returns the last ID as text, or 'epoch' or 'ended' if nothing was appended.
+-- database, 1 for a repeat, 1 to record the time, then the JSON of each event. A batch with idempotency keys has one more
+-- argument before the events: the JSON array [first ID whose key counts, key or "" for each event].
+-- Returns the last ID as text. If nothing was appended, returns 'epoch', 'ended', or for each event the ID that has its key or 0.
 --
 -- Every event comes through here, so this script is separate from stream.lua.
 
 local key, epoch, max_entries, ttl, cap, mark, after, database, is_repeat, is_timed = KEYS[1], unpack(ARGV, 1, 9)
-local first_event = 10
+local keyed = string.sub(ARGV[10], 1, 1) == '[' and cjson.decode(ARGV[10])
+local first_event = keyed and 11 or 10
 local group = 'epoch:' .. epoch
 -- Subscribers read a longer batch from the stream. Redis disconnects a subscriber whose output buffer fills up.
 local max_announced_bytes = 262144
@@ -43,6 +45,24 @@ if is_trimmed or is_repeat == '1' then
   if is_trimmed and (is_repeat == '1' or tonumber(after) < tonumber(last_repeat or 0)) then return 'epoch' end
 end
 
+local known_ids = {}
+if keyed then
+  -- A script cannot roll back, so a missing permission must fail it before an event is stored without its key.
+  for _, command in ipairs({ { 'XCLAIM', key, 'keys', '', '0', '0-0' }, { 'XGROUP', 'DELCONSUMER', key, 'keys', '' } }) do
+    local can_check, may_run = pcall(redis.acl_check_cmd, unpack(command))
+    if can_check and not may_run then redis.call(unpack(command)) end
+  end
+  if not has_keys() then redis.call('XGROUP', 'CREATE', key, 'keys', '0') end
+  local from_id, ids, has_duplicates = keyed[1], {}, false
+  for i = 2, #keyed do
+    local id = keyed[i] ~= '' and id_of_key(keyed[i])
+    known_ids[i] = id
+    ids[i - 1] = id and tonumber(id) >= from_id and id or 0
+    has_duplicates = has_duplicates or ids[i - 1] ~= 0
+  end
+  if has_duplicates then return ids end
+end
+
 -- The bytes of all events that were published since the stream was last empty. Only differences between entries matter.
 local total = 0
 if cap ~= '0' then
@@ -68,6 +88,11 @@ for i = first_event, #ARGV do
     -- An error. Redis takes nothing after the end.
     return redis.call('XRANGE', key, '1-0', '1-0')[1] and 'ended' or id
   end
+  local place = i - first_event + 2
+  if keyed and keyed[place] ~= '' then
+    if known_ids[place] then remove_key(keyed[place]) end
+    record_key(keyed[place], id)
+  end
   first_id = first_id or tonumber(string.sub(id, 3))
   total = total + #ARGV[i] + #id + 4
   batch_bytes = batch_bytes + #ARGV[i]
@@ -80,13 +105,16 @@ if is_repeat == '1' then
   redis.pcall('XGROUP', 'CREATECONSUMER', key, group, 'repeat:' .. last_id)
 end
 
-if is_timed == '1' then
-  -- If this fails, the next sync records the time or reports the error.
-  pcall(record_time, id)
-  -- Once in 128 events, since a publisher without readers may not sync until the oldest event expires.
-  if tonumber(last_id) % 128 <= #ARGV - first_event then
-    pcall(function() remove_times_before(redis.call('XRANGE', key, '-', '+', 'COUNT', 1)[1][1]) end)
-  end
+-- If this fails, the next sync records the time or reports the error.
+if is_timed == '1' then pcall(record_time, id) end
+
+-- Once in 128 events, since a publisher without readers may never sync.
+if tonumber(last_id) % 128 <= #ARGV - first_event then
+  local function oldest_entry() return redis.call('XRANGE', key, '-', '+', 'COUNT', 1)[1][1] end
+  pcall(function()
+    if is_timed == '1' then remove_times_before(oldest_entry()) end
+    if keyed or has_keys() then remove_keys_before(oldest_entry()) end
+  end)
 end
 
 if announces then

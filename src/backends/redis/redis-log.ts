@@ -22,6 +22,8 @@ import { scripts } from './scripts.ts'
 import { RedisStates } from './states.ts'
 import type { WatchedStream } from './watched-stream.ts'
 
+type AppendResult = number | 'epoch' | 'ended'
+
 type BoundsReply = [
   epoch: string,
   inheritedId: string,
@@ -101,16 +103,18 @@ export class RedisLog implements Driver {
     return this.#follow(this.#run('inspect', epoch, lastId, dedupKey, capOf(maxBytes), maxAgeMs))
   }
 
-  async append({
-    epoch,
-    dedupKey,
-    afterId,
-    isRepeat,
-    events,
-    maxEntries,
-    maxBytes,
-    maxAgeMs,
-  }: LogBatch): Promise<number | 'epoch' | 'ended'> {
+  append(batch: LogBatch): Promise<AppendResult> {
+    return this.#append(batch) as Promise<AppendResult>
+  }
+
+  appendWithKeys(batch: LogBatch, keys: readonly string[], fromId: number): Promise<AppendResult | number[]> {
+    return this.#append(batch, JSON.stringify([fromId, ...keys]))
+  }
+
+  async #append(
+    { epoch, dedupKey, afterId, isRepeat, events, maxEntries, maxBytes, maxAgeMs }: LogBatch,
+    keys?: string,
+  ): Promise<AppendResult | number[]> {
     const { key, ttlMs } = this.#options
     const settings = [
       epoch,
@@ -123,7 +127,8 @@ export class RedisLog implements Driver {
       isRepeat ? '1' : '0',
       maxAgeMs ? '1' : '0',
     ]
-    const reply = await this.#deployment.run(scripts().append, [key], settings.concat(events))
+    const reply = await this.#deployment.run(scripts().append, [key], settings.concat(keys ?? [], events))
+    if (Array.isArray(reply)) return reply.map(Number)
     return reply === 'epoch' || reply === 'ended' ? reply : Number(reply)
   }
 

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import appendScript from './append.lua'
 import { replyCodeOf } from './errors.ts'
+import keysScript from './keys.lua'
 import readScript from './read.lua'
 import streamScript from './stream.lua'
 import timesScript from './times.lua'
@@ -18,9 +19,9 @@ let hashed: Readonly<Record<'append' | 'read' | 'stream', Script>> | undefined
 /** Hashed on first use, so that importing has no side effect. */
 export function scripts(): NonNullable<typeof hashed> {
   hashed ??= {
-    append: scriptOf(timesScript + appendScript),
+    append: scriptOf(timesScript + keysScript + appendScript),
     read: scriptOf(readScript),
-    stream: scriptOf(timesScript + streamScript),
+    stream: scriptOf(timesScript + keysScript + streamScript),
   }
   return hashed
 }

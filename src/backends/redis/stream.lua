@@ -8,6 +8,7 @@
 --   * A consumer of that group, repeat:<id>, names the last event that was stored by a repeated batch.
 --   * The end is the entry 1-0 with the field end <last id>. Redis takes no event after it.
 --   * The group `times` exists once a bus with maxAgeMs has synced. See times.lua.
+--   * The group `keys` exists once an event has had an idempotency key. See keys.lua.
 --
 -- Trimming and expiry may delete every event. The stream then still has its last ID, its groups and its end.
 --
@@ -43,12 +44,13 @@ local function entry_id(id)
   return '0-' .. digits(id)
 end
 
--- Returns the epoch, and the last id that was taken over from an earlier one. Returns nothing where there is none.
+-- Returns the epoch, the last id that was taken over from an earlier one, and all groups. Returns nothing where there is none.
 local function current_epoch()
-  for _, group in ipairs(redis.call('XINFO', 'GROUPS', key)) do
+  local groups = redis.call('XINFO', 'GROUPS', key)
+  for _, group in ipairs(groups) do
     -- A name with other characters could write lines of its own into an event stream.
     local epoch = string.match(field(group, 'name'), '^epoch:([%w_-]+)$')
-    if epoch then return epoch, event_id(field(group, 'last-delivered-id')) or 0 end
+    if epoch then return epoch, event_id(field(group, 'last-delivered-id')) or 0, groups end
   end
 end
 
@@ -205,9 +207,9 @@ local operations = {}
 -- Arguments: a fresh epoch, the epoch that the bus knows, the last ID it has read, the mark of that, time to live, byte limit,
 -- maximum age. The last three are 0 for none. Returns the bounds.
 function operations.sync(fresh, known, head, mark, ttl, cap, max_age)
-  local epoch, inherited, stream
+  local epoch, inherited, groups, stream
   if redis.call('EXISTS', key) == 1 then
-    epoch, inherited = current_epoch()
+    epoch, inherited, groups = current_epoch()
     stream = describe()
     if not stream then
       -- Another program's stream is left alone. One of ours takes no more events, and has to start again.
@@ -233,6 +235,8 @@ function operations.sync(fresh, known, head, mark, ttl, cap, max_age)
     -- Not announced: in a busy stream, each sync would cause the next.
     if stream.first > oldest and not replica then delete_before(stream.first) end
   end
+  -- Also after a trim by an earlier version, which knows no keys.
+  if groups and has_keys(groups) and not replica then pcall(remove_keys_before, entry_id(stream.first)) end
   return bounds(epoch, inherited, stream, cap, replica, age)
 end
 
@@ -253,7 +257,9 @@ end
 function operations.trim(epoch, to, database)
   local stream = has_epoch(epoch) and describe()
   if not stream then return 'epoch' end
-  delete_before(math.min(tonumber(to), stream.last) + 1)
+  local first = math.min(tonumber(to), stream.last) + 1
+  delete_before(first)
+  if has_keys() then remove_keys_before(entry_id(first)) end
   announce_change(database, epoch, stream)
   return 'trimmed'
 end

@@ -13,16 +13,19 @@ import { draftOf, rejection } from '../../core/draft.ts'
 import { envelopeJson, sizeOf } from '../../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../../core/event.ts'
 import { checkCloseOptions, type EventBusOptions } from '../../core/options.ts'
+import { idempotencyKeyOf, type PublishArgument } from '../../core/publish-options.ts'
 import type { EventRing } from '../../core/ring.ts'
 import type { CheckedSchemas } from '../../core/schemas.ts'
 import { checkTrim, type TrimOptions } from '../../core/trim.ts'
 import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
 import { Archive, ArchiveReplay } from './archive.ts'
 import { olderCopy } from './delete-events.ts'
+import { SqliteBusError } from './errors.ts'
 import { EventFile, type OpenedLog } from './event-file.ts'
 import type { LogReader, OpenLog } from './open-log.ts'
 import type { CheckedSqliteOptions } from './options.ts'
 import type { LogPage } from './read-log.ts'
+import { withKey } from './stored-keys.ts'
 
 /** Characters of JSON that stay in memory when a log is opened. A registry's memory limit is not known yet at that point. */
 const RESTORED_LENGTH = 2 ** 20
@@ -81,10 +84,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
         const hasEvicted = ring.earliestId > ring.trimmedId + 1
         return hasEvicted ? ring.earliestId : ring.lastId + 1 - bus.ringSize
       },
-      take: (event, time, isOwn) => {
+      take: (event, time, isOwn, idempotencyKey) => {
         if (isOwn === false) this.#received++
         this.#archive.secureReplays()
-        core.deliver(event, this.#retain(event, time))
+        core.deliver(event, this.#retain(event, time, idempotencyKey))
       },
       trim: (toId) => ring.trim(toId),
       takeEphemeral: (event) => core.deliverEphemeral(event),
@@ -106,7 +109,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const kept: LogPage[] = []
     let length = 0
     for (const page of pages) {
-      for (const [at, event] of page.events.entries()) this.#retain(event, page.times[at])
+      for (const [at, event] of page.events.entries())
+        this.#retain(event, page.times[at], page.keys?.get(event.id))
       kept.push(page)
       length += page.length
       while (length > RESTORED_LENGTH) {
@@ -137,20 +141,50 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * `not_stored` and the error.
    *
    * Publishes in one turn share a transaction. If it fails after they return, `backend_unavailable` is reported. The
-   * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first.
+   * events keep their IDs and are delivered once a write succeeds, or lost if the process exits first. An event is stored once
+   * `lastEventId` has reached its ID.
+   *
+   * With `{ idempotencyKey }`, a retry returns the first event and delivers nothing, also after a restart, for as long as that event is
+   * retained.
    */
-  override publish(input: PublishInput<Inputs>): EventOf<Events> | undefined {
+  override publish(input: PublishInput<Inputs>, options?: PublishArgument): EventOf<Events> | undefined {
     if (this.#isOver) return dropLatePublish(this.#core)
     const draft = draftOf(input, true, this.#schemas)
-    // Getters and `toJSON` have run, and may have ended the bus.
+    const key = idempotencyKeyOf(options)
+    // The events of this turn may evict the one that has the key.
+    const mayRepeat = typeof key === 'string' && this.#idOfKey(key) !== undefined
+    if (mayRepeat) this.#file.queue.settle()
+    // Getters, `toJSON` and filters have run, and may have ended the bus.
     if (this.#isOver) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)
+    if (typeof key === 'object') return this.#core.reject({ ...key, eventType: draft.type })
+    if (key && !this.#log.pendingKeys)
+      return this.#refuse(draft, olderCopy('idempotencyKey', `has opened ${this.#file.name}`))
+    const firstId = mayRepeat && this.#idOfKey(key)
+    if (firstId) {
+      const first = this.#log.pendingKeys?.get(key) ?? this.#ring.slice(firstId - 1, firstId)[0]
+      if (first) return first as EventOf<Events>
+      return this.#refuse(
+        draft,
+        new SqliteBusError(
+          'file_unavailable',
+          `event ${firstId} has the same idempotencyKey, but cannot be read`,
+        ),
+      )
+    }
     draft.id = this.#log.lastId + 1
     if (draft.id > Number.MAX_SAFE_INTEGER) return this.#core.reject(rejection('ids_exhausted', draft.type))
     const event = Object.freeze(draft) as BusEvent
     try {
-      const json = envelopeJson(event)
-      this.#file.queue.append({ log: this.#log, event, json, publisher: this.#reader, time: undefined })
+      const json = withKey(envelopeJson(event), key)
+      this.#file.queue.append({
+        log: this.#log,
+        event,
+        json,
+        idempotencyKey: key,
+        publisher: this.#reader,
+        time: undefined,
+      })
     } catch (error) {
       return this.#refuse(event, error)
     }
@@ -164,6 +198,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     if (!event) return undefined
     for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)
     return event
+  }
+
+  #idOfKey(key: string): number | undefined {
+    return this.#log.pendingKeys?.get(key)?.id ?? this.#ring.idOfKey(key)
   }
 
   /** The file does not take an event. */
@@ -265,10 +303,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   }
 
   /** Returns the bytes of the event, or 0 where this bus does not measure. */
-  #retain(event: BusEvent, time: number | undefined): number {
+  #retain(event: BusEvent, time: number | undefined, key: string | undefined): number {
     const bytes = this.#isMeasured ? sizeOf(event) : 0
     // Without a time, the event could share that of the last ones, which may be from the file and old.
-    this.#ring.append(event, bytes, this.#hasMaxAge ? (time ?? Date.now()) : undefined)
+    this.#ring.append(event, bytes, this.#hasMaxAge ? (time ?? Date.now()) : undefined, key)
     return bytes
   }
 }

@@ -210,6 +210,7 @@ export class EventFile {
         lastMaxAgeMs: maxAgeMs,
         earlierEpochs: this.#tables.earlierEpochs(number, lastId),
         hasEnded: has_ended === 1,
+        pendingKeys: new Map(),
         readers: new Set(),
         states: new Set(),
         trimCache: (toId) => this.#cache.trim(log, toId),

@@ -27,6 +27,8 @@ export interface OpenLog {
   newestTime: number
   /** It takes no more events. */
   hasEnded: boolean
+  /** The events that no ring has yet, by idempotency key. Missing if an older copy of the package opened the file. */
+  readonly pendingKeys?: Map<string, BusEvent>
   readonly readers: Set<LogReader>
   readonly states: Set<KeptState>
   /** Drops the cached rows that have an event up to this ID. */
@@ -40,7 +42,7 @@ export interface LogReader {
   /** Its limit, or 0. Missing on a reader from an earlier copy of the package. */
   readonly maxAgeMs?: number
   /** Retains an event that is stored now, and gives it to every subscriber. */
-  take(event: BusEvent, time?: number, isOwn?: boolean): void
+  take(event: BusEvent, time?: number, isOwn?: boolean, idempotencyKey?: string): void
   /** Deletes the events up to an ID from its ring. Missing on a reader from an earlier copy of the package. */
   trim?(toId: number): void
   /** Missing on a reader from an earlier copy of the package. */

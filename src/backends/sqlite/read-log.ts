@@ -3,6 +3,7 @@
 import { lastIdOf } from './delete-events.ts'
 import type { OpenLog } from './open-log.ts'
 import { idsOfRow, missingEvent, parseEvents, type StoredEvents } from './parse-events.ts'
+import { keysOf } from './stored-keys.ts'
 import { EXPIRED_TIME, type Tables } from './tables.ts'
 
 const PAGE_BYTES = 131_072
@@ -10,6 +11,8 @@ const PAGE_BYTES = 131_072
 export interface LogPage extends StoredEvents {
   /** The characters of its JSON. */
   readonly length: number
+  /** Idempotency keys by event ID. Missing if an older copy of the package opened the file. */
+  readonly keys?: ReadonlyMap<number, string>
 }
 
 type LogBounds = Pick<OpenLog, 'firstId' | 'expiredId' | 'lastId' | 'newestTime'>
@@ -39,6 +42,7 @@ export function* pagesOf(tables: Tables, log: OpenLog, afterId: number, lastId: 
     yield {
       events: page.events.slice(start),
       times: page.times.slice(start),
+      keys: keysOf(rows),
       lastId: position,
       length: rows.reduce((sum, { json }) => sum + json.length, 0),
     }

@@ -3,7 +3,7 @@
  *
  *     resumable_bus_file     one row: the version of the tables, and when they were last written
  *     resumable_bus_logs     one row for each key
- *     resumable_bus_events   the events, as JSON
+ *     resumable_bus_events   the events, as JSON, with their idempotency keys: see stored-keys.ts
  *     resumable_bus_states   what projections have made of them
  *     resumable_bus_epochs   the earlier epochs of each log; files of version 1 may lack it, and get it when they are opened
  *

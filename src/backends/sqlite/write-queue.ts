@@ -33,6 +33,7 @@ interface Entry {
   readonly log: OpenLog
   readonly event: BusEvent
   readonly json: string
+  readonly idempotencyKey?: string | undefined
   /** Missing on an entry from an earlier copy of the package. */
   readonly publisher?: LogReader
   /** When it was published. The queue sets it if the log has a limit. */
@@ -116,10 +117,11 @@ export class WriteQueue {
 
   /** Takes an event. Throws `SqliteBusError` where it cannot be stored. */
   append(entry: Entry): void {
-    const { log, event, json } = entry
+    const { log, event, json, idempotencyKey } = entry
     const lastId = log.lastId
     // Storing it may call code of the user, which may publish the next event.
     log.lastId = event.id
+    if (idempotencyKey) log.pendingKeys?.set(idempotencyKey, event)
     if (log.maxAgeMs > 0) entry.time = Date.now()
     this.#unstored.push(entry)
     const mayWait = this.#isTurnOpen && json.length < MAX_ROW_LENGTH
@@ -130,6 +132,7 @@ export class WriteQueue {
       } catch (error) {
         this.#unstored.pop()
         log.lastId = lastId
+        if (idempotencyKey) log.pendingKeys?.delete(idempotencyKey)
         this.#health.writeFailed([log], error, json.length)
         throw errorOf(error, this.#fileName)
       }
@@ -355,7 +358,11 @@ export class WriteQueue {
   #deliver(): void {
     while (this.#deliveredCount < this.#deliveries.length) {
       const { reader, entry } = this.#deliveries[this.#deliveredCount++] as Delivery
-      reader.take(entry.event, entry.time, entry.publisher === reader)
+      const { log, event, time, publisher, idempotencyKey } = entry
+      // Other buses of the log may get the event next.
+      if (idempotencyKey && this.#deliveries[this.#deliveredCount]?.entry !== entry)
+        log.pendingKeys?.delete(idempotencyKey)
+      reader.take(event, time, publisher === reader, idempotencyKey)
     }
     this.#deliveries = []
     this.#deliveredCount = 0

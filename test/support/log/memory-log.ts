@@ -15,7 +15,7 @@ interface Stored {
   lastId: number
   lastRepeatId: number
   ended: boolean
-  entries: (LogEntry & { at?: number })[]
+  entries: (LogEntry & { at?: number; key?: string })[]
   states: Map<string, LogState>
 }
 
@@ -90,7 +90,8 @@ export class MemoryServer {
             lastEventId,
           })),
         ),
-      append: (batch) => this.#request(() => this.#append(batch)),
+      append: (batch) => this.#request(() => this.#append(batch) as number | 'epoch' | 'ended'),
+      appendWithKeys: (batch, keys, fromId) => this.#request(() => this.#append(batch, keys, fromId)),
       read: (afterId, toId) =>
         this.#request(() =>
           (this.stored?.entries ?? [])
@@ -208,7 +209,11 @@ export class MemoryServer {
     return stored.lastId < lastId || (dedupKey !== '' && entry !== undefined && entry.dedupKey !== dedupKey)
   }
 
-  #append({ epoch, dedupKey, afterId, isRepeat, events, maxEntries, maxAgeMs }: LogBatch) {
+  #append(
+    { epoch, dedupKey, afterId, isRepeat, events, maxEntries, maxAgeMs }: LogBatch,
+    keys: readonly string[] = [],
+    fromId = 0,
+  ) {
     const { stored } = this
     if (stored?.epoch !== epoch) return 'epoch'
     const repeated = stored.entries.find(
@@ -218,11 +223,16 @@ export class MemoryServer {
     const mayBeTrimmed = afterId + 1 < (stored.entries[0]?.id ?? stored.lastId + 1)
     if (mayBeTrimmed && (isRepeat || afterId < stored.lastRepeatId)) return 'epoch'
     if (stored.ended) return 'ended'
+    const ids = keys.map(
+      (key) => stored.entries.filter((entry) => entry.key === key && entry.id >= fromId).at(-1)?.id ?? 0,
+    )
+    if (ids.some(Boolean)) return ids
     const entries = events.map((json, at) => ({
       id: ++stored.lastId,
       epoch,
       json,
       dedupKey: `${dedupKey}.${at + 1}`,
+      ...(keys[at] && { key: keys[at] }),
       ...(maxAgeMs !== undefined && { at: this.#now() }),
     }))
     stored.entries = this.#faults.keepsLastBatchOnly
