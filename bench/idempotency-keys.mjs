@@ -45,11 +45,16 @@ function timing({ name, ...backend }, ringSize) {
       const { publish } = await start(options)
       await publish(ringSize + 1000, 100)
       return {
-        sample: async () => ({ single: await publish(options.singles, 1), burst: await publish(5000, 100) }),
+        sample: async () => ({
+          single: await publish(options.singles, 1),
+          small: await publish(1600, 16),
+          burst: await publish(5000, 100),
+        }),
       }
     },
     rows: [
       row(`${name}, ring of ${ringSize.toLocaleString('en')}, one at a time`, ({ single }) => single),
+      row('… in bursts of 16, per event', ({ small }) => small),
       row('… in bursts of 100, per event', ({ burst }) => burst),
     ],
   }

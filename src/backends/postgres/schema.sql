@@ -447,14 +447,15 @@ end $$;
 create or replace function resumable_bus.claim_keys(log resumable_bus.logs, keys text[], from_id bigint) returns json
 language plpgsql set plan_cache_mode = force_generic_plan as $$
 declare
-  -- -1 for a key whose event is no longer retained.
-  ids bigint[];
+  newest_id bigint;
 begin
-  ids := array(
-    select coalesce((select case when id >= from_id then id else -1 end from idempotency_keys where idempotency_key = name and key = log.key), 0)
-    from unnest(keys) as name);
-  if 0 < any (ids) then return to_json(array_replace(ids, -1, 0)); end if;
-  if -1 = any (ids) then delete from idempotency_keys where idempotency_key = any (keys) and key = log.key; end if;
+  select max(id) into newest_id from idempotency_keys where idempotency_key = any (keys) and key = log.key;
+  if newest_id >= from_id then
+    return to_json(array(
+      select coalesce((select id from idempotency_keys where idempotency_key = name and key = log.key and id >= from_id), 0)
+      from unnest(keys) as name));
+  end if;
+  if newest_id is not null then delete from idempotency_keys where idempotency_key = any (keys) and key = log.key; end if;
   insert into idempotency_keys
   select log.key, name, log.last_id + place from unnest(keys) with ordinality as given (name, place) where name is not null;
   return null;
