@@ -65,8 +65,8 @@ describeWithDatabases('processes of both versions on PostgreSQL', (databases) =>
 
 describeWithDatabases('a process of e65251c on a PostgreSQL log', (databases) => {
   const versions = useVersions()
-  async function openOld(url: string) {
-    const bus = await versions.old.postgres.createPostgresBus({ pool: poolOf(url), key: KEY })
+  async function openOld(url: string, options: object = {}) {
+    const bus = await versions.old.postgres.createPostgresBus({ pool: poolOf(url), key: KEY, ...options })
     closedAfterTest(bus)
     return bus
   }
@@ -80,6 +80,15 @@ describeWithDatabases('a process of e65251c on a PostgreSQL log', (databases) =>
     await publish(old, 1)
     await sql(url, 'select resumable_bus.cleanup()')
     expect(await storedIds(url)).toEqual([3])
+  })
+
+  test('frees an idempotency key by evicting its event', async () => {
+    const url = await databases.create()
+    const { bus } = await node(url, { maxRingBytes: 200 })
+    const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })
+    await pay()
+    await publish(await openOld(url, { maxRingBytes: 200 }), 10)
+    expect([await pay(), await pay()]).toMatchObject([{ id: 12 }, { id: 12 }])
   })
 
   test('announces a trim to a client that resumes, and continues the IDs', async () => {

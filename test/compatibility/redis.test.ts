@@ -93,6 +93,14 @@ describeOnRedis('a process of e65251c on Redis', () => {
     expect((await live.upTo(last(events))).resyncs).toEqual([])
   })
 
+  test('frees an idempotency key by evicting its event', async () => {
+    const { bus, old } = await start({ maxRingBytes: 200 })
+    const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })
+    await pay()
+    await publish(old, 10)
+    expect([await pay(), await pay()]).toMatchObject([{ id: 12 }, { id: 12 }])
+  })
+
   test('shares a byte limit with a bus that has maxAgeMs, which expires the events of both', async () => {
     const { server, bus, old } = await start({ maxRingBytes: 200 })
     for (const writer of [bus, old, bus, old, bus]) await publish(writer, 2)

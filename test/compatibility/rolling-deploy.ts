@@ -14,12 +14,13 @@ import * as core from '../../src/index.ts'
 import * as acp from '../../src/integrations/acp/index.ts'
 import * as runs from '../../src/integrations/fetch/index.ts'
 import * as node from '../../src/server/node/index.ts'
+import * as sse from '../../src/wire/sse/index.ts'
 import { scripted } from '../support/fetch/answers.ts'
 import { command, keyed, MARK } from '../support/fetch/requests.ts'
 import { Follower, last, publishTogether } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 
-const current = { acp, core, client, fetch: runs, node, postgres, redis, sqlite, state }
+const current = { acp, core, client, fetch: runs, node, postgres, redis, sqlite, sse, state }
 type Package = typeof current
 type Open = (version: Package, key: string) => Promise<LogBus>
 
@@ -86,6 +87,26 @@ export function testSharing(start: () => Promise<Open>): void {
       expect(await buses[1]?.loadState('count')).toMatchObject({ data: events.length })
       await buses[1]?.end()
       await until(() => buses[2]?.ended === true)
+    })
+
+    test('the old one gets a keyed event once, live and replayed, and never its key', async () => {
+      const open = await opener()
+      const [a, b] = [await open(versions[firstName], 'room'), await open(versions[secondName], 'room')]
+      const [old, bus] = firstName === 'old' ? [a, b] : [b, a]
+      const live = new Follower(old)
+      for (const data of ['first', 'retry']) {
+        await bus.publish({ type: 'paid', data }, { idempotencyKey: 'a' })
+        await old.publish({ type: 'said', data })
+      }
+      const events: core.BusEvent[] = [
+        { id: 1, v: 1, type: 'paid', data: 'first' },
+        { id: 2, v: 1, type: 'said', data: 'first' },
+        { id: 3, v: 1, type: 'said', data: 'retry' },
+      ]
+      for (const follower of [live, new Follower(await open(versions.old, 'room'), { lastEventId: 0 })]) {
+        await follower.upTo(last(events))
+        expect([follower.events, follower.resyncs]).toEqual([events, []])
+      }
     })
 
     test('one resumes a response that the other writes', async () => {

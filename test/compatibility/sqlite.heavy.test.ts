@@ -80,8 +80,12 @@ function backdating(ms: number): string {
 
 describe('e65251c', () => {
   const versions = useVersions()
-  const openOld = (file: TestFile) =>
-    closedAfterTest(versions.old.sqlite.createSqliteBus({ ...file.source, key: 'bus' })) as SqliteBus
+  const openOld = (file: TestFile, options: object = {}) =>
+    closedAfterTest(
+      versions.old.sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }),
+    ) as SqliteBus
+  const pay = (bus: SqliteBus, idempotencyKey: string) =>
+    bus.publish({ type: 'paid', data: 1 }, { idempotencyKey })
 
   test.each([2, 3])('continues a log that was trimmed to %i of 3, and hands it back', async (toId) => {
     const file = TestFile.forTest()
@@ -115,6 +119,54 @@ describe('e65251c', () => {
       file.open({}, 'unrelated')
       expect(file.notes()).toEqual(kept)
     }
+  })
+
+  test('serves keyed events without their keys, and hands the keys back', async () => {
+    const file = TestFile.forTest()
+    const keys = ['secret-1', 'secret-2', 'secret-3']
+    const bus = file.open()
+    const events = keys.map((key) => pay(bus, key))
+    file.close()
+
+    const old = openOld(file)
+    const frames = await replayOf(old, bus.epoch)
+    expect(frames).toEqual(events)
+    expect(frames.map((frame) => versions.old.sse.formatSseFrame(frame)).join()).not.toContain('secret')
+    publishNotes(old, 4)
+    old.close()
+    const next = file.open()
+    expect([keys.map((key) => pay(next, key)), next.lastEventId]).toEqual([events, 4])
+  })
+
+  test('frees an idempotency key by evicting its event', () => {
+    const file = TestFile.forTest()
+    pay(file.open(), 'secret')
+    file.close()
+    const old = openOld(file, { ringSize: 2 })
+    publishNotes(old, 2, 9)
+    old.close()
+    expect(file.rows()).not.toContain('secret')
+    expect(pay(file.open(), 'secret')?.id).toBe(10)
+  })
+
+  test('as the copy that opened the file, makes only keyed publishes fail, until the file is reopened', () => {
+    const file = TestFile.forTest()
+    const old = openOld(file)
+    const { bus, reports } = file.observed()
+    expect([pay(bus, 'a'), bus.publish({ type: 'said' })?.id]).toEqual([undefined, 1])
+    expect(reports).toMatchObject([{ type: 'event_rejected', reason: 'not_stored', error: unsupported }])
+    old.close()
+    file.close()
+    expect(pay(file.open(), 'a')?.id).toBe(2)
+  })
+
+  test('as a copy that joins, gets a keyed event once, without its key', async () => {
+    const file = TestFile.forTest()
+    const bus = file.open()
+    pay(bus, 'a')
+    const old = openOld(file)
+    for (const key of 'abb') pay(bus, key)
+    expect(await replayOf(old, bus.epoch)).toEqual([1, 2].map((id) => ({ id, v: 1, type: 'paid', data: 1 })))
   })
 
   test('as the copy that opened the file, makes trim and maxAgeMs fail', () => {

@@ -59,6 +59,18 @@ function testStoredData(
     expect(await bus.publish({ type: 'new', data: 1 })).toMatchObject({ id: stored.open.events.length + 1 })
   })
 
+  test('a stream takes idempotency keys, and keeps them and its events when it is reopened', async () => {
+    const open = await load()
+    const events = stored.open.events.map((event) => ({ ...event, data: event.data ?? null }))
+    const first = { id: events.length + 1, v: 1, type: 'paid', data: 'first' }
+    for (const data of ['first', 'retry']) {
+      const bus = await open('open')
+      expect(await bus.publish({ type: 'paid', data }, { idempotencyKey: 'a' })).toEqual(first)
+      expect(await replayOf(bus, stored.open.epoch)).toEqual([...events, first])
+      await bus.close()
+    }
+  })
+
   test('a state includes the events that the ring has dropped, and is stored again', async () => {
     const open = await load()
     for (const expected of [45_150, 45_151]) {

@@ -26,7 +26,7 @@ const WRITES = {
   sync: "sync('new', '', 0, '', 1000, null, null)",
   sync_with_age: "sync_with_age('new', '', 0, '', 1000, null, null, '1 hour')",
   trim_log: "trim_log('k', 'e', 1)",
-  append: "append('k', 'e', 'a.1', 0, 1, '{}')",
+  append_with_keys: `append_with_keys('k', 'e', 'a.1', 0, 1, '{}', '"a"', 1)`,
   end_log: "end_log('k', 'e')",
   renew: "renew('k')",
   renew_hold: "renew_hold('k', 'bus', true)",
@@ -34,6 +34,8 @@ const WRITES = {
   broadcast: "broadcast('{x}')",
   save_state: "save_state('k', 'n', 'e', 1, '1', 0, '')",
 }
+/** These run as their caller, and write through one of the above. */
+const WRAPPERS = ["publish('k', 'said')", "append('k', 'e', 'a.1', 0, 1, '{}')"]
 const READS = [
   'channel',
   'cursor',
@@ -61,7 +63,7 @@ describeWithDatabases('a role that reads all data', (databases) => {
       "select proname from pg_proc where pronamespace = 'resumable_bus'::regnamespace and prosecdef and prorettype <> 'trigger'::regtype",
     )
     expect(rows.map(({ proname }) => proname).sort()).toEqual([...Object.keys(WRITES), ...READS].sort())
-    for (const call of [...Object.values(WRITES), "publish('k', 'said')"]) {
+    for (const call of [...Object.values(WRITES), ...WRAPPERS]) {
       await expect(client.query(`select resumable_bus.${call}`), call).rejects.toMatchObject(DENIED)
     }
     await expect(createPostgresBus({ pool: poolOf(reader.url), key: 'k' })).rejects.toMatchObject({

@@ -28,11 +28,13 @@ const REVISION_2 = readFileSync(new URL('fixtures/revision-2.sql', import.meta.u
 const REVISION_3 = readFileSync(new URL('fixtures/revision-3.sql', import.meta.url), 'utf8')
 /** `POSTGRES_SCHEMA_SQL` of commit 2ddedf8. */
 const REVISION_4 = readFileSync(new URL('fixtures/revision-4.sql', import.meta.url), 'utf8')
+const REVISION_5 = readFileSync(new URL('fixtures/revision-5.sql', import.meta.url), 'utf8')
 const REVISIONS = [
   [1, REVISION_1],
   [2, REVISION_2],
   [3, REVISION_3],
   [4, REVISION_4],
+  [5, REVISION_5],
 ] as const
 
 const CURRENT_REVISION = Number(/revision constant integer := (\d+)/.exec(POSTGRES_SCHEMA_SQL)?.[1])
@@ -194,6 +196,36 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
       await sql(url, POSTGRES_SCHEMA_SQL)
       await bus.trim(1)
       expect(await storedIds(url)).toEqual([2])
+    },
+  )
+
+  it.each(REVISIONS.slice(0, 5))(
+    '(%s) refuses only the keyed events of a burst, until it is upgraded',
+    async (_, text) => {
+      const url = await installed(text)
+      const app = await roleOn(url)
+      await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+      const { bus, reports } = await node(app.url, { timeoutMs: 0 })
+      const burst = () =>
+        Promise.allSettled(
+          ['a', undefined, 'b', undefined].map((idempotencyKey) =>
+            bus.publish({ type: 'said' }, { idempotencyKey }),
+          ),
+        )
+      const error = { code: 'schema_outdated' }
+      expect(await burst()).toMatchObject([
+        { reason: error },
+        { value: { id: 1 } },
+        { reason: error },
+        { value: { id: 2 } },
+      ])
+      expect([await storedIds(url), bus.stats().backendAvailable]).toEqual([[1, 2], true])
+      const rejected = { type: 'event_rejected', reason: 'not_stored', error }
+      expect(reports).toMatchObject([{ type: 'callback_error', error }, rejected, rejected])
+
+      await sql(url, POSTGRES_SCHEMA_SQL)
+      expect(await burst()).toMatchObject([3, 4, 5, 6].map((id) => ({ value: { id } })))
+      expect(await burst()).toMatchObject([3, 7, 5, 8].map((id) => ({ value: { id } })))
     },
   )
 

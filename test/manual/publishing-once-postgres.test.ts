@@ -1,0 +1,9 @@
+import { describeWithDatabases, node } from '../support/postgres/bus.ts'
+import { publishingOnceRecipes } from './publishing-once.ts'
+
+describeWithDatabases('publishing once on PostgreSQL', (databases) => {
+  publishingOnceRecipes(async () => {
+    const url = await databases.create()
+    return async (key, options) => (await node(url, { key, ...options })).bus
+  })
+})

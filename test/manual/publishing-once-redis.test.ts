@@ -1,0 +1,8 @@
+import { node } from '../support/redis/bus.ts'
+import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
+import { publishingOnceRecipes } from './publishing-once.ts'
+
+describeOnRedis('publishing once on Redis', () => {
+  const server = sharedRedis()
+  publishingOnceRecipes(() => async (key, options) => (await node(server().url, { key, ...options })).bus)
+})
