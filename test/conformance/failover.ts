@@ -1,8 +1,11 @@
 import { describe, expect, it } from 'vitest'
 import { range } from '../support/bus/frames.ts'
-import { Follower, last, Publisher, publish, saidBy } from '../support/log/shared-bus.ts'
+import { Follower, last, type Node, Publisher, publish, saidBy } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
 import { pairOn, type StartSite } from './site.ts'
+
+const pay = ({ bus }: Node, idempotencyKey: string, data: string) =>
+  bus.publish({ type: 'paid', data }, { idempotencyKey })
 
 export function failover(start: StartSite): void {
   describe('a backend that is killed and comes back with its data', () => {
@@ -109,6 +112,31 @@ export function failover(start: StartSite): void {
           expect(follower.events).toEqual(epoch === bus.epoch ? kept.slice(3) : kept)
         }
       }
+    })
+
+    it('loses the idempotency keys of lost events, and keeps those of the others', async () => {
+      const site = await start()
+      const [a, b] = await pairOn(site)
+      const { epoch } = a.bus
+      const follower = new Follower(b.bus)
+      const kept = await pay(a, 'kept', 'first')
+      const restore = site.backup()
+      await pay(a, 'x', 'lost')
+      await pay(b, 'y', 'lost')
+      await until(() => follower.events.length === 3)
+      await site.kill()
+      restore()
+      await site.up()
+
+      // In reverse order, so that a stale key would name the other key's event.
+      const events = [kept, await pay(b, 'y', 'y again'), await pay(a, 'x', 'x again')]
+      expect(events).toMatchObject([{ id: 1 }, { id: 2, data: 'y again' }, { id: 3, data: 'x again' }])
+      for (const node of [a, b, await site.node()]) {
+        expect(await Promise.all(['kept', 'y', 'x'].map((key) => pay(node, key, 'retry')))).toEqual(events)
+        expect(node.bus.lastEventId).toBe(3)
+        expect(node.bus.epoch).not.toBe(epoch)
+      }
+      expect((await follower.upTo(last(await publish(b.bus, 1)))).reasons).toEqual(['epoch_reset'])
     })
 
     it('never returns to an epoch that has lost events', async () => {

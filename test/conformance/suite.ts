@@ -65,34 +65,40 @@ const parts = {
   'async context': asyncContext,
 }
 
-export function describeBus(name: string, backend: Backend): void {
-  describe(name, () => {
-    const opened = new Set<Opened>()
-    afterEach(async () => {
-      for (const one of opened) await one.close()
-    })
+/** For running single parts of the suite. Call it inside a `describe`. */
+export function useWorld(backend: Backend): World {
+  const opened = new Set<Opened>()
+  afterEach(async () => {
+    for (const one of opened) await one.close()
+  })
 
-    const open = async (options: OpenOptions = {}) => {
-      const backing = await backend.open(options)
-      const one: Opened = {
-        ...(backing.another && { reopen: () => Promise.resolve(backing.bus.close()).then(backing.another) }),
-        ...backing,
-        close: async () => {
-          if (opened.delete(one)) await backing.close()
-        },
-      }
-      opened.add(one)
-      return one
-    }
-    const world: World = {
-      has: (trait) => backend.supports.includes(trait),
-      open,
-      busWith: async (count, options) => {
-        const { bus } = await open(options)
-        await publish(bus, count)
-        return bus
+  const open = async (options: OpenOptions = {}) => {
+    const backing = await backend.open(options)
+    const one: Opened = {
+      ...(backing.another && { reopen: () => Promise.resolve(backing.bus.close()).then(backing.another) }),
+      ...backing,
+      close: async () => {
+        if (opened.delete(one)) await backing.close()
       },
     }
+    opened.add(one)
+    return one
+  }
+  return {
+    has: (trait) => backend.supports.includes(trait),
+    open,
+    busWith: async (count, options) => {
+      const { bus } = await open(options)
+      await publish(bus, count)
+      return bus
+    },
+  }
+}
+
+export function describeBus(name: string, backend: Backend): void {
+  describe(name, () => {
+    const world = useWorld(backend)
+    const { open } = world
     test('passes checkBus', { timeout: 4 * PROPERTY_TIMEOUT }, () =>
       checkBus(async (options) => (await open(options)).bus, { ...runs(100), timeout: 10_000 }),
     )

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EventBus, type Frame, type Subscription } from '../../src/index.ts'
-import { abortListeners, publishBytes } from '../support/bus/bus.ts'
+import { abortListeners, eventOfSize } from '../support/bus/bus.ts'
 import { DONE, EPOCH, type Notation, notationOf } from '../support/bus/frames.ts'
 import {
   NaiveBus,
@@ -28,9 +28,11 @@ interface Subscribe {
   onEvicted: NaiveSubscribe['onEvicted']
 }
 
+type Key = string | undefined
+
 type Step =
-  | { do: 'publish'; size: number; times: number }
-  | { do: 'refused' }
+  | { do: 'publish'; size: number; keys: Key[] }
+  | { do: 'refused'; key: Key }
   | Subscribe
   | { do: 'next' | 'nextBatch' | 'return' | 'throw' | 'abort'; which: number; times: number }
   | { do: 'end' }
@@ -50,6 +52,9 @@ const cursors: fc.Arbitrary<Cursor> = fc.oneof(
   fc.record({ kind: fc.constant('last' as const), last: fc.integer({ min: 0, max: 10 }) }),
 )
 
+/** Few, so that they recur both before and after their events are evicted. */
+const keys = fc.oneof(fc.constant(undefined), fc.constantFrom('a', 'b', 'c'))
+
 const steps: fc.Arbitrary<Step[]> = fc.array(
   fc.oneof(
     {
@@ -57,10 +62,10 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
       arbitrary: fc.record({
         do: fc.constant('publish' as const),
         size: fc.integer({ min: 60, max: 300 }),
-        times: fc.integer({ min: 1, max: 4 }),
+        keys: fc.array(keys, { minLength: 1, maxLength: 5 }),
       }),
     },
-    { weight: 1, arbitrary: fc.record({ do: fc.constant('refused' as const) }) },
+    { weight: 1, arbitrary: fc.record({ do: fc.constant('refused' as const), key: keys }) },
     {
       weight: 3,
       arbitrary: fc.record({
@@ -115,8 +120,8 @@ class Both {
   }
 
   async run(step: Step): Promise<void> {
-    if (step.do === 'publish') this.#publish(step.size, step.times)
-    else if (step.do === 'refused') this.#refused()
+    if (step.do === 'publish') this.#publish(step.size, step.keys)
+    else if (step.do === 'refused') this.#refused(step.key)
     else if (step.do === 'subscribe') this.#subscribe(step)
     else if (step.do === 'end') {
       this.real.end()
@@ -130,16 +135,17 @@ class Both {
     this.#compare()
   }
 
-  #publish(size: number, times: number): void {
-    for (let i = 0; i < times; i++) {
-      if (this.naive.ended) expect(this.real.publish({ type: 'late' })).toBeUndefined()
-      else publishBytes(this.real, size)
-      this.naive.publish(size)
+  #publish(size: number, keys: Key[]): void {
+    for (const key of keys) {
+      const input = eventOfSize(size, this.real.lastEventId + 1)
+      const event = this.real.publish(input, key === undefined ? undefined : { idempotencyKey: key })
+      const expected = this.naive.publish(size, key)
+      expect(event).toEqual(expected && { id: expected.id, v: 1, ...eventOfSize(expected.size, expected.id) })
     }
   }
 
-  #refused(): void {
-    expect(this.real.publish({ type: 'unserialisable', data: 1n })).toBeUndefined()
+  #refused(idempotencyKey: Key): void {
+    expect(this.real.publish({ type: 'unserialisable', data: 1n }, { idempotencyKey })).toBeUndefined()
     if (!this.naive.ended) this.naive.stats.rejected++
   }
 

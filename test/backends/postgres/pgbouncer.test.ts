@@ -1,7 +1,19 @@
-import { describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { idempotency } from '../../conformance/idempotency.ts'
+import { useWorld } from '../../conformance/suite.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Follower, last, Publisher, publish, saidBy, withoutSweep } from '../../support/log/shared-bus.ts'
-import { age, HOUR, heard, node, pagedIds, poolOf, say, storedIds } from '../../support/postgres/bus.ts'
+import {
+  age,
+  HOUR,
+  heard,
+  node,
+  pagedIds,
+  poolOf,
+  say,
+  storedIds,
+  uniqueName,
+} from '../../support/postgres/bus.ts'
 import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres/server.ts'
 import { until } from '../../support/until.ts'
 
@@ -73,6 +85,28 @@ describeOnPgBouncer('PgBouncer', () => {
         }
       }
     })
+  })
+
+  describe('idempotencyKey in transaction mode', () => {
+    let server: PostgresServer
+
+    beforeAll(async () => {
+      server = await PostgresServer.startForFile()
+    })
+
+    afterAll(() => server.end())
+
+    const world = useWorld({
+      supports: ['several nodes', 'storage'],
+      async open(options) {
+        const url = await startPgBouncer(server.url, 'transaction')
+        const key = uniqueName()
+        const another = async () => (await node(url, { ...options, key })).bus
+        // `node` closes its bus after the test.
+        return { bus: await another(), another, close: async () => {} }
+      },
+    })
+    idempotency(world)
   })
 
   it.each(['session', 'transaction'] as const)(

@@ -3,10 +3,12 @@ import { type AddressInfo, connect } from 'node:net'
 import { createServer } from 'node:tls'
 import { Redis } from 'ioredis'
 import { createClient } from 'redis'
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../../src/backends/redis/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { checkBus } from '../../../src/testing/index.ts'
+import { idempotency } from '../../conformance/idempotency.ts'
+import { useWorld } from '../../conformance/suite.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Follower, last, publish, withoutSweep } from '../../support/log/shared-bus.ts'
 import { refusingServer } from '../../support/network/refusing-server.ts'
@@ -128,6 +130,21 @@ describeOnRedis('Redis Cluster', () => {
     await publish(bus, 1)
     await bus.trim()
     expect(await retainedIds(bus)).toEqual([])
+  })
+
+  it('keeps the idempotency keys of a room that moves', async () => {
+    const cluster = await RedisCluster.start()
+    for (const [n, client] of clientsOf(cluster).entries()) {
+      const key = `room:${n}`
+      const { bus } = await node('', { client, key })
+      const pay = async (idempotencyKey: string) =>
+        (await bus.publish({ type: 'paid' }, { idempotencyKey }))?.id
+      await pay('a')
+      await cluster.moveSlot(key, await anotherPrimary(cluster, key), {
+        whileMigrating: async () => expect([await pay('a'), await pay('b')]).toEqual([1, 2]),
+      })
+      expect(await Promise.all(['c', 'b', 'a'].map(pay))).toEqual([3, 2, 1])
+    }
   })
 
   it('follows a room that only listens to its new node', async () => {
@@ -259,5 +276,30 @@ describeOnRedis('Redis Cluster', () => {
     await load.progress()
     await cluster.killPrimary(key)
     expect(await load.check((one) => cluster.primaryOf(one))).toContain(key)
+  })
+})
+
+describeOnRedis('idempotencyKey on Redis Cluster', () => {
+  const ends: (() => Promise<void>)[] = []
+  let cluster: RedisCluster
+  let logs = 0
+
+  beforeAll(async () => {
+    cluster = await RedisCluster.start({ defer: (end) => ends.push(end) })
+  })
+
+  afterAll(() => Promise.all(ends.map((end) => end())))
+
+  describe.each(['nodeRedis', 'ioRedis'] as const)('with %s', (library) => {
+    const world = useWorld({
+      supports: ['several nodes', 'storage'],
+      async open(options) {
+        const key = `room:${++logs}`
+        const another = async () => (await node('', { ...options, client: cluster[library](), key })).bus
+        // `node` closes its bus after the test.
+        return { bus: await another(), another, close: async () => {} }
+      },
+    })
+    idempotency(world)
   })
 })

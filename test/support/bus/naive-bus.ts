@@ -24,6 +24,7 @@ export interface NaiveSubscribe {
 interface NaiveEvent {
   id: number
   size: number
+  key?: string | undefined
 }
 
 /** Stands behind a full queue. */
@@ -252,15 +253,18 @@ export class NaiveBus {
     return sum(this.ring.map((event) => event.size))
   }
 
-  publish(size: number): void {
-    if (this.ended) return
-    const event = { id: ++this.lastEventId, size }
+  publish(size: number, key?: string): NaiveEvent | undefined {
+    if (this.ended) return undefined
+    const first = this.ring.find((event) => key !== undefined && event.key === key)
+    if (first) return first
+    const event = { id: ++this.lastEventId, size, key }
     this.stats.published++
     this.ring.push(event)
     while (this.ring.length > this.#options.ringSize || this.ringBytes > this.#options.maxRingBytes) {
       this.ring.shift()
     }
     for (const subscriber of [...this.subscribers]) subscriber.offer(event)
+    return event
   }
 
   subscribe(options: NaiveSubscribe): NaiveSubscription {

@@ -4,12 +4,12 @@ import { Cluster, type ClusterOptions } from 'ioredis'
 import { createCluster } from 'redis'
 import { freePort } from '../network/free-port.ts'
 import { untilAsync } from '../until.ts'
-import { RedisServer } from './server.ts'
+import { RedisServer, type ServerSetup } from './server.ts'
 
 const HOST = '127.0.0.1'
 const SLOTS = 16_384
 
-export interface ClusterSetup {
+export interface ClusterSetup extends Pick<ServerSetup, 'defer'> {
   /** Default 3, the fewest that can elect a replica after one of them has died. */
   readonly primaries?: number
   /** For each primary; default 0. */
@@ -153,11 +153,12 @@ export class RedisCluster {
   }
 }
 
-async function startNode({ binary, options = [], nodeTimeoutMs = 1000 }: ClusterSetup) {
+async function startNode({ binary, defer, options = [], nodeTimeoutMs = 1000 }: ClusterSetup) {
   // The default, 10,000 above the client port, may be taken by an outgoing connection.
   const busPort = await freePort()
   const server = await RedisServer.startWith({
     binary,
+    defer,
     options: [
       ...['--cluster-enabled', 'yes', '--cluster-port', `${busPort}`],
       ...['--cluster-node-timeout', `${nodeTimeoutMs}`, '--repl-ping-replica-period', '1'],

@@ -55,6 +55,8 @@ export interface ServerSetup {
   readonly options?: readonly string[] | undefined
   /** Makes it a sentinel, with these lines as its configuration file. */
   readonly sentinel?: readonly string[] | undefined
+  /** Registers the function that ends it. Default: `onTestFinished`. */
+  readonly defer?: ((end: () => Promise<void>) => void) | undefined
 }
 
 export class RedisServer {
@@ -71,7 +73,8 @@ export class RedisServer {
   /** The same, for another binary or a sentinel. */
   static async startWith(setup: ServerSetup): Promise<RedisServer> {
     const server = new RedisServer(await freePort(), setup)
-    onTestFinished(() => server.end())
+    const { defer = onTestFinished } = setup
+    defer(() => server.end())
     await server.up()
     return server
   }

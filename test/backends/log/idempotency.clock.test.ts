@@ -1,0 +1,80 @@
+import { describe, expect, test } from 'vitest'
+import type { LogBus } from '../../../src/backends/log/index.ts'
+import {
+  follow,
+  never,
+  open,
+  outcomeOf,
+  pass,
+  QuietServer,
+  settle,
+  TICK,
+  useFakeClock,
+} from './scripted-log.ts'
+
+useFakeClock()
+
+const start = (bus: LogBus, ...keys: (string | undefined)[]) =>
+  keys.map((idempotencyKey) => outcomeOf(bus.publish(TICK, { idempotencyKey })))
+const stored = (id: number) => ({ value: { id } })
+const failed = (code: string) => ({ error: { code } })
+
+describe('a driver without appendWithKeys', () => {
+  const REFUSED = failed('backend_unsupported')
+
+  test('refuses a key at once, and reports no outage', async () => {
+    const { bus, server, reports } = await open()
+    const outcomes = start(bus, 'a')
+    await settle()
+    expect(outcomes).toMatchObject([REFUSED])
+    expect(bus.stats().backendAvailable).toBe(true)
+    await pass(60_000)
+    expect(reports.filter(({ type }) => type.startsWith('backend_'))).toEqual([])
+    expect(server.data.lastId).toBe(0)
+  })
+
+  test('stores the unkeyed events of the same burst, in order', async () => {
+    const { bus, server, reports } = await open()
+    const frames = follow(bus.subscribe())
+    const outcomes = start(bus, undefined, 'a', undefined, 'a', 'b', undefined)
+    await settle()
+    expect(outcomes).toMatchObject([stored(1), REFUSED, stored(2), REFUSED, REFUSED, stored(3)])
+    expect([frames, server.data.lastId]).toEqual([[1, 2, 3], 3])
+    expect(reports.filter(({ type }) => type.startsWith('backend_'))).toEqual([])
+  })
+})
+
+describe('a driver whose appendWithKeys returns nonsense', () => {
+  test.each<[unknown, string]>([
+    [undefined, 'invalid_log'],
+    [null, 'invalid_log'],
+    ['1', 'invalid_log'],
+    [{}, 'invalid_log'],
+    [['1'], 'invalid_log'],
+    [[-1], 'invalid_log'],
+    [[1.5], 'invalid_log'],
+    [[null], 'invalid_log'],
+    ['epoch', 'backend_unavailable'],
+    ['ended', 'backend_unavailable'],
+    [[], 'backend_unavailable'],
+    [[0], 'backend_unavailable'],
+    // A trimmed event, and one that never existed.
+    [[1], 'backend_unavailable'],
+    [[99], 'backend_unavailable'],
+    // A retained event, but for no publish of the batch.
+    [[0, 2], 'backend_unavailable'],
+  ])('%j fails the publish with %s, without spinning', async (result, code) => {
+    const server = new QuietServer(2)
+    server.trimTo(2)
+    let calls = 0
+    // A loop of microtasks would also block the test's timeout.
+    const appendWithKeys = async () => (++calls < 1000 ? result : never())
+    const { bus } = await open({ timeoutMs: 1000 }, server, { appendWithKeys })
+    const outcomes = start(bus, 'a')
+    await pass(60_000)
+    expect(calls).toBeLessThan(20)
+    outcomes.push(...start(bus, undefined))
+    await settle()
+    expect(outcomes).toMatchObject([failed(code), stored(3)])
+  })
+})
