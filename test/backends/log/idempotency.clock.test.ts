@@ -56,13 +56,13 @@ describe('a driver whose appendWithKeys returns nonsense', () => {
     [[null], 'invalid_log'],
     ['epoch', 'backend_unavailable'],
     ['ended', 'backend_unavailable'],
-    [[], 'backend_unavailable'],
-    [[0], 'backend_unavailable'],
+    [[], 'invalid_log'],
+    [[0], 'invalid_log'],
     // A trimmed event, and one that never existed.
-    [[1], 'backend_unavailable'],
-    [[99], 'backend_unavailable'],
+    [[1], 'invalid_log'],
+    [[99], 'invalid_log'],
     // A retained event, but for no publish of the batch.
-    [[0, 2], 'backend_unavailable'],
+    [[0, 2], 'invalid_log'],
   ])('%j fails the publish with %s, without spinning', async (result, code) => {
     const server = new QuietServer(2)
     server.trimTo(2)
