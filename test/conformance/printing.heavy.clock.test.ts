@@ -3,6 +3,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createLogBus } from '../../src/backends/log/index.ts'
 import { BusRegistry, EventBus, type SubscribeOptions } from '../../src/index.ts'
+import { checkBus } from '../../src/testing/index.ts'
 import { useConsole } from '../support/console.ts'
 import { MemoryServer } from '../support/log/memory-log.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
@@ -69,4 +70,12 @@ describe.each(Object.entries(BACKENDS))('a publish after close() on %s', (name, 
     await bus.publish({ type: 'late' })
     expect(printed).toEqual([])
   })
+})
+
+it('checkBus prints nothing about its own publish after close()', async () => {
+  await checkBus((options) => createLogBus(new MemoryServer({ delay: async () => {} }).log(), options), {
+    numRuns: 10,
+    seed: 1,
+  })
+  expect(printed).toEqual([])
 })
