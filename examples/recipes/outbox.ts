@@ -13,37 +13,39 @@ export function createOutbox(database: SqliteDatabase, bus: BusLike, name: strin
     'select id, event from event_outbox where bus = ? order by position limit 1',
   )
   let isRelaying = false
+  const timer = setInterval(relay, 1000).unref() // retries, and finds the rows of processes that died
 
   async function relay() {
     if (isRelaying) return
     isRelaying = true
-    while (!bus.ended) {
-      try {
+    try {
+      while (!bus.ended) {
         const [row] = oldest.all(name) as { id: string; event: string }[]
-        if (!row) break
+        if (!row) return
         const event = await bus.publish(JSON.parse(row.event), { idempotencyKey: row.id })
         // SQLite can return an event that it has yet to store.
         if (!event || event.id > bus.lastEventId) throw new Error(`Outbox row ${row.id} was not published`)
         database.prepare('delete from event_outbox where id = ?').run(row.id)
-      } catch (error) {
-        if (bus.ended) break
-        console.error(error)
-        await new Promise((resolve) => setTimeout(resolve, 1000))
       }
+      clearInterval(timer)
+    } catch (error) {
+      if (!bus.ended) console.error(error)
+    } finally {
+      isRelaying = false
     }
-    isRelaying = false
   }
-  void relay() // what the last process left
+  void relay()
 
-  /** Runs a synchronous change, and publishes the event that it returns if it commits. */
-  return function commit(change: () => { type: string; data: unknown }) {
+  /** Runs a synchronous change, and publishes the event that it returns if it commits. `null` publishes nothing. */
+  return function commit(change: () => { type: string; data: unknown } | null) {
     database.exec('begin immediate')
     try {
       const event = change()
-      if (!event.type) throw new TypeError('The change must return an event, and must not be async')
+      if (event !== null && !event?.type)
+        throw new TypeError('The change must return an event, and must not be async')
       // A counter would repeat IDs after a restore, and the bus would take new events for duplicates.
       const row = [randomUUID(), name, JSON.stringify(event)]
-      database.prepare('insert into event_outbox (id, bus, event) values (?, ?, ?)').run(...row)
+      if (event) database.prepare('insert into event_outbox (id, bus, event) values (?, ?, ?)').run(...row)
       database.exec('commit')
     } catch (error) {
       try {

@@ -96,6 +96,17 @@ test('the outbox publishes each committed row once, at whichever write the proce
   expect([...counts]).toEqual([1, 2, 3])
 })
 
+test('the outbox publishes the row that another process has left, without a commit of its own', async () => {
+  const database = memoryDatabase()
+  const file = TestFile.forTest()
+  const [survivor, stopped] = [file.open(), file.open()]
+  createOutbox(database, survivor, 'room')
+  stopped.close()
+  createOutbox(database, stopped, 'room')(said('left'))
+  await vi.advanceTimersByTimeAsync(1000)
+  expect([await dataOf(survivor), waitingIn(database)]).toEqual([['left'], 0])
+})
+
 describe('on a full disk', () => {
   test('the outbox throws that error, and publishes what has committed once there is room', async () => {
     const { bus, database, exit } = start(TestFile.forTest().path)

@@ -9,7 +9,7 @@ import { importPrinted } from '../support/manual/printed.ts'
 import { TestDatabase } from '../support/sqlite/database.ts'
 import { until } from '../support/until.ts'
 
-type Commit = (change: () => { type: string; data: unknown }) => void
+type Commit = (change: () => { type: string; data: unknown } | null) => void
 
 export const { createOutbox } = importPrinted<{
   createOutbox(database: SqliteDatabase, bus: BusLike, name: string): Commit
@@ -80,6 +80,7 @@ export function publishingOnceRecipes(start: () => Open | Promise<Open>): void {
       expect(() => say('two', 2n)).toThrow('BigInt')
       expect(() => commit(() => JSON.parse('not JSON'))).toThrow(SyntaxError)
       expect(() => commit((async () => ({ type: 'said' })) as never)).toThrow('must not be async')
+      commit(() => null)
       say('three')
       await relayed(database)
       expect(await dataOf(bus)).toEqual(['one', 'three'])

@@ -7,7 +7,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, vi } from 'vitest'
 export function useConsole(): string[] {
   const printed: string[] = []
   beforeAll(() => {
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] })
+    vi.useFakeTimers({
+      toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval', 'Date', 'performance'],
+    })
   })
   beforeEach(async () => {
     vi.spyOn(console, 'error').mockImplementation((...parts) => printed.push(parts.join(' ')))
