@@ -28,7 +28,7 @@ const HEAVY_TESTS = 'test/**/*.heavy'
 /** The Redis tests whose result can depend on the server's implementation. */
 const VALKEY_TESTS = [
   'test/{conformance,compatibility}/*redis.test.ts',
-  'test/backends/redis/{announcements,cluster,failover,hosts,late-batches,max-age,pages,read-only,refusals,sentinel,trimming}.test.ts',
+  'test/backends/redis/{announcements,cluster,failover,hosts,idempotency-keys,late-batches,max-age,pages,read-only,refusals,sentinel,trimming}.test.ts',
 ]
 
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */

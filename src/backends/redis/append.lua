@@ -47,6 +47,11 @@ end
 
 local known_ids = {}
 if keyed then
+  -- This is a late copy if its bus has moved on. The other copy found a duplicate, so the bus sent the rest as a later batch.
+  local bus, number = string.match(mark, '^(%w+)%.(%d+)$')
+  for _, entry in ipairs(newer) do
+    if tonumber(string.match(entry[2][4] or '', '^' .. bus .. '%.(%d+)') or 0) > tonumber(number) then return 'epoch' end
+  end
   -- A script cannot roll back, so a missing permission must fail it before an event is stored without its key.
   for _, command in ipairs({ { 'XCLAIM', key, 'keys', '', '0', '0-0' }, { 'XGROUP', 'DELCONSUMER', key, 'keys', '' } }) do
     local can_check, may_run = pcall(redis.acl_check_cmd, unpack(command))
@@ -108,15 +113,6 @@ end
 -- If this fails, the next sync records the time or reports the error.
 if is_timed == '1' then pcall(record_time, id) end
 
--- Once in 128 events, since a publisher without readers may never sync.
-if tonumber(last_id) % 128 <= #ARGV - first_event then
-  local function oldest_entry() return redis.call('XRANGE', key, '-', '+', 'COUNT', 1)[1][1] end
-  pcall(function()
-    if is_timed == '1' then remove_times_before(oldest_entry()) end
-    if keyed or has_keys() then remove_keys_before(oldest_entry()) end
-  end)
-end
-
 if announces then
   local message = '[' .. database .. ',"' .. epoch .. '",' .. last_id .. ',"' .. mark .. (is_timed == '1' and '",1]' or '"]')
   if batch_bytes <= max_announced_bytes then message = message .. '\n' .. table.concat(ARGV, '\n', first_event) end
@@ -136,6 +132,15 @@ while cap ~= '0' and total > tonumber(cap) do
   if keep > 1 then redis.call('XTRIM', key, 'MINID', oldest[keep][1]) end
   if keep < #oldest or #oldest < count then break end
   count = math.min(count * 2, 64)
+end
+
+-- Once in 128 events, since a publisher without readers may never sync.
+if tonumber(last_id) % 128 <= #ARGV - first_event then
+  local function oldest_entry() return redis.call('XRANGE', key, '-', '+', 'COUNT', 1)[1][1] end
+  pcall(function()
+    if is_timed == '1' then remove_times_before(oldest_entry()) end
+    if keyed or has_keys() then remove_keys_before(oldest_entry()) end
+  end)
 end
 
 if ttl ~= '0' then redis.call('PEXPIRE', key, ttl) end

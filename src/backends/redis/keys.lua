@@ -17,12 +17,15 @@ local function remove_key(name)
   redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'keys', name)
 end
 
--- Deleting an entry does not delete its key.
+-- Deleting an entry does not delete its key. The count keeps a call short. Returns true if there may be more to remove.
 local function remove_keys_before(entry_id)
-  repeat
-    local page = redis.call('XPENDING', KEYS[1], 'keys', '-', '(' .. entry_id, '1000')
-    for _, pending in ipairs(page) do remove_key(pending[2]) end
-  until #page < 1000
+  local page = redis.call('XPENDING', KEYS[1], 'keys', '-', '(' .. entry_id, '1000')
+  if #page == 1000 and not redis.call('XPENDING', KEYS[1], 'keys', entry_id, '+', '1')[1] then
+    redis.call('XGROUP', 'DESTROY', KEYS[1], 'keys')
+    return false
+  end
+  for _, pending in ipairs(page) do remove_key(pending[2]) end
+  return #page == 1000
 end
 
 local function has_keys(groups)

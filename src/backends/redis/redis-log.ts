@@ -156,7 +156,9 @@ export class RedisLog implements Driver {
 
   /** The states follow in requests of their own, since the user may have no permission for their keys. A repeat completes both. */
   async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
-    if ((await this.#run('trim', epoch, toId, this.#link?.database ?? 0)) === 'epoch') return 'epoch'
+    let reply: unknown = 'again'
+    while (reply === 'again') reply = await this.#run('trim', epoch, toId, this.#link?.database ?? 0)
+    if (reply === 'epoch') return 'epoch'
     return (await this.#states.prune(epoch, toId)) ? 'trimmed' : 'epoch'
   }
 

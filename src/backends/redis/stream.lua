@@ -253,15 +253,15 @@ function operations.inspect(known, head, mark, cap, max_age)
   return bounds(epoch, inherited, stream, cap, reports_replica(), age, has_lost)
 end
 
--- Arguments: the epoch, the last ID to delete, the database. Returns 'epoch' if the stream has another one, else 'trimmed'.
+-- Arguments: the epoch, the last ID to delete, the database. Returns 'epoch' if the stream has another one, 'again' if
+-- idempotency keys are left to delete, else 'trimmed'.
 function operations.trim(epoch, to, database)
   local stream = has_epoch(epoch) and describe()
   if not stream then return 'epoch' end
   local first = math.min(tonumber(to), stream.last) + 1
   delete_before(first)
-  if has_keys() then remove_keys_before(entry_id(first)) end
   announce_change(database, epoch, stream)
-  return 'trimmed'
+  return has_keys() and remove_keys_before(entry_id(first)) and 'again' or 'trimmed'
 end
 
 -- Arguments: the epoch, the database. Returns 'epoch' if the stream has another one, else 'ended'.

@@ -37,8 +37,7 @@ describeOnRedis('idempotency keys in Redis', () => {
       await pay(bus, id, id + 49)
       const [stored, keys] = [await storedIds(shared()), await storedKeys()]
       expect(keys.slice(-stored.length)).toEqual(stored)
-      // The byte limit applies after the sweep, which therefore misses what its own batch evicts.
-      expect(keys.length - stored.length).toBeLessThan(SWEEP_INTERVAL + (limit.maxRingBytes ? 50 : 0))
+      expect(keys.length - stored.length).toBeLessThan(SWEEP_INTERVAL)
     }
     expect(await storedKeys()).not.toContain(500)
   })
@@ -58,6 +57,14 @@ describeOnRedis('idempotency keys in Redis', () => {
     expect(await storedKeys()).toEqual([2500])
     await bus.trim()
     expect(await storedKeys()).toEqual([])
+  })
+
+  it('are deleted with their group if many go and none remains', async () => {
+    const { bus } = await node(shared().url, UNCHECKED)
+    await pay(bus, 1, 2500)
+    await bus.trim()
+    await expect(storedKeys()).rejects.toThrow('NOGROUP')
+    expect([await pay(bus, 1), await storedKeys()]).toEqual([[2501], [1]])
   })
 
   it('are freed by a trim that knows no keys, like that of an earlier version', async () => {

@@ -67,6 +67,16 @@ describeOnRedis('a batch with an unknown outcome is not stored again', () => {
     })
   })
 
+  it('if its first request arrives after the repeat has found a duplicate, which is then trimmed', async () => {
+    const options = { idempotencyKey: 'a' }
+    await (await node(shared().url)).bus.publish({ type: 'paid' }, options)
+    const { bus, appends } = await losingFirst(async () => {})
+    await Promise.all([bus.publish({ type: 'paid' }, options), bus.publish({ type: 'tick' })])
+    await bus.trim(1)
+    expect(await shared().call(...(appends[0] as string[]))).toBe('epoch')
+    expect(await shared().call('XLEN', KEY)).toBe(1)
+  })
+
   it('but is stored if the stream was empty before it', async () => {
     const other = await node(shared().url)
     await publish(other.bus, 2)
