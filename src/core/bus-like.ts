@@ -187,9 +187,9 @@ export interface BusLike {
    * input is invalid. On a shared log, returns a promise, which rejects if storing fails. With `{ idempotencyKey }`, a retry returns the
    * first event.
    */
-  publish(
+  publish<Ignored = never>(
     input: PublishInput,
-    options?: PublishArgument,
+    options?: PublishArgument<Ignored>,
   ): BusEvent | undefined | Promise<BusEvent | undefined>
   /**
    * Delivers an event without an ID to `onEphemeral` callbacks, and never retains it. Returns undefined like `publish`.

@@ -129,11 +129,14 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    * When called from a bus callback, the event is assigned its ID and retained immediately, then delivered after the
    * current event.
    */
-  publish(input: PublishInput<Inputs>, options?: PublishArgument): EventOf<Events> | undefined {
+  publish<Ignored = never>(
+    input: PublishInput<Inputs>,
+    options?: PublishArgument<Ignored>,
+  ): EventOf<Events> | undefined {
     if (this.#ended) return undefined
     const { measured, schemas } = this.#options
     const draft = draftOf(input, measured || this.#ring.isWatched, schemas)
-    const key = idempotencyKeyOf(options)
+    const key = idempotencyKeyOf(options, input)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#ended) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)

@@ -16,15 +16,21 @@ export interface PublishOptions {
   idempotencyKey?: string | undefined
 }
 
-/** The options, or the index or key that `map` and `forEach` pass to their callback, which is ignored. */
-export type PublishArgument = (PublishOptions & object) | number | string
+/** The options. Anything else is ignored, so that `publish` can be the callback of `map`, `forEach` or an emitter. */
+export type PublishArgument<Ignored> =
+  | (PublishOptions & object)
+  | Primitive
+  | (unknown extends Ignored ? Ignored : never)
+
+type Primitive = number | string | boolean | bigint | symbol | null
 
 const PUBLISH_OPTIONS: OptionNames<PublishOptions> = { idempotencyKey: true }
 const MAX_KEY_BYTES = 256
 
 /** Returns undefined if there is no key. Never throws. */
-export function idempotencyKeyOf(options: PublishArgument | undefined): string | Rejection | undefined {
-  if (options === undefined) return undefined
+export function idempotencyKeyOf(options: unknown, input: unknown): string | Rejection | undefined {
+  // `Set.prototype.forEach` passes each value twice.
+  if (options === undefined || options === input) return undefined
   if (typeof options === 'string')
     printUnhandled('publish ignores a string. Did you mean { idempotencyKey }?')
   try {

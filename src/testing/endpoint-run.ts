@@ -61,7 +61,10 @@ class ObservedBus extends EventBus {
     return super.subscribe(options)
   }
 
-  override publish(input: PublishInput, options?: PublishArgument): BusEvent | undefined {
+  override publish<Ignored = never>(
+    input: PublishInput,
+    options?: PublishArgument<Ignored>,
+  ): BusEvent | undefined {
     const event = super.publish(input, options)
     // By ID, since a nested publish returns first.
     if (event) this.published[event.id - 1] = event

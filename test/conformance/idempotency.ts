@@ -125,6 +125,12 @@ export function idempotency({ open, has }: World): void {
     expect(await bus.publish({ type: 'c' }, null as never)).toMatchObject({ id: 5 })
   })
 
+  it('is not taken from an event that a set passes twice', async () => {
+    const { bus } = await open()
+    new Set([1, 2].map((data) => ({ type: 'a', data, idempotencyKey: 'a' }))).forEach(bus.publish, bus)
+    expect(await publish(bus, 1)).toEqual([3])
+  })
+
   it('lasts until ringSize evicts its event, and a retry does not extend that', async () => {
     const { bus } = await open({ ringSize: 3 })
     await idsOf(bus, 'a', 'b', undefined)

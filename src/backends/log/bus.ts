@@ -234,7 +234,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    *
    * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
    */
-  publish(input: PublishInput<Inputs>, options?: PublishArgument): Promise<EventOf<Events> | undefined> {
+  publish<Ignored = never>(
+    input: PublishInput<Inputs>,
+    options?: PublishArgument<Ignored>,
+  ): Promise<EventOf<Events> | undefined> {
     const published = this.#publish(input, options)
     // Prevents an unhandled rejection.
     published.catch(() => {})
@@ -435,14 +438,11 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return error
   }
 
-  async #publish(
-    input: PublishInput<Inputs>,
-    options?: PublishArgument,
-  ): Promise<EventOf<Events> | undefined> {
+  async #publish(input: PublishInput<Inputs>, options: unknown): Promise<EventOf<Events> | undefined> {
     if (this.readOnly) throw this.#refuseWrite('publish')
     if (this.#isEnding) return dropLatePublish(this.#core)
     const draft = draftOf(input, true, this.#options.schemas)
-    const key = idempotencyKeyOf(options)
+    const key = idempotencyKeyOf(options, input)
     // Getters and `toJSON` have run, and may have ended the bus.
     if (this.#isEnding) return undefined
     if (draft.id === undefined) return this.#core.reject(draft)

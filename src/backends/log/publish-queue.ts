@@ -20,10 +20,10 @@ import { freshEpoch } from '../../core/options.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after, now, sleep } from '../../util/timer.ts'
 import { retryDelay } from './backend.ts'
+import { checkDuplicates, readRetained } from './duplicates.ts'
 import { checkId, parseEvent } from './entries.ts'
-import { unsupported } from './errors.ts'
+import { invalidLog, unsupported } from './errors.ts'
 import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
-import { readRetained } from './read-range.ts'
 import type { LogTail, Restart } from './tail.ts'
 
 const MAX_BATCH_EVENTS = 500
@@ -276,24 +276,22 @@ export class PublishQueue {
     }
     if (!publishes.some(({ key }) => key)) return log.append(request)
     if (!log.appendWithKeys) throw unsupported('idempotencyKey', 'a log with appendWithKeys')
-    return log.appendWithKeys(
-      request,
-      publishes.map(({ key }) => key),
-      this.#tail.earliestId,
-    )
+    const keys = publishes.map(({ key }) => key)
+    const fromId = this.#tail.earliestId
+    return log
+      .appendWithKeys(request, keys, fromId)
+      .then((result) => (Array.isArray(result) ? checkDuplicates(result, keys, fromId) : result))
   }
 
-  /** The log keeps more events than the bus retains, so some of the IDs that it has found may not count. */
   async #resolveDuplicates(batch: Batch, ids: readonly number[]): Promise<void> {
-    for (const id of ids) checkId('the result of appendWithKeys', id)
     const events = await readRetained(this.#tail, batch.epoch, ids)
     for (const [at, publish] of batch.publishes.entries()) {
-      const first = events.get(ids[at] as number)
+      const id = ids[at] as number
+      const first = events.get(id)
       if (first) this.#settle(publish, first)
+      else if (events.has(id))
+        this.#fail(publish, invalidLog(`event ${id} has the same idempotencyKey, but cannot be read`))
     }
-    // Without a pause, an ID that is found again and again but cannot be read would keep the event loop busy.
-    if (events.size > 0) this.#failures = 0
-    else if (this.#failures++ > 0) await sleep(retryDelay(this.#failures - 2))
     this.#sendRest(batch)
   }
 

@@ -149,8 +149,11 @@ export interface SharedLog {
    * For `idempotencyKey`. Like `append`, with a key for each event, or `''`. No key occurs twice. Store each with its entry, and
    * delete it with that entry.
    *
-   * After the checks of `append`, and in the same transaction, look up the newest entry with each key, ignoring IDs below `fromId`.
-   * If there is any, append nothing, and return for each event the ID that has its key, or 0.
+   * After the checks of `append`, and in the same transaction, look up the newest entry with each key, ignoring IDs below `fromId`,
+   * which the bus no longer retains. If there is any, append nothing, and return for each event the ID that has its key, or 0.
+   *
+   * The bus then sends the other events as a new batch. If a request can arrive late, return `'epoch'` once a later batch of its bus is
+   * stored: a `dedupKey` is `<bus>.<number of the batch>`.
    */
   appendWithKeys?(
     batch: LogBatch,

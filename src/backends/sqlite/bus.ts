@@ -147,10 +147,13 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * With `{ idempotencyKey }`, a retry returns the first event and delivers nothing, also after a restart, for as long as that event is
    * retained.
    */
-  override publish(input: PublishInput<Inputs>, options?: PublishArgument): EventOf<Events> | undefined {
+  override publish<Ignored = never>(
+    input: PublishInput<Inputs>,
+    options?: PublishArgument<Ignored>,
+  ): EventOf<Events> | undefined {
     if (this.#isOver) return dropLatePublish(this.#core)
     const draft = draftOf(input, true, this.#schemas)
-    const key = idempotencyKeyOf(options)
+    const key = idempotencyKeyOf(options, input)
     // The events of this turn may evict the one that has the key.
     const mayRepeat = typeof key === 'string' && this.#idOfKey(key) !== undefined
     if (mayRepeat) this.#file.queue.settle()

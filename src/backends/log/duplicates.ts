@@ -1,0 +1,49 @@
+/* Finds the first events of retried publishes. A driver only looks up keys: its log keeps more events than the bus retains. */
+
+import type { BusEvent } from '../../core/event.ts'
+import { checkId } from './entries.ts'
+import { invalidLog } from './errors.ts'
+import type { LogTail } from './tail.ts'
+
+/** Any other result of `appendWithKeys` would drop an event, or make the bus send the same batch forever. */
+export function checkDuplicates(
+  ids: readonly number[],
+  keys: readonly string[],
+  fromId: number,
+): readonly number[] {
+  const isValid = (id: number, at: number) =>
+    checkId('an ID from appendWithKeys', id) === 0 || (id >= fromId && keys[at] !== '')
+  if (ids.length === keys.length && ids.every(isValid) && ids.some((id) => id > 0)) return ids
+  throw invalidLog(
+    'appendWithKeys must return 0 or an ID of at least fromId for each event, and append if all are 0',
+  )
+}
+
+/**
+ * Catches up, and returns those of these IDs that the bus still retains, each with its event, or undefined if that cannot be read.
+ * Returns none if the epoch has changed.
+ */
+export async function readRetained(
+  tail: LogTail,
+  epoch: string,
+  ids: readonly number[],
+): Promise<Map<number, BusEvent | undefined>> {
+  const { backend } = tail
+  const catchUp = () => backend.confirm('publish', (timeout) => tail.catchUp(timeout))
+  const isRetained = (id: number) => tail.epoch === epoch && id >= tail.earliestId
+  await catchUp()
+  const wanted = ids.filter(isRetained).sort((a, b) => a - b)
+  const window = tail.window.view()
+  const toId = Math.min(wanted.at(-1) ?? 0, window.earliestId - 1)
+  const events = new Map<number, BusEvent>()
+  let page: readonly BusEvent[] = []
+  for (const id of wanted.filter((id) => id <= window.head)) {
+    if (id <= toId && id > (page.at(-1)?.id ?? 0))
+      page = await backend.confirm('publish', () => tail.pages.load(id - 1, toId))
+    const event = id > toId ? window.event(id) : page[id - (page[0]?.id ?? 0)]
+    if (event) events.set(id, event)
+  }
+  // A missing event may have been trimmed meanwhile.
+  if (events.size < wanted.length) await catchUp()
+  return new Map(wanted.filter(isRetained).map((id) => [id, events.get(id)]))
+}
