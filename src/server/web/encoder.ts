@@ -30,7 +30,7 @@ export interface EncodedFrame extends Encoding {
 /** How a runtime makes bytes. */
 export interface Bytes {
   encode(text: string): Uint8Array
-  /** For bytes that are cached: a slice of a pool would keep the whole pool alive. */
+  /** For bytes that may be held: a slice of a pool would keep the whole pool alive. */
   encodeUnpooled(text: string): Uint8Array
   join(chunks: readonly Uint8Array[], size: number): Uint8Array
 }
@@ -137,10 +137,11 @@ export class FrameEncoder {
   /** Encodes a block of a built-in format. */
   #share(cache: EncodingCache, text: string, id: number, isReplaying: boolean): Encoding {
     compactJson(cache)
-    const lastId = this.#settings.cursor ? id : undefined
-    if (!this.#shared?.isUsefulToOthers(this, isReplaying)) return { bytes: this.#bytes.encode(text), lastId }
-    const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId }
-    this.#shared.set(cache, encoding)
+    const isShared = this.#shared?.isUsefulToOthers(this, isReplaying)
+    // The frames of a replay are copied into chunks at once, while a live one may wait for a slow client.
+    const bytes = isReplaying && !isShared ? this.#bytes.encode(text) : this.#bytes.encodeUnpooled(text)
+    const encoding = { bytes, lastId: this.#settings.cursor ? id : undefined }
+    if (isShared) this.#shared?.set(cache, encoding)
     return encoding
   }
 

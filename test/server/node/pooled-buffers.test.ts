@@ -2,7 +2,7 @@ import { expect, it, vi } from 'vitest'
 import { heard } from '../../support/http/client.ts'
 import { makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
 
-it('the shared bytes of an event keep no larger buffer alive', async () => {
+it('the retained bytes of an event keep no larger buffer alive', async () => {
   const bus = makeBus()
   let written: unknown[][] = []
   const server = await serveBus(bus, undefined, {
@@ -10,7 +10,6 @@ it('the shared bytes of an event keep no larger buffer alive', async () => {
       written = vi.spyOn(res as { write(chunk: Uint8Array): boolean }, 'write').mock.calls
     },
   })
-  await server.open()
   const stream = await server.open()
   await heard(stream, (t) => t.cursors.length > 0)
   publishNotes(bus, 1)
