@@ -28,6 +28,7 @@ export {
 export type { Filter, FilterIndex } from './core/filter-index.ts'
 export type { JsonEvents } from './core/json-view.ts'
 export type { EventBusOptions } from './core/options.ts'
+export type { PublishArgument } from './core/publish-options.ts'
 export { BoundedAsyncQueue, type BoundedAsyncQueueOptions } from './core/queue.ts'
 export type { SchemaEvents, SchemaIssue, SchemaOptions, StandardSchema } from './core/schemas.ts'
 export type { TrimOptions } from './core/trim.ts'

@@ -5,8 +5,7 @@ import { printUnhandled } from '../util/print-unhandled.ts'
 import { type Rejection, rejection } from './draft.ts'
 import { utf8Length } from './encoding-cache.ts'
 
-/** The second argument of `publish`. */
-export interface PublishOptions {
+interface PublishOptions {
   /**
    * Makes a retry safe. If a retained event of this bus has the same key, `publish` stores and delivers nothing, and returns that
    * event, even if its data differs. The key lasts as long as its event is retained, and never reaches subscribers.
@@ -16,8 +15,11 @@ export interface PublishOptions {
   idempotencyKey?: string | undefined
 }
 
-/** The options. Anything else is ignored, so that `publish` can be the callback of `map`, `forEach` or an emitter. */
-export type PublishArgument<Ignored> =
+/**
+ * The second argument of `publish`: `{ idempotencyKey }`. Anything else is ignored, so that `publish` can be the callback of `map`,
+ * `forEach` or an emitter.
+ */
+export type PublishArgument<Ignored = never> =
   | (PublishOptions & object)
   | Primitive
   | (unknown extends Ignored ? Ignored : never)
