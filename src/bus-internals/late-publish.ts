@@ -1,4 +1,4 @@
-import { type ExtensionPoints, HOOKS } from '../core/bus-hooks.ts'
+import type { ExtensionPoints } from '../core/bus-hooks.ts'
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 
 const printed = /* @__PURE__ */ new WeakSet<ExtensionPoints>()
@@ -12,10 +12,4 @@ export function dropLatePublish(bus: ExtensionPoints): undefined {
     undefined,
     bus.name === undefined ? undefined : `bus ${quoted(bus.name)}`,
   )
-}
-
-/** For a test that publishes after `close()` on purpose. */
-export function expectLatePublish(bus: object): void {
-  const hooks = (bus as { [HOOKS]?: ExtensionPoints })[HOOKS]
-  if (hooks) printed.add(hooks)
 }

@@ -1,4 +1,4 @@
-import { expectLatePublish } from '../bus-internals/late-publish.ts'
+import { type ExtensionPoints, HOOKS } from '../core/bus-hooks.ts'
 import type { BusLike, SubscribeOptions } from '../core/bus-like.ts'
 import type { BusEvent } from '../core/event.ts'
 import { readHistory } from '../extensions/history/read-history.ts'
@@ -284,7 +284,9 @@ class BusRun {
     if (ending === 'end') await bus.end()
     else await (ending === 'close' ? bus.close() : bus.close({ drain: false }))
     expectMembers('the bus', bus, { ended: true, closed: ending !== 'end' })
-    expectLatePublish(bus)
+    // This publish is late on purpose, so a persistent bus must not warn of it.
+    const hooks = (bus as { [HOOKS]?: ExtensionPoints })[HOOKS]
+    if (hooks) hooks.wasInterrupted = false
     const late = await bus.publish(sampleEvent(0))
     if (late !== undefined) throw new Violation('mismatch', `publish after the end returned ${show(late)}`)
     await this.#read([...(ending === 'discard' ? [] : this.#model.queue), undefined])
