@@ -29,12 +29,14 @@ const REVISION_3 = readFileSync(new URL('fixtures/revision-3.sql', import.meta.u
 /** `POSTGRES_SCHEMA_SQL` of commit 2ddedf8. */
 const REVISION_4 = readFileSync(new URL('fixtures/revision-4.sql', import.meta.url), 'utf8')
 const REVISION_5 = readFileSync(new URL('fixtures/revision-5.sql', import.meta.url), 'utf8')
+const REVISION_6 = readFileSync(new URL('fixtures/revision-6.sql', import.meta.url), 'utf8')
 const REVISIONS = [
   [1, REVISION_1],
   [2, REVISION_2],
   [3, REVISION_3],
   [4, REVISION_4],
   [5, REVISION_5],
+  [6, REVISION_6],
 ] as const
 
 const CURRENT_REVISION = Number(/revision constant integer := (\d+)/.exec(POSTGRES_SCHEMA_SQL)?.[1])
