@@ -15,7 +15,7 @@ import * as acp from '../../src/integrations/acp/index.ts'
 import * as runs from '../../src/integrations/fetch/index.ts'
 import * as node from '../../src/server/node/index.ts'
 import * as sse from '../../src/wire/sse/index.ts'
-import { scripted } from '../support/fetch/answers.ts'
+import { scripted, textReader } from '../support/fetch/answers.ts'
 import { command, keyed, MARK } from '../support/fetch/requests.ts'
 import { Follower, last, publishTogether } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
@@ -121,6 +121,26 @@ export function testSharing(start: () => Promise<Open>): void {
       calls[0]?.write('two')
       calls[0]?.end()
       expect(await Promise.all([started.text(), resumed.text()])).toEqual(Array(2).fill(`one two\0${MARK}`))
+      await Promise.all([writer.drain(), reader.drain()])
+    })
+
+    test('one finds a response of the other by name, and stops it', async () => {
+      const open = await opener()
+      const { calls, handler } = scripted()
+      const routeOf = (version: Package) =>
+        version.fetch.resumable(handler, {
+          open: (id) => open(version, id),
+          ownerOf: () => 'ann',
+          nameOf: () => 'chat',
+        })
+      const [writer, reader] = [routeOf(versions[firstName]), routeOf(versions[secondName])]
+      await writer(keyed())
+      calls[0]?.write('one')
+      const text = textReader(await reader.replay(keyed(), 'chat'))
+      expect(await text.next()).toBe('one')
+      await reader.stop(keyed(), 'chat')
+      await expect(text.next()).rejects.toThrow('run_stopped')
+      await until(() => calls[0]?.request.signal.aborted === true)
       await Promise.all([writer.drain(), reader.drain()])
     })
   })

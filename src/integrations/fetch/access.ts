@@ -51,6 +51,7 @@ export class Caller {
   readonly proven: Identity
   readonly #request: Request
   readonly #key: string
+  #logId: string | undefined
 
   /** `owner` is undefined without `ownerOf`, and empty if that returned nothing. */
   constructor(request: Request, command: Command, owner: string | undefined) {
@@ -71,12 +72,14 @@ export class Caller {
 
   /** The log of this key, for this owner and resource. Not by credentials: a retry with a renewed token must not run again. */
   get logId(): string {
+    if (this.#logId) return this.#logId
     const { url, method, headers } = this.#request
     const { host, pathname, search } = new URL(url)
     // Without the port, which may differ between the processes of one server.
     const site = (headers.get('x-forwarded-host') ?? headers.get('host') ?? host).replace(/:\d+$/, '')
     const resource = [method, site, pathname, search, headers.get(VIA_HEADER) ?? '']
-    return digest('run', this.identity.owner, this.#key, this.#anonymousScope, ...resource)
+    this.#logId = digest('run', this.identity.owner, this.#key, this.#anonymousScope, ...resource)
+    return this.#logId
   }
 
   /** Earlier releases stored a run under its owner and key alone. */

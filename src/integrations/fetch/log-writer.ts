@@ -1,22 +1,31 @@
 /*
  * Copies a response from its run into the shared log, for other processes.
  *
+ * Readers in this process do not wait for the log, so bytes are stored in batches unless another process has a reader.
+ *
  * A working log applies backpressure to the handler. One that stalls does not: readers in this process continue, and the log catches
  * up from the retained bytes when it is back.
  */
 
 import { joinBytes } from '../../server/stream/join-bytes.ts'
-import { after, settlesWithin } from '../../util/timer.ts'
+import { after, now, settlesWithin } from '../../util/timer.ts'
 import { toBase64 } from './base64.ts'
 import { Changes } from './changes.ts'
 import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd } from './run.ts'
 
 /** The most bytes in one event, so that no backend is given huge values. */
 const MAX_PIECE = 65_536
+/** The longest that bytes wait for a batch, and so how much of a response a crash loses. */
+const BATCH_MS = 250
 /** After so many events, the log gets all retained bytes again. A bus retains 8,000 events by default. */
 const REPEAT_EVERY = 3000
 /** It gets the head alone after so many bytes, since it may have a limit for those, too. */
 const REPEAT_HEAD_EVERY = 4_194_304
+
+/** All runs store their batches at the same moments, so that they share socket writes and commits. */
+function untilNextBatch(): number {
+  return BATCH_MS - (Math.floor(now()) % BATCH_MS)
+}
 
 export class LogWriter {
   readonly #run: Run
@@ -28,6 +37,9 @@ export class LogWriter {
   #offset = 0
   /** The highest `#offset` so far. */
   #stored = 0
+  /** The bytes before this offset no longer wait for a batch. */
+  #due = 0
+  #cancelBatch: (() => void) | undefined
   #eventsSinceRepeat = 0
   #repeatedHeadAt = 0
   #retriesLeft = LOG_RETRIES
@@ -40,9 +52,10 @@ export class LogWriter {
     run.onLogReset = () => {
       if (run.end) return
       this.#isReset = true
-      this.flush()
+      this.#flush()
     }
-    this.flush()
+    run.flushLog = () => this.#flush()
+    this.#flush()
   }
 
   /** The handler should wait for `catchUp`. */
@@ -50,14 +63,16 @@ export class LogWriter {
     return this.#run.written - this.#run.pinnedFrom >= MAX_PIECE
   }
 
-  /** Stores new bytes. Those that arrive while an event is in flight are batched. */
-  flush(): void {
-    if (this.#hasWork) this.#flushing ??= this.#storeAll()
+  /** The run has new bytes. */
+  onBytes(): void {
+    if (this.#run.hasRemoteReaders) this.#flush()
+    else this.#cancelBatch ??= after(untilNextBatch(), () => this.#flush())
   }
 
   /** Resolves when the log has every byte, or has stalled. */
   async catchUp(): Promise<void> {
     const run = this.#run
+    this.#flush()
     while (this.#flushing && run.pinnedFrom !== Infinity) {
       if (!(await settlesWithin(LOG_STALL_MS, this.#progress.next()))) run.pinnedFrom = Infinity
     }
@@ -72,7 +87,16 @@ export class LogWriter {
   }
 
   get #hasWork(): boolean {
-    return this.#isReset || this.#preamble !== undefined || this.#offset < this.#run.written
+    return this.#isReset || this.#preamble !== undefined || this.#offset < this.#due
+  }
+
+  /** Publishes the waiting bytes synchronously, or after the event that is in flight. */
+  #flush(): void {
+    this.#cancelBatch?.()
+    this.#cancelBatch = undefined
+    if (this.#run.end) return
+    this.#due = this.#run.written
+    if (this.#hasWork) this.#flushing ??= this.#storeAll()
   }
 
   async #storeAll(): Promise<void> {

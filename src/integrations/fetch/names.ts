@@ -2,13 +2,21 @@
 
 import type { BusLike } from '../../core/bus-like.ts'
 import type { OpenLog } from './options.ts'
-import type { Claim, Run } from './run.ts'
 
 interface NamedRun {
   readonly id: string
   readonly owner: string
   /** The run id that clients see. */
   readonly token: string
+}
+
+/** One request's place on a list. */
+export interface Listing {
+  /** Starts to open the shared log, so that `add` need not wait for that. */
+  prepare(): void
+  /** Puts the run on the list until `close`. */
+  add(entry: NamedRun): Promise<void>
+  close(): void
 }
 
 /** How many entries of a shared list are read. */
@@ -23,21 +31,30 @@ export class Names {
     this.#open = open
   }
 
-  /** Puts a run on a list until `finished` resolves. */
-  async add(list: string, { id, claim }: Run, finished: Promise<void>): Promise<void> {
-    const { owner, token } = claim as Claim
-    const entry: NamedRun = { id, owner, token }
-    const entries = this.#local.get(list) ?? new Set()
-    this.#local.set(list, entries.add(entry))
-    void finished.then(() => {
-      entries.delete(entry)
-      if (entries.size === 0) this.#local.delete(list)
-    })
-    if (!this.#open) return
-    const log = await this.#open(list)
-    // A log that is open does not expire.
-    finished.then(() => log.close()).catch(() => {})
-    await log.publish({ type: 'run', data: entry })
+  listingOn(list: string): Listing {
+    const open = async () => this.#open?.(list)
+    const added: NamedRun[] = []
+    // A log does not expire while it is open.
+    let log: Promise<BusLike | undefined> | undefined
+    return {
+      prepare() {
+        log = open()
+        log.catch(() => {})
+      },
+      add: async (entry) => {
+        added.push(entry)
+        this.#local.set(list, (this.#local.get(list) ?? new Set()).add(entry))
+        // A registry gives the same bus to other requests, which may have closed it.
+        log = log?.then((bus) => (bus?.closed ? open() : bus)) ?? open()
+        await (await log)?.publish({ type: 'run', data: entry })
+      },
+      close: () => {
+        const entries = this.#local.get(list)
+        for (const entry of added) entries?.delete(entry)
+        if (entries?.size === 0) this.#local.delete(list)
+        log?.then((bus) => bus?.close()).catch(() => {})
+      },
+    }
   }
 
   /** The runs on a list, the newest first. Some may have ended. */

@@ -7,6 +7,8 @@ import type { BusEvent, Frame } from '../../core/event.ts'
 import { createError } from '../../util/errors.ts'
 
 export class RunLog {
+  /** The log had no events when it was opened, so there is no replay, which would cost a round trip. */
+  readonly wasEmpty: boolean
   /** Both are cleared as soon as possible, since a closed bus may still hold its events. */
   #bus: (BusLike & { readonly subscriberCount?: number }) | undefined
   #reader: SubscriptionReader | undefined
@@ -17,7 +19,9 @@ export class RunLog {
   constructor(bus: BusLike, onReady: () => void, isRunOver: () => boolean) {
     this.#bus = bus
     this.#isRunOver = isRunOver
-    const frames = bus.subscribe({ from: 'earliest', onEvicted: 'resume', warnings: false })
+    this.wasEmpty = bus.lastEventId === 0
+    const from = this.wasEmpty ? undefined : 'earliest'
+    const frames = bus.subscribe({ from, onEvicted: 'resume', warnings: false })
     this.#reader = new SubscriptionReader(frames, onReady)
   }
 

@@ -11,6 +11,7 @@
  *     repeat    the claim and the head again, and often all kept bytes after it, for processes that join when the log has
  *               dropped its first events
  *     taken     how far the readers in a process are that does not run the handler; no offset: they have left
+ *     stop      asks the process of the handler to store its last bytes and the end; earlier releases ignore it
  *     end       complete with the length of the body, or why not; the first one counts, and nothing after it does
  */
 
@@ -96,6 +97,8 @@ export class Run {
   onEnd: (() => void) | undefined
   /** Called when the backend has lost events of the log. */
   onLogReset: (() => void) | undefined
+  /** Stores the bytes that wait for a batch. */
+  flushLog: (() => void) | undefined
   /** Requests, readers and the writer in this process, which need the run. */
   uses = 0
   /** False if the log had dropped its first events, until it repeats them. */
@@ -115,6 +118,7 @@ export class Run {
     this.#options = options
     const isOver = () => this.end !== undefined && this.isReady && this.uses === 0
     this.log = new RunLog(bus, () => this.#read(), isOver)
+    this.isReady = this.log.wasEmpty
     this.#read()
   }
 
@@ -126,6 +130,10 @@ export class Run {
   /** The handler runs in another process, or nowhere yet. */
   get isRemote(): boolean {
     return this.claim?.processId !== this.#options.processId
+  }
+
+  get hasRemoteReaders(): boolean {
+    return this.#remoteReaders.size > 0
   }
 
   /** Length of the body so far. */
@@ -182,11 +190,15 @@ export class Run {
   /** Rejects if the handler runs in another process, and the log is unavailable. */
   async stop(): Promise<void> {
     if (this.end) return
-    await (this.isRemote ? this.log.publish('end', { how: 'run_stopped' }) : this.finish('run_stopped'))
+    if (!this.isRemote) return this.finish('run_stopped')
+    await this.log.publish('stop', {})
+    const ended = this.until(() => this.end)
+    if (!(await settlesWithin(LOG_STALL_MS, ended))) await this.log.publish('end', { how: 'run_stopped' })
   }
 
   /** Ends a run whose handler is in this process. If the log is unavailable, other processes learn of it later. */
   async finish(how: RunEnd): Promise<void> {
+    this.flushLog?.()
     const end = { how, writer: this.#options.processId, length: this.written }
     if (this.isShared) await settlesWithin(LOG_STALL_MS, this.#announce('end', end))
     this.endWith(how)
@@ -322,6 +334,8 @@ export class Run {
       this.setHead(head)
     } else if (type === 'released') {
       if (this.claim?.token === (data as Claim).token) this.claim = undefined
+    } else if (type === 'stop') {
+      if (!this.isRemote && this.isReady) void this.finish('run_stopped')
     } else if (type === 'end') {
       // Earlier releases stored no length.
       const { how, length = this.written } = data as { how: RunEnd; length?: number }
@@ -354,6 +368,7 @@ export class Run {
       reader.offset = at
       this.#remoteReaders.set(processId, reader)
       this.join(reader)
+      this.flushLog?.()
     }
   }
 

@@ -75,16 +75,21 @@ export class Runs {
     return Math.max(0, this.#options.maxTotalBytes - this.#totalBytes)
   }
 
+  has(id: string): boolean {
+    return this.#runs.has(id)
+  }
+
   /** Like `with`, for the run that a request names by its run id or its key. */
   withRunOf<T>(caller: Caller, callback: RunCallback<T>): Promise<T> {
     const { token } = caller.command
     if (token) return this.with(logIdIn(token) ?? caller.unscopedLogId, callback)
+    if (!this.#openLog || caller.isAnonymous) return this.with(caller.logId, callback)
+    const findUnscoped = () => this.with(caller.unscopedLogId, (earlier) => earlier?.claim ?? earlier?.end)
+    // A new key needs both logs, so they are opened together.
+    const unscoped = this.has(caller.logId) ? undefined : findUnscoped()
+    unscoped?.catch(() => {})
     return this.with(caller.logId, async (run) => {
-      if (!this.#openLog || run?.claim || caller.isAnonymous) return callback(run)
-      const isStoredUnscoped = await this.with(
-        caller.unscopedLogId,
-        (earlier) => earlier?.claim ?? earlier?.end,
-      )
+      const isStoredUnscoped = !run?.claim && (await (unscoped ?? findUnscoped()))
       return isStoredUnscoped ? this.with(caller.unscopedLogId, callback) : callback(run)
     })
   }
@@ -173,6 +178,7 @@ export class Runs {
    * closed as soon as nobody uses them, since an open one may keep the process alive.
    */
   async drain(ms: number): Promise<void> {
+    for (const run of this.#used) run.flushLog?.()
     let isLate = false
     const cancel = after(
       ms,

@@ -8,7 +8,7 @@ import { printUnhandled } from '../../util/print-unhandled.ts'
 import { type Caller, commonListOf, isSameCall, mayAccess, newToken } from './access.ts'
 import { Changes } from './changes.ts'
 import { copyRequest } from './copy-request.ts'
-import type { Names } from './names.ts'
+import type { Listing, Names } from './names.ts'
 import type { Limits, ResumableOptions } from './options.ts'
 import { errorResponse, fromHandler, runResponse, unavailableOrThrow } from './response.ts'
 import type { Claim, Run } from './run.ts'
@@ -32,6 +32,8 @@ interface Start<Req, Rest> {
   readonly caller: Caller
   readonly body: RequestBody
   name?: string | undefined
+  /** Resolves when the response of this request's handler is written. */
+  writing?: Promise<void>
   /** From here on, an error is the application's and not the log's. */
   hasCalledHandler?: boolean
 }
@@ -80,9 +82,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       return errorResponse('invalid_request', 'nameOf could not read a name from the request')
     }
     try {
-      return await this.#runs.withRunOf(caller, (run) =>
-        run ? this.#claimOrJoin(run, start) : errorResponse('bytes_gone'),
-      )
+      return await this.#startInLog(start)
     } catch (error) {
       if (start.hasCalledHandler) throw error
       if (!this.#options.failOpen) return unavailableOrThrow(error)
@@ -93,8 +93,22 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     }
   }
 
+  async #startInLog(start: Start<Req, Rest>): Promise<Response> {
+    const { caller, name } = start
+    const lists = name === undefined ? [] : [caller.listOf(name), commonListOf(name)]
+    const listings = lists.map((list) => this.#names.listingOn(list))
+    if (!this.#runs.has(caller.logId)) for (const listing of listings) listing.prepare()
+    try {
+      return await this.#runs.withRunOf(caller, (run) =>
+        run ? this.#claimOrJoin(run, start, listings) : errorResponse('bytes_gone'),
+      )
+    } finally {
+      for (const listing of listings) afterWriting(start, listing.close)
+    }
+  }
+
   /** Several requests with one key may arrive at once, also at several processes. The first claim in the log wins. */
-  async #claimOrJoin(run: Run, start: Start<Req, Rest>): Promise<Response> {
+  async #claimOrJoin(run: Run, start: Start<Req, Rest>, listings: readonly Listing[]): Promise<Response> {
     const { caller, body, name } = start
     for (;;) {
       const { claim } = run
@@ -117,19 +131,27 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
         body: body.digest,
         name: name === undefined ? undefined : commonListOf(name),
       }
-      if (await run.tryClaim(own)) return this.#execute(run, own, start)
+      // Sent together with the claim. If that loses, readers skip the entry, since no run has its token.
+      const entry = { id: run.id, owner: own.owner, token: own.token }
+      const listed = Promise.all(listings.map((listing) => listing.add(entry)))
+      listed.catch(() => {})
+      if (await run.tryClaim(own)) return this.#execute(run, own, start, listed)
     }
   }
 
   /** Runs the handler of a run that this request has claimed. */
-  async #execute(run: Run, claim: Claim, start: Start<Req, Rest>): Promise<Response> {
+  async #execute(
+    run: Run,
+    claim: Claim,
+    start: Start<Req, Rest>,
+    listed: Promise<unknown>,
+  ): Promise<Response> {
     const { request, rest, caller, body } = start
     const stopped = new AbortController()
     const finished = new Changes()
-    let writing: Promise<void> | undefined
     run.onEnd = bindContext(() => stopped.abort())
     try {
-      await this.#name(run, start, finished.next())
+      await listed
       if (run.end) return errorResponse(run.end as RunErrorCode)
       start.hasCalledHandler = true
       // Not awaited, since it may wait for the run. Its failure must not end the process.
@@ -146,7 +168,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       else if (response.headers.has('content-encoding') || !this.#runs.admits(body.bytes.length)) {
         void run.finish('bytes_gone')
       } else {
-        writing = writeResponse(this.#runs, run, response, stopped, body.bytes.length)
+        start.writing = writeResponse(this.#runs, run, response, stopped, body.bytes.length)
         return runResponse(this.#runs, run, caller.command, true)
       }
       // This response cannot be resumed, so a disconnect ends it.
@@ -159,15 +181,8 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       await run.release(claim)
       throw error
     } finally {
-      if (writing) void writing.then(() => finished.tell())
-      else finished.tell()
+      afterWriting(start, () => finished.tell())
     }
-  }
-
-  async #name(run: Run, { name, caller }: Start<Req, Rest>, finished: Promise<void>): Promise<void> {
-    if (name === undefined) return
-    const lists = [caller.listOf(name), commonListOf(name)]
-    await Promise.all(lists.map((list) => this.#names.add(list, run, finished)))
   }
 
   async #callHandler(
@@ -191,6 +206,11 @@ export function textFrom(source: string, value: unknown): string | undefined {
   if (typeof value === 'number') return `${value}`
   check(`the result of ${source}`, value, 'string')
   return value as string
+}
+
+function afterWriting({ writing }: Start<unknown, unknown>, callback: () => void): void {
+  if (writing) void writing.then(callback)
+  else callback()
 }
 
 function abortWith({ signal }: Request, controller: AbortController): void {

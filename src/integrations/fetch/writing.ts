@@ -40,7 +40,7 @@ export async function writeResponse(
       const { done, value } = await reader.read()
       if (done) break
       run.append(run.written, asBytes(value))
-      log?.flush()
+      log?.onBytes()
       if (log?.isBehind) await log.catchUp()
     }
   } catch (error) {

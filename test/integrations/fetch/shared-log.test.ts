@@ -10,7 +10,7 @@ vi.setConfig({ testTimeout: 30_000 })
 
 const KEY = { 'idempotency-key': 'k' }
 
-/** Two servers on logs with these bounds. */
+/** Servers on logs with these bounds. */
 function pair(bounds: EventBusOptions) {
   const logs = new Map<string, EventBus>()
   const open = (id: string) => {
@@ -22,14 +22,15 @@ function pair(bounds: EventBusOptions) {
   const { calls, handler } = scripted()
   const ask = (server: (request: Request) => Promise<Response>, headers: Record<string, string> = {}) =>
     server(new Request('http://host/answer', { method: 'POST', headers: { ...KEY, ...headers } }))
-  const servers = { one: resumable(handler, { open }), other: resumable(handler, { open }) }
+  const start = () => resumable(handler, { open })
+  const servers = { one: start(), other: start(), reader: start() }
   onTestFinished(async () => {
-    await Promise.all([servers.one.drain(0), servers.other.drain(0)])
+    await Promise.all(Object.values(servers).map((server) => server.drain(0)))
   })
   return { calls, ask, ...servers }
 }
 
-/** Writes so many pieces, each of which is an event of the log. */
+/** Writes so many pieces, each of which is an event of the log while another server has a reader. */
 async function writePieces(call: ReturnType<typeof scripted>['calls'][number] | undefined, count: number) {
   for (let piece = 0; piece < count; piece++) {
     call?.write(`${piece} `)
@@ -40,8 +41,9 @@ async function writePieces(call: ReturnType<typeof scripted>['calls'][number] | 
 const textOf = (count: number) => Array.from({ length: count }, (_, piece) => `${piece} `).join('')
 
 test('an answer of more pieces than the log keeps is whole for a server that joins late', async () => {
-  const { calls, ask, one, other } = pair({ ringSize: 4000 })
-  const first = (await ask(one)).text()
+  const { calls, ask, one, other, reader } = pair({ ringSize: 4000 })
+  await ask(one)
+  const first = (await ask(reader)).text()
   await writePieces(calls[0], 4500)
   const joined = (await ask(other)).text()
   const resumed = (await ask(other, { range: 'bytes=10000-' })).text()
@@ -89,11 +91,14 @@ test('a log that refuses the name of an answer is closed all the same', async ()
 })
 
 test('a log that has lost its beginning starts no second run', async () => {
-  const { calls, ask, one, other } = pair({ ringSize: 100 })
+  const { calls, ask, one, other, reader } = pair({ ringSize: 100 })
   await ask(one)
+  const text = (await ask(reader)).text()
   await writePieces(calls[0], 200)
   const late = await ask(other)
   expect([late.status, await late.json()]).toEqual([410, { code: 'bytes_gone' }])
+  calls[0]?.end()
+  await text
   expect(calls).toHaveLength(1)
 })
 

@@ -1,0 +1,142 @@
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { createLogBus } from '../../../src/backends/log/index.ts'
+import { BusRegistry } from '../../../src/index.ts'
+import { resumable } from '../../../src/integrations/fetch/index.ts'
+import { type HandlerCall, scripted, textReader } from '../../support/fetch/answers.ts'
+import { keyed } from '../../support/fetch/requests.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
+afterEach(() => void vi.useRealTimers())
+
+const ROUND_TRIP_MS = 2
+const NAMED = { ownerOf: () => 'ann', nameOf: () => 'chat' }
+
+/** Advances the clock by far less than a batch waits. */
+async function soon<T>(pending?: Promise<T>) {
+  await vi.advanceTimersByTimeAsync(10 * ROUND_TRIP_MS)
+  return pending as Promise<T>
+}
+
+function backend() {
+  const servers = new Map<string, MemoryServer>()
+  const buses: { closed: boolean }[] = []
+  const delay = () => new Promise((resolve) => setTimeout(resolve, ROUND_TRIP_MS / 2))
+  async function open(id: string) {
+    const server = servers.get(id) ?? new MemoryServer({ delay })
+    servers.set(id, server)
+    const bus = await createLogBus(server.log())
+    buses.push(bus)
+    return bus
+  }
+  const { calls, handler } = scripted()
+  const stored = () =>
+    [...servers.values()]
+      .flatMap((server) => server.stored?.entries ?? [])
+      .map(({ json }) => JSON.parse(json))
+      .flatMap(({ type, data }) => (type === 'bytes' ? atob(data.bytes) : type === 'end' ? data.how : []))
+  return { calls, handler, open, buses, stored, route: () => resumable(handler, { open, ...NAMED }) }
+}
+
+async function started() {
+  const { calls, stored, route } = backend()
+  const [writer, other] = [route(), route()]
+  const local = textReader(await soon(writer(keyed())))
+  const call = calls[0] as HandlerCall
+  async function write(...tokens: string[]) {
+    for (const token of tokens) {
+      call.write(token)
+      expect(await local.next()).toBe(token)
+      await soon()
+    }
+  }
+  return { writer, other, call, write, stored }
+}
+
+describe('bytes', () => {
+  test('reach a local reader at once, and the log together within 250 ms', async () => {
+    const { write, stored } = await started()
+    await write('a', 'b', 'c')
+    expect(stored()).toEqual([])
+    await vi.advanceTimersByTimeAsync(190)
+    expect(stored()).toEqual(['abc'])
+    await write('d', 'e')
+    await vi.advanceTimersByTimeAsync(210)
+    expect(stored()).toEqual(['abc', 'de'])
+  })
+
+  test('are stored at once for as long as another process has a reader', async () => {
+    const { other, write, stored } = await started()
+    await write('a', 'b')
+    const remote = textReader(await soon(other(keyed())))
+    expect(await soon(remote.next())).toBe('ab')
+    await write('c')
+    expect(await remote.next()).toBe('c')
+    await soon(remote.cancel())
+    await write('d')
+    expect(stored()).toEqual(['ab', 'c'])
+  })
+
+  test('are stored at once when they fill a piece', async () => {
+    const { write, stored } = await started()
+    await write('x'.repeat(65_535), 'y', 'z')
+    expect(stored().map(({ length }) => length)).toEqual([65_536])
+  })
+
+  test.each<[string, (run: Awaited<ReturnType<typeof started>>) => unknown, string[]]>([
+    ['the end', ({ call }) => call.end(), ['complete']],
+    ['a failure', ({ call }) => call.fail(), ['run_failed']],
+    ['a stop', ({ writer }) => writer.stop(keyed(), 'chat'), ['run_stopped']],
+    ['a stop in another process', ({ other }) => other.stop(keyed(), 'chat'), ['run_stopped']],
+    ['the start of a drain', ({ writer }) => writer.drain(), []],
+    ['the end of a drain', ({ writer }) => writer.drain(0), ['writer_lost']],
+  ])('are stored at once at %s', async (_, act, end) => {
+    const run = await started()
+    await run.write('a', 'b')
+    act(run)
+    await soon()
+    await soon()
+    expect(run.stored()).toEqual(['ab', ...end])
+  })
+})
+
+describe('a start', () => {
+  test('waits for two round trips: one to open the logs, and one to write them', async () => {
+    const { calls, route } = backend()
+    void route()(keyed())
+    await vi.advanceTimersByTimeAsync(2.5 * ROUND_TRIP_MS)
+    expect(calls).toHaveLength(1)
+  })
+
+  test.each([0, 1, 2, 3, 4, 5])(
+    'that is retried elsewhere after %i ms runs once, and leaves no log open',
+    async (ms) => {
+      const { calls, buses, route } = backend()
+      const first = route()(keyed())
+      await vi.advanceTimersByTimeAsync(ms)
+      const retry = await soon(route()(keyed()))
+      const named = await soon(route().replay(keyed(), 'chat'))
+      const texts = Promise.all([await first, retry, named].map((response) => response.text()))
+      calls[0]?.write('once')
+      calls[0]?.end()
+      expect(await soon(texts)).toEqual(['once', 'once', 'once'])
+      expect(calls).toHaveLength(1)
+      await vi.advanceTimersByTimeAsync(2000)
+      expect(buses.filter(({ closed }) => !closed)).toEqual([])
+    },
+  )
+
+  test('is listed by name although another request closes the list meanwhile', async () => {
+    const { handler, open, route } = backend()
+    const registry = new BusRegistry({ create: open })
+    const ids: string[] = []
+    async function openShared(id: string) {
+      const isFirst = ids.push(id) <= 2
+      const bus = await registry.get(id)
+      if (isFirst) await bus.close()
+      return bus
+    }
+    await soon(resumable(handler, { open: openShared, ...NAMED })(keyed()))
+    expect((await soon(route().replay(keyed(), 'chat'))).status).toBe(200)
+  })
+})
