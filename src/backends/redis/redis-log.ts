@@ -44,6 +44,7 @@ export class RedisLog implements Driver {
   // Set before the follower is told that the backend is available, and so before the first request.
   #deployment!: Deployment
   #stream!: WatchedStream
+  #states!: RedisStates
   #member: Member | undefined
   #warning: Error | undefined
   #isIdle = true
@@ -91,7 +92,10 @@ export class RedisLog implements Driver {
     this.#stream.needsTimes ||= maxAgeMs > 0
     const reply = this.#run('sync', freshEpoch, epoch, lastId, dedupKey, ttlMs, capOf(maxBytes), maxAgeMs)
     const bounds = (await this.#follow(reply)) as LogBounds
-    if (this.#renewals.start()) this.#states.renew()
+    if (this.#renewals.start()) {
+      if (bounds.epoch === freshEpoch && bounds.lastId === 0) this.#states.onStreamCreated()
+      else void this.#states.renew()
+    }
     return bounds
   }
 
@@ -240,6 +244,7 @@ export class RedisLog implements Driver {
   #join(member: Member): void {
     this.#member = member
     this.#deployment = Deployment.of(member)
+    this.#states = new RedisStates(this.#deployment, this.#options)
     this.#stream = this.#deployment.join(member)
     this.setIdle(this.#isIdle)
   }
@@ -248,13 +253,9 @@ export class RedisLog implements Driver {
     return this.#deployment.serverOf(this.#options.key)?.link
   }
 
-  get #states(): RedisStates {
-    return new RedisStates(this.#deployment, this.#options)
-  }
-
   #renew(isLast: boolean): Promise<unknown> {
     const { key, ttlMs } = this.#options
-    this.#states.renew(isLast)
+    void this.#states.renew(isLast)
     return this.#deployment.send(key, ['PEXPIRE', key, `${ttlMs}`])
   }
 

@@ -6,6 +6,7 @@
  */
 
 import { readCursor } from '../../protocol/cursor.ts'
+import { now } from '../../util/timer.ts'
 import type { ListedState, LogPosition, LogState } from '../log/shared-log.ts'
 import type { Deployment } from './deployment.ts'
 import { RedisRefusal, replyCodeOf } from './errors.ts'
@@ -22,6 +23,9 @@ export class RedisStates {
   readonly #ttlMs: number
   readonly #ttlAfterCloseMs: number
   readonly #readOnly: boolean
+  /** When the stream was last known to have no states. */
+  #absentAt = -Infinity
+  #hasSaved = false
 
   constructor(deployment: Deployment, { key, ttlMs, readOnly }: CheckedRedisOptions) {
     this.#deployment = deployment
@@ -50,6 +54,7 @@ export class RedisStates {
   }
 
   async save(name: string, { json, lastEventId, epoch }: LogState, seen: LogPosition): Promise<void> {
+    this.#hasSaved = true
     const args = [epoch, seen.lastId, seen.dedupKey, name, lastEventId, json, this.#ttlMs]
     for (const hash of this.#hashes()) {
       if ((await this.#run(hash, 'save', ...args)) !== 'taken') return
@@ -76,10 +81,20 @@ export class RedisStates {
     return true
   }
 
+  onStreamCreated(): void {
+    this.#absentAt = now()
+  }
+
   /** Never rejects: a user who stores no states may have no permission for these keys. */
-  renew(isLast = false): void {
+  async renew(isLast = false): Promise<void> {
+    const sentAt = now()
+    // A state that another bus has saved since then is still within its margin.
+    if (isLast && !this.#hasSaved && sentAt - this.#absentAt < TTL_MARGIN_MS / 2) return
     const ttlMs = isLast ? this.#ttlAfterCloseMs : this.#ttlMs
-    for (const hash of this.#hashes()) this.#run(hash, 'renew', ttlMs).catch(() => {})
+    const found = await Promise.all(
+      this.#hashes().map((hash) => this.#run(hash, 'renew', ttlMs).catch(() => {})),
+    )
+    this.#absentAt = found.every((count) => count === 0) ? sentAt : -Infinity
   }
 
   /** Empty for a user who may not read the hash. */

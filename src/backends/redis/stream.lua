@@ -312,9 +312,9 @@ function operations.prune(epoch, to)
   end
 end
 
--- Argument: the time to live of the states.
+-- Argument: the time to live of the states. Returns 1 if there are any, else 0.
 function operations.renew(ttl)
-  if not is_taken() then redis.call('PEXPIRE', states, ttl) end
+  return is_taken() and 0 or redis.call('PEXPIRE', states, ttl)
 end
 
 return operations[ARGV[1]](unpack(ARGV, 2))

@@ -9,6 +9,7 @@ import { web } from '../../support/http/surfaces.ts'
 import { publish, publishTogether } from '../../support/log/shared-bus.ts'
 import { chaosProxy } from '../../support/network/chaos-proxy.ts'
 import { KEY, lagging, node, pair } from '../../support/redis/bus.ts'
+import { meddled, operationOf } from '../../support/redis/client.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
 import { until, untilAsync, within } from '../../support/until.ts'
 
@@ -295,6 +296,36 @@ describeOnRedis('a projection on Redis', () => {
 })
 
 describeOnRedis('a stored state', () => {
+  it('costs a short-lived bus that has none no repeated renewal', async () => {
+    const renewals: unknown[] = []
+    const client = meddled(shared().url, (args, send) => {
+      if (operationOf(args) === 'renew') renewals.push(args[4])
+      return send(args)
+    })
+    for (const expected of [[], [STATES, `${STATES}{${KEY}}`]]) {
+      const { bus } = await node(shared().url, { client, ttlMs: 600_000 })
+      await publish(bus, 1)
+      await bus.catchUp()
+      await bus.close()
+      expect(renewals).toEqual(expected)
+    }
+  })
+
+  it.each([
+    ['itself', 0],
+    ['another bus', 30_000],
+  ])('that %s has saved expires a minute after the stream of a bus that closes', async (saver, openMs) => {
+    const server = shared()
+    const [a, b] = await pair(server.url, { ttlMs: 600_000, checkIntervalMs: Infinity })
+    await (saver === 'itself' ? a : b).bus.saveState('ids', { data: [], lastEventId: 0, epoch: a.bus.epoch })
+    await b.bus.catchUp()
+    await vi.advanceTimersByTimeAsync(openMs)
+    await server.call('PERSIST', STATES)
+    await a.bus.close()
+    const expiryOf = async (key: string) => Number(await server.call('PEXPIRETIME', key))
+    expect(Math.round(((await expiryOf(STATES)) - (await expiryOf(KEY))) / 60_000)).toBe(1)
+  })
+
   it('is not replaced by one of a stream that is gone', async () => {
     const server = shared()
     const { bus } = await node(server.url)
