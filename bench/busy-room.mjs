@@ -9,11 +9,12 @@ import { serveChannels, serveSse } from '../dist/node.js'
 import { createPostgresBus } from '../dist/postgres.js'
 import { createRedisBus } from '../dist/redis.js'
 import { sseResponse } from '../dist/web.js'
+import { startBun } from './harness/bun-server.mjs'
 import { startNchan } from './harness/nchan-server.mjs'
 import { startPrivatePostgres } from './harness/postgres-server.mjs'
 import { STEP_SECONDS, startLoad, UNPACED } from './harness/room-load.mjs'
 import { nodeServer } from './harness/room-server.mjs'
-import { retainedMemory } from './harness/tools.mjs'
+import { peakResidentMb, retainedMemory } from './harness/tools.mjs'
 
 /** Offered events per second. */
 const QUIET = 20
@@ -24,7 +25,9 @@ const RING_SIZE = 8000
 
 const bus = { name: '`serveSse`', start: nodeServer(inMemory) }
 const nchan = { name: 'nchan', start: startNchan }
+const bun = { name: 'Bun pub/sub (cannot replay)', start: startBun, protocol: 'ws' }
 const peers = [
+  bun,
   nchan,
   { name: '`ws` (cannot replay)', start: nodeServer(withWs), protocol: 'ws' },
   { name: 'Socket.IO', start: nodeServer(withSocketIo), protocol: 'socket.io' },
@@ -84,7 +87,7 @@ export default [
         title: 'Throughput of a room with 10,000 clients',
         ...throughput,
         subject: bus,
-        baselines: [nchan],
+        baselines: [bun, nchan],
         isHeadline: true,
       },
     ],
@@ -139,7 +142,7 @@ async function prepareOverload({ start, clients, isQuick }) {
         return (heapUsed + external) / 1e6
       })
       await finished
-      return { used: await Promise.all(readings), peak: (process.resourceUsage().maxRSS * 1024) / 1e6 }
+      return { used: await Promise.all(readings), peak: peakResidentMb() }
     },
   }
 }

@@ -10,7 +10,7 @@ import { createPostgresBus } from '../dist/postgres.js'
 import { createRedisBus } from '../dist/redis.js'
 import { createSqliteBus } from '../dist/sqlite.js'
 import { startPrivatePostgres } from './harness/postgres-server.mjs'
-import { startPrivateRedis } from './harness/redis-server.mjs'
+import { startOwnRedis } from './harness/redis-server.mjs'
 import { fail, medianUs, PAYLOAD, temporaryDatabase } from './harness/tools.mjs'
 
 const DAY_MS = 86_400_000
@@ -162,8 +162,7 @@ function connectSqlite() {
 }
 
 async function connectRedis() {
-  const { url, stop } = await startPrivateRedis()
-  process.on('exit', stop).on('SIGTERM', () => process.exit(1))
+  const url = await startOwnRedis()
   const observer = await createClient({ url }).connect()
   const client = createClient({ url })
   let readings = 0

@@ -7,7 +7,7 @@
 
 import { createClient } from 'redis'
 import { createRedisBus } from '../dist/redis.js'
-import { startPrivateRedis } from './harness/redis-server.mjs'
+import { startOwnRedis } from './harness/redis-server.mjs'
 import { INPUT, prepareRooms, roomsOfBuses } from './harness/rooms.mjs'
 
 const one = { name: '1 room', connect: connectBuses, count: 1 }
@@ -60,9 +60,7 @@ export default {
 }
 
 async function prepare({ connect, count, measuresIdle }) {
-  const { url, stop } = await startPrivateRedis()
-  // The harness sends SIGTERM to a contender that has timed out.
-  process.on('exit', stop).on('SIGTERM', () => process.exit(1))
+  const url = await startOwnRedis()
   const usage = await meterOf(url)
   return prepareRooms({ count, measuresIdle, usage, connect: (options) => connect({ url, ...options }) })
 }

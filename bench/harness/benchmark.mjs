@@ -24,7 +24,7 @@
  * @property {(sample: any) => number} [pick] Selects the value if a sample holds several.
  * @property {boolean} [higherIsBetter]
  * @property {boolean} [isHeadline] Repeats the row at the top of the page, so its title must stand alone.
- * @property {number} [offered] Plots the row in the latency chart, at this many events per second.
+ * @property {number} [offered] Plots the row at this load in its section's chart, which `chart.mjs` lists.
  *
  * @typedef {{ name: string } & Record<string, unknown>} Contender Rows that share a contender object share its samples.
  */

@@ -1,6 +1,6 @@
 /** Draws latency against offered load as SVG. It has its own background, because a page's theme may differ from the system's. */
 
-const WIDTH = 760
+const WIDTH = 900
 const HEIGHT = 400
 const PLOT = { left: 84, right: 560, top: 56, bottom: 336 }
 /** The dashes tell the lines apart without color. */
@@ -9,19 +9,40 @@ const STROKES = [
   { color: '#d9730d', width: 2, dashes: '9 4' },
   { color: '#1a9e77', width: 2, dashes: '2 3' },
   { color: '#c061b0', width: 2, dashes: '9 3 2 3' },
+  { color: '#848d97', width: 2, dashes: '16 4' },
 ]
 const STYLE = `text { font: 14px system-ui, sans-serif; fill: #1f2328 } rect { fill: #fff } .grid { stroke: #d8dee4 }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } rect { fill: #0d1117 } .grid { stroke: #30363d } }`
 
-export const CHART_TITLE = 'p99 latency against offered load, one room with 1,000 clients'
+const CHARTS = [
+  {
+    section: 'Busy room',
+    file: 'busy-room.svg',
+    title: 'p99 latency against offered load, one room with 1,000 clients',
+    axis: 'Events offered per second',
+    subject: 'resumable-bus',
+  },
+  {
+    section: 'Many responses',
+    file: 'many-responses.svg',
+    title: 'Median time to the first byte of a model response',
+    axis: 'Responses at once',
+    subject: 'resumable on Redis',
+  },
+]
 
-/** @type {(rows: object[]) => object[]} */
-export const chartedRows = (rows) => rows.filter(({ offered }) => offered !== undefined)
+/** The charts that have results, each with its rows. */
+export function chartsOf(rows) {
+  return CHARTS.map((chart) => ({
+    ...chart,
+    rows: rows.filter(({ section, offered }) => section === chart.section && offered !== undefined),
+  })).filter((chart) => chart.rows.length > 0)
+}
 
-/** @type {(rows: { offered: number, median: number, baselines: { name: string, median: number }[] }[]) => string} */
-export function toChart(rows) {
+/** @type {(chart: ReturnType<typeof chartsOf>[number]) => string} */
+export function toChart({ title, axis, subject, rows }) {
   const series = [
-    { name: 'resumable-bus', values: rows.map(({ median }) => median) },
+    { name: subject, values: rows.map(({ median }) => median) },
     ...rows[0].baselines.map(({ name }, index) => ({
       name: name.replaceAll('`', ''),
       values: rows.map(({ baselines }) => baselines[index].median),
@@ -34,16 +55,11 @@ export function toChart(rows) {
 
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img">`,
-    `<title>${CHART_TITLE}</title>`,
+    `<title>${title}</title>`,
     `<style>${STYLE}</style>`,
     `<rect width="${WIDTH}" height="${HEIGHT}" rx="6"/>`,
-    label(PLOT.left, 30, 'start', `${CHART_TITLE} (lower is better)`),
-    label(
-      (PLOT.left + PLOT.right) / 2,
-      HEIGHT - 16,
-      'middle',
-      'Events offered per second (both axes logarithmic)',
-    ),
+    label(PLOT.left, 30, 'start', `${title} (lower is better)`),
+    label((PLOT.left + PLOT.right) / 2, HEIGHT - 16, 'middle', `${axis} (both axes logarithmic)`),
     ...ticks.flatMap((ms) => [
       `<path class="grid" d="M${PLOT.left} ${y(ms)}H${PLOT.right}"/>`,
       label(PLOT.left - 12, y(ms) + 5, 'end', ms < 1000 ? `${ms} ms` : `${ms / 1000} s`),

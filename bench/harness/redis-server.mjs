@@ -11,6 +11,17 @@ export async function startRedis() {
 }
 
 /**
+ * Starts a Redis for one contender, and returns its URL. It ends with this process.
+ * @returns {Promise<string>}
+ */
+export async function startOwnRedis() {
+  const { url, stop } = await startPrivateRedis()
+  // The harness sends SIGTERM to a contender that has timed out.
+  process.on('exit', stop).on('SIGTERM', () => process.exit(1))
+  return url
+}
+
+/**
  * Starts a Redis on loopback without persistence.
  * @returns {Promise<{ url: string, stop(): void }>}
  */

@@ -1,11 +1,13 @@
 /** Formats results as Markdown. */
 import { availableParallelism, cpus, totalmem } from 'node:os'
-import { CHART_TITLE } from './chart.mjs'
+import { RESPONSE_SECONDS, ROUND_TRIP_MS } from './response-load.mjs'
 import { STEP_SECONDS, USERS } from './room-load.mjs'
+import { TOKENS_PER_SECOND } from './token-model.mjs'
 
 /** Any other section follows these. */
 const SECTION_ORDER = [
   'Busy room',
+  'Many responses',
   'Event bus',
   'Memory',
   'HTTP',
@@ -22,6 +24,7 @@ const PEERS = [
   '`events.on',
   '`ws`',
   'better-sse',
+  'Bun',
   'Emittery',
   'EventEmitter2',
   'eventsource-parser',
@@ -44,6 +47,12 @@ const RATIOS = `Parentheses give our result divided by the other, as the median 
 const BUSY_ROOM = `In a busy room, ${USERS} users each POST one 200-byte event at a time to one server process, and every client reads every event.
 Throughput counts the events that reach all clients when the users never pause. Latency counts from when an event was due.
 Each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would keep growing. The load generator shares the machine.`
+
+const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
+once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. Each figure is from one sample.
+A first byte that takes seconds means that the machine, which also runs the backend and the readers, cannot sustain that load.`
+
+const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
 
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
@@ -69,15 +78,15 @@ export function toMarkdown({ command, machine, quick, rows, failed }) {
 
 /**
  * The documentation page, whose rows can come from several runs.
- * @param {{ rows: object[], chart?: string }} results
+ * @param {{ rows: object[], charts: object[] }} results
  */
-export function toPage({ rows, chart }) {
+export function toPage({ rows, charts }) {
   const behind = wherePeersLead(rows)
   const blocks = [
     '# Benchmarks',
     `${describeSources(rows)}\n${RATIOS}`,
     table(rows.filter(({ isHeadline }) => isHeadline)),
-    ...(chart ? [`![${CHART_TITLE}](${chart})`, BUSY_ROOM] : []),
+    ...charts.flatMap(({ title, file, section }) => [`![${title}](${file})`, CAPTIONS[section]]),
     '[All results](../../bench/results.md) also cover the core, memory, ACP, each backend and bundle sizes.',
     '## Where peers are ahead',
     ...(behind.length > 0

@@ -1,18 +1,16 @@
 /** Keeps the latest results of each benchmark file, so that the page can be regenerated after a partial run. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { benchmarkFiles } from './benchmark.mjs'
-import { chartedRows, toChart } from './chart.mjs'
+import { chartsOf, toChart } from './chart.mjs'
 import { toFullResults, toPage } from './report.mjs'
 
 const PAGE = new URL('../../docs/internals/benchmarks.md', import.meta.url)
 const FULL_RESULTS = new URL('../results.md', import.meta.url)
-/** Relative to the page. */
-const CHART = 'busy-room.svg'
 /** One row per line, so that a diff shows which were measured again. */
 const STORE = new URL('../results.jsonl', import.meta.url)
 
 /**
- * Replaces the rows of the files that ran without a failure, and regenerates the pages and the chart.
+ * Replaces the rows of the files that ran without a failure, and regenerates the pages and the charts.
  * @param {{ machine: string, rows: object[], failed: string[] }} run
  */
 export function writeResults({ machine, rows: measured, failed }) {
@@ -26,9 +24,8 @@ export function writeResults({ machine, rows: measured, failed }) {
   })
   writeFileSync(STORE, rows.map((row) => `${JSON.stringify(row)}\n`).join(''))
 
-  const charted = chartedRows(rows)
-  const chart = charted.length > 0 ? CHART : undefined
-  if (chart) writeFileSync(new URL(chart, PAGE), toChart(charted))
-  writeFileSync(PAGE, toPage({ rows, chart }))
+  const charts = chartsOf(rows)
+  for (const chart of charts) writeFileSync(new URL(chart.file, PAGE), toChart(chart))
+  writeFileSync(PAGE, toPage({ rows, charts }))
   writeFileSync(FULL_RESULTS, toFullResults(rows))
 }

@@ -14,11 +14,11 @@ export const BYTE_LIMITS = { maxRingBytes: 2 ** 40, maxQueuedBytes: 2 ** 30 }
 
 /**
  * Runs `main`, an export of `file`, in another process, so that its CPU time and memory are not measured. The two exit together.
- * @param {{ file: string, main: Function, options: object }} companion
+ * @param {{ file: string, main: Function, options?: object, execPath?: string }} companion
  */
-export function forkCompanion({ file, main, options }) {
+export function forkCompanion({ file, main, options, execPath }) {
   const task = JSON.stringify({ file, name: main.name, options })
-  const child = fork(new URL('./companion.mjs', import.meta.url), [task], { execArgv: [] })
+  const child = fork(new URL('./companion.mjs', import.meta.url), [task], { execArgv: [], execPath })
   return child.on('exit', (code, signal) => fail(`${main.name} exited with ${signal ?? code}`))
 }
 
@@ -29,6 +29,8 @@ export function retainedMemory() {
   globalThis.gc()
   return process.memoryUsage()
 }
+
+export const peakResidentMb = () => (process.resourceUsage().maxRSS * 1024) / 1e6
 
 /** A database path that is removed when the process exits. */
 export function temporaryDatabase() {
