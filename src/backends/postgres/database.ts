@@ -8,6 +8,7 @@ import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Cleanup } from './cleanup.ts'
 import type { Query } from './connection.ts'
 import { isReadOnly } from './errors.ts'
+import { GroupCommit } from './group-commit.ts'
 import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
 import { copyOf, identityOf, type Pool } from './pool.ts'
@@ -35,6 +36,7 @@ function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string
 export class Database {
   /** Leaves a connection free, so that a publish does not queue behind the replays of every room. */
   readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
+  readonly calls: GroupCommit = new GroupCommit(this)
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener

@@ -16,8 +16,9 @@ import type {
 } from '../log/shared-log.ts'
 import { Database } from './database.ts'
 import { classify } from './errors.ts'
+import type { CallName } from './group-commit.ts'
 import { type CheckedPostgresOptions, checkKey } from './options.ts'
-import { HISTORY_REVISION, KEYS_REVISION, OUTAGE_REVISION } from './schema.ts'
+import { GROUP_REVISION, HISTORY_REVISION, KEYS_REVISION, OUTAGE_REVISION } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
 type EventRow = [id: string, epoch: string, json: string, dedupKey: string]
@@ -80,17 +81,22 @@ export class PostgresLog implements Driver {
     const { ringSize, ttlMs } = this.#options
     const values = [epoch, lastId, dedupKey, maxEntriesOf(ringSize), byteLimitOf(maxBytes), intervalOf(ttlMs)]
     if (maxAgeMs) await this.#requireHistory('maxAgeMs')
+    if (epoch === '' && ttlMs > 0 && (await this.#hasRevision(GROUP_REVISION))) {
+      this.#holder ??= freshEpoch()
+      const bounds = await this.#call<LogBounds>(
+        'sync_and_hold',
+        ...values,
+        intervalOf(maxAgeMs),
+        this.#holder,
+      )
+      this.#renewals.start()
+      return bounds
+    }
     // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
-    const setsAge =
-      maxAgeMs ||
-      (epoch === '' && !(await this.#send((database) => database.lacksRevision(HISTORY_REVISION))))
+    const setsAge = maxAgeMs || (epoch === '' && (await this.#hasRevision(HISTORY_REVISION)))
     const bounds = await (setsAge
-      ? this.#json<LogBounds>(
-          'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
-          ...values,
-          intervalOf(maxAgeMs),
-        )
-      : this.#json<LogBounds>('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values))
+      ? this.#call<LogBounds>('sync_with_age', ...values, intervalOf(maxAgeMs))
+      : this.#call<LogBounds>('sync', ...values))
     this.#renewals.start()
     if (this.#database.revision < OUTAGE_REVISION) this.#holder = undefined
     else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
@@ -111,22 +117,22 @@ export class PostgresLog implements Driver {
     return this.#json(sql, epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs))
   }
 
-  append({ epoch, dedupKey, afterId, events }: LogBatch): Promise<number | 'epoch' | 'ended'> {
-    this.#ownBatchKey = dedupKey
-    const sql = 'select resumable_bus.append($1, $2, $3, $4, $5, $6)'
-    return this.#json(sql, epoch, dedupKey, afterId, events.length, events.join('\n'))
+  append(batch: LogBatch): Promise<number | 'epoch' | 'ended'> {
+    return this.#append('append', batch)
   }
 
   async appendWithKeys(
-    { epoch, dedupKey, afterId, events }: LogBatch,
+    batch: LogBatch,
     keys: readonly string[],
     fromId: number,
   ): Promise<number | 'epoch' | 'ended' | number[]> {
     await this.#send((database) => database.requireRevision(KEYS_REVISION, 'idempotencyKey'))
-    this.#ownBatchKey = dedupKey
-    const sql = 'select resumable_bus.append_with_keys($1, $2, $3, $4, $5, $6, $7, $8)'
-    const keyLines = keys.map((key) => key && JSON.stringify(key)).join('\n')
-    return this.#json(sql, epoch, dedupKey, afterId, events.length, events.join('\n'), keyLines, fromId)
+    return this.#append(
+      'append_with_keys',
+      batch,
+      keys.map((key) => key && JSON.stringify(key)).join('\n'),
+      fromId,
+    )
   }
 
   async checkWritable(): Promise<void> {
@@ -143,7 +149,7 @@ export class PostgresLog implements Driver {
   }
 
   end(epoch: string): Promise<'epoch' | 'ended'> {
-    return this.#json('select resumable_bus.end_log($1, $2)', epoch)
+    return this.#call('end_log', epoch)
   }
 
   async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
@@ -188,12 +194,17 @@ export class PostgresLog implements Driver {
     return mayPause(this.#isIdle, this.#options.checkIntervalMs)
   }
 
+  #append<T>(name: CallName, { epoch, dedupKey, afterId, events }: LogBatch, ...rest: unknown[]): Promise<T> {
+    this.#ownBatchKey = dedupKey
+    return this.#call(name, epoch, dedupKey, afterId, events.length, events.join('\n'), ...rest)
+  }
+
   /** Not a `request`: a renewal needs no listening connection. */
   #renew(isOpen: boolean): Promise<unknown> {
     const { key } = this.#options
-    return this.#send((database) =>
+    return this.#send<unknown>((database) =>
       this.#holder
-        ? database.query('select resumable_bus.renew_hold($1, $2, $3)', [key, this.#holder, isOpen])
+        ? database.calls.run(['renew_hold', key, this.#holder, isOpen], database.query)
         : database.query('select resumable_bus.renew($1)', [key]),
     )
   }
@@ -227,8 +238,19 @@ export class PostgresLog implements Driver {
     }
   }
 
+  async #hasRevision(revision: number): Promise<boolean> {
+    return !(await this.#send((database) => database.lacksRevision(revision)))
+  }
+
   #requireHistory(feature: string): Promise<void> {
     return this.#send((database) => database.requireRevision(HISTORY_REVISION, feature))
+  }
+
+  /** The key goes before the values. */
+  async #call<T>(name: CallName, ...values: unknown[]): Promise<T> {
+    return JSON.parse(
+      await this.#send((database) => database.calls.run([name, this.#options.key, ...values])),
+    )
   }
 
   /** `$1` is the key. */

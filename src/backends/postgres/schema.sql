@@ -1,4 +1,4 @@
--- The schema of resumable-bus, version 1, revision 6. One statement, which installs or upgrades it, and otherwise does nothing.
+-- The schema of resumable-bus, version 1, revision 7. One statement, which installs or upgrades it, and otherwise does nothing.
 --
 -- How an event from a transaction gets its ID:
 --   1. publish() inserts it into "pending" and takes no lock, so an open transaction blocks nobody.
@@ -18,7 +18,7 @@
 -- mark, percent sign, backslash, numbered parameter, or name after a single colon.
 do $install$
 declare
-  revision constant integer := 6;
+  revision constant integer := 7;
   -- Null until the schema is installed.
   schema_owner name;
   installed_revision integer;
@@ -889,11 +889,29 @@ begin
   end loop;
 end $$;
 
--- SharedLog.appendWithKeys. key_lines has a line for each event, which is empty if it has no key.
-create or replace function resumable_bus.append_with_keys(
+-- The first sync of a bus with a time to live, and its first renewal.
+create or replace function resumable_bus.sync_and_hold(
+  log_key text, seen_epoch text, seen_id bigint, seen_dedup_key text, entry_limit integer, byte_limit bigint, lifetime interval,
+  age_limit interval, bus text)
+returns json language plpgsql as $$
+declare
+  bounds json;
+begin
+  if not resumable_bus.is_read_committed() then perform resumable_bus.refuse_isolation_level(); end if;
+  bounds := resumable_bus.sync_with_age(log_key, seen_epoch, seen_id, seen_dedup_key, entry_limit, byte_limit, lifetime, age_limit);
+  begin
+    perform resumable_bus.renew_hold(log_key, bus, true);
+  exception when others then
+    -- A log that cannot be written can still be read. The next renewal tries again.
+    null;
+  end;
+  return bounds;
+end $$;
+
+-- Stores a batch at most once. key_lines is null, or has a line for each event, which is empty if it has no idempotency key.
+create or replace function resumable_bus.append_batch(
   log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text, key_lines text, from_id bigint)
-returns json
-language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+returns json language plpgsql as $$
 declare
   -- The key of a batch is <bus>.<number>. A bus sends one batch at a time. Any other key gets a receipt of its own.
   is_numbered constant boolean := batch_key similar to '[^.]+.[0-9]{1,18}';
@@ -904,7 +922,6 @@ declare
   receipt record;
   duplicates json;
 begin
-  perform refuse_readers();
   log := lock_log(log_key);
   if log.epoch <> seen_epoch then return '"epoch"'; end if;
   if log.last_id > after_id then
@@ -929,6 +946,16 @@ begin
   set (epoch, batch_number, last_id, expires_at) = (excluded.epoch, excluded.batch_number, excluded.last_id, excluded.expires_at)
   where receipts.batch_number <= excluded.batch_number;
   return to_json(log.last_id);
+end $$;
+
+-- SharedLog.appendWithKeys
+create or replace function resumable_bus.append_with_keys(
+  log_key text, seen_epoch text, batch_key text, after_id bigint, batch_size integer, lines text, key_lines text, from_id bigint)
+returns json
+language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 500 as $$
+begin
+  perform refuse_readers();
+  return append_batch(log_key, seen_epoch, batch_key, after_id, batch_size, lines, key_lines, from_id);
 end $$;
 
 -- SharedLog.append
@@ -1010,6 +1037,43 @@ begin
   -- Also those of buses that have crashed.
   delete from holds where key = log_key and (holder = bus and not is_open or renewed_at + lifetime < clock_timestamp());
   perform renew(log_key);
+end $$;
+
+-- Runs the calls of several buses, each a JSON array of a function's name and arguments. Returns a row for each: its result, or
+-- null if its log is locked or fails. It takes its locks out of order, and so skips a log rather than wait for it.
+create or replace function resumable_bus.call_group(calls jsonb) returns setof json
+language plpgsql security definer set search_path = resumable_bus, pg_temp set enable_seqscan = off set lock_timeout = 2 as $$
+declare
+  name text;
+  args text[];
+  result json;
+begin
+  perform refuse_readers();
+  if not is_read_committed() then perform refuse_isolation_level(); end if;
+  for name, args in select value ->> 0, array(select jsonb_array_elements_text(value - 0)) from jsonb_array_elements(calls) loop
+    begin
+      if not pg_try_advisory_xact_lock(1919055219, lock_of(args[1])) then
+        result := null;
+      elsif name in ('append', 'append_with_keys') then
+        result := append_batch(args[1], args[2], args[3], args[4]::bigint, args[5]::integer, args[6], args[7], args[8]::bigint);
+      else
+        -- These functions would wait for the row with their own, longer timeout.
+        perform from logs where key = args[1] for update;
+        result := case name
+          when 'sync' then sync(args[1], args[2], args[3]::bigint, args[4], args[5]::integer, args[6]::bigint, args[7]::interval)
+          when 'sync_with_age' then sync_with_age(
+            args[1], args[2], args[3]::bigint, args[4], args[5]::integer, args[6]::bigint, args[7]::interval, args[8]::interval)
+          when 'sync_and_hold' then sync_and_hold(
+            args[1], args[2], args[3]::bigint, args[4], args[5]::integer, args[6]::bigint, args[7]::interval, args[8]::interval, args[9])
+          when 'end_log' then end_log(args[1], args[2])
+          when 'renew_hold' then to_json(renew_hold(args[1], args[2], args[3]::boolean)::text)
+        end;
+      end if;
+    exception when others then
+      result := null;
+    end;
+    return next result;
+  end loop;
 end $$;
 
 -- Raises the error that an append would, and stores nothing. The batch fills more than a page, so that a full disk refuses it.

@@ -27,6 +27,7 @@ const WRITES = {
   sync_with_age: "sync_with_age('new', '', 0, '', 1000, null, null, '1 hour')",
   trim_log: "trim_log('k', 'e', 1)",
   append_with_keys: `append_with_keys('k', 'e', 'a.1', 0, 1, '{}', '"a"', 1)`,
+  call_group: "call_group('[]')",
   end_log: "end_log('k', 'e')",
   renew: "renew('k')",
   renew_hold: "renew_hold('k', 'bus', true)",
@@ -35,7 +36,11 @@ const WRITES = {
   save_state: "save_state('k', 'n', 'e', 1, '1', 0, '')",
 }
 /** These run as their caller, and write through one of the above. */
-const WRAPPERS = ["publish('k', 'said')", "append('k', 'e', 'a.1', 0, 1, '{}')"]
+const WRAPPERS = [
+  "publish('k', 'said')",
+  "append('k', 'e', 'a.1', 0, 1, '{}')",
+  "sync_and_hold('new', '', 0, '', 1000, null, '1 hour', null, 'bus')",
+]
 const READS = [
   'channel',
   'cursor',

@@ -158,6 +158,22 @@ describeWithDatabases('a schema of an earlier revision', (databases) => {
     ).toEqual([])
   })
 
+  it.each(OUTDATED)(
+    '(%s) takes concurrent appends one by one from a role that cannot upgrade it',
+    async (_, text) => {
+      const url = await installed(text)
+      const app = await roleOn(url)
+      await sql(url, `grant usage on schema resumable_bus to ${app.name}`)
+      const { pool, traffic } = recordingPool(app.url)
+      const nodes = await Promise.all(range(1, 8).map((n) => node(url, { pool, key: `${n}` })))
+      const events = await Promise.all(nodes.map(({ bus }) => bus.publish({ type: 'said' })))
+      expect(events).toMatchObject(nodes.map(() => ({ id: 1 })))
+      expect(
+        traffic.statements.filter((text) => /^select resumable_bus.(append|call_group)/.test(text)),
+      ).toHaveLength(8)
+    },
+  )
+
   it.each(REVISIONS.slice(2))(
     '(%s) keeps maxAgeMs, trim and readOnly for a role that cannot upgrade it',
     async (_, text) => {
