@@ -146,17 +146,19 @@ async function onRedis() {
 async function onPostgres() {
   const { Client, Pool } = await import('pg')
   const { url } = await startPrivatePostgres()
-  const observer = new Client(url)
-  await observer.connect()
-  const pool = new Pool({ connectionString: await startDelayProxy(url, ROUND_TRIP_MS) })
-  return {
-    open: (key) => createPostgresBus({ pool, key, ttlMs: TTL_MS }),
-    async countRequests() {
-      // The server's statistics lag, but each transaction or subtransaction that writes takes an ID at once.
-      const { rows } = await observer.query('select pg_snapshot_xmax(pg_current_snapshot()) as next')
-      return Number(rows[0].next)
-    },
+  // Each query is one transaction. The server's own counts lag, and include subtransactions or notifications.
+  let queries = 0
+  class CountingClient extends Client {
+    query(...args) {
+      queries++
+      return super.query(...args)
+    }
   }
+  const pool = new Pool({
+    connectionString: await startDelayProxy(url, ROUND_TRIP_MS),
+    Client: CountingClient,
+  })
+  return { open: (key) => createPostgresBus({ pool, key, ttlMs: TTL_MS }), countRequests: () => queries }
 }
 
 function withResumable({ open }) {

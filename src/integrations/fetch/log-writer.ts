@@ -35,6 +35,8 @@ export class LogWriter {
   #preamble: 'head' | 'repeat' | undefined = 'head'
   /** The next byte to store. It moves back for a repeat. */
   #offset = 0
+  /** The offset after the piece in flight. */
+  #sent = 0
   /** The highest `#offset` so far. */
   #stored = 0
   /** The bytes before this offset no longer wait for a batch. */
@@ -54,7 +56,7 @@ export class LogWriter {
       this.#isReset = true
       this.#flush()
     }
-    run.flushLog = () => this.#flush()
+    run.flushLog = (isLast) => (isLast ? this.#flushLast() : this.#flush())
     this.#flush()
   }
 
@@ -99,6 +101,14 @@ export class LogWriter {
     if (this.#hasWork) this.#flushing ??= this.#storeAll()
   }
 
+  /** The end is published next, so the rest cannot wait for the event in flight. Readers skip the bytes that both have. */
+  #flushLast(): void {
+    const { pinnedFrom, written } = this.#run
+    if (this.#flushing && Math.max(pinnedFrom, this.#sent) < written)
+      this.#storePiece(pinnedFrom).catch(() => {})
+    else this.#flush()
+  }
+
   async #storeAll(): Promise<void> {
     const run = this.#run
     const release = run.log.hold()
@@ -134,13 +144,20 @@ export class LogWriter {
     }
     // The oldest bytes may have been dropped during an outage.
     const at = Math.max(this.#offset, run.recent.start)
-    const piece = this.#pieceAt(at)
-    await run.log.publish('bytes', { at, bytes: toBase64(piece), writer })
-    this.#offset = at + piece.length
+    this.#offset = await this.#storePiece(at)
     if (this.#offset <= this.#stored) return
     this.#stored = this.#offset
     if (++this.#eventsSinceRepeat >= REPEAT_EVERY) this.#rewind()
     else if (this.#stored - this.#repeatedHeadAt >= REPEAT_HEAD_EVERY) this.#preamble = 'repeat'
+  }
+
+  /** Resolves with the offset after the piece. */
+  async #storePiece(at: number): Promise<number> {
+    const { log, claim } = this.#run
+    const piece = this.#pieceAt(at)
+    this.#sent = at + piece.length
+    await log.publish('bytes', { at, bytes: toBase64(piece), writer: claim?.processId })
+    return at + piece.length
   }
 
   #rewind(): void {

@@ -32,7 +32,7 @@ export class Names {
   }
 
   listingOn(list: string): Listing {
-    const open = async () => this.#open?.(list)
+    const open = async () => this.#open && openList(this.#open, list)
     const added: NamedRun[] = []
     // A log does not expire while it is open.
     let log: Promise<BusLike | undefined> | undefined
@@ -44,15 +44,14 @@ export class Names {
       add: async (entry) => {
         added.push(entry)
         this.#local.set(list, (this.#local.get(list) ?? new Set()).add(entry))
-        // A registry gives the same bus to other requests, which may have closed it.
-        log = log?.then((bus) => (bus?.closed ? open() : bus)) ?? open()
+        log ??= open()
         await (await log)?.publish({ type: 'run', data: entry })
       },
       close: () => {
         const entries = this.#local.get(list)
         for (const entry of added) entries?.delete(entry)
         if (entries?.size === 0) this.#local.delete(list)
-        log?.then((bus) => bus?.close()).catch(() => {})
+        log?.then((bus) => bus && closeList(bus)).catch(() => {})
       },
     }
   }
@@ -62,12 +61,28 @@ export class Names {
     const local = [...(this.#local.get(list) ?? [])].reverse()
     if (!this.#open) return local
     try {
-      return [...(await readList(await this.#open(list))), ...local]
+      return [...(await readList(await openList(this.#open, list))), ...local]
     } catch (error) {
       if (local.length === 0) throw error
       return local
     }
   }
+}
+
+/** A registry gives the same bus to several requests and routes. The last one closes it. */
+const userCounts = /* @__PURE__ */ new WeakMap<BusLike, number>()
+
+async function openList(open: OpenLog, list: string): Promise<BusLike> {
+  let log = await open(list)
+  if (log.closed) log = await open(list)
+  userCounts.set(log, (userCounts.get(log) ?? 0) + 1)
+  return log
+}
+
+async function closeList(log: BusLike): Promise<void> {
+  const count = (userCounts.get(log) as number) - 1
+  userCounts.set(log, count)
+  if (count === 0) await log.close()
 }
 
 async function readList(log: BusLike): Promise<NamedRun[]> {
@@ -79,6 +94,6 @@ async function readList(log: BusLike): Promise<NamedRun[]> {
     }
     return entries
   } finally {
-    await log.close()
+    await closeList(log)
   }
 }

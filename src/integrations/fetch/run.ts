@@ -11,7 +11,7 @@
  *     repeat    the claim and the head again, and often all kept bytes after it, for processes that join when the log has
  *               dropped its first events
  *     taken     how far the readers in a process are that does not run the handler; no offset: they have left
- *     stop      asks the process of the handler to store its last bytes and the end; earlier releases ignore it
+ *     stop      asks the process of the handler to store its last bytes and the end
  *     end       complete with the length of the body, or why not; the first one counts, and nothing after it does
  */
 
@@ -34,7 +34,7 @@ export const LOG_RETRIES = 60
 export const LOG_RETRY_MS = 1000
 const MAX_CANCELS = 8
 
-/** The optional members are digests, which runs stored by earlier releases lack. */
+/** Runs stored by earlier releases lack the optional members. `route`, `body` and `name` are digests. */
 export interface Claim extends Identity {
   /** The process that runs the handler. */
   readonly processId: string
@@ -43,6 +43,8 @@ export interface Claim extends Identity {
   readonly route?: string
   readonly body?: string
   readonly name?: string | undefined
+  /** The process responds to `stop`. */
+  readonly handlesStop?: boolean
 }
 
 export interface Head {
@@ -98,7 +100,7 @@ export class Run {
   /** Called when the backend has lost events of the log. */
   onLogReset: (() => void) | undefined
   /** Stores the bytes that wait for a batch. */
-  flushLog: (() => void) | undefined
+  flushLog: ((isLast?: boolean) => void) | undefined
   /** Requests, readers and the writer in this process, which need the run. */
   uses = 0
   /** False if the log had dropped its first events, until it repeats them. */
@@ -191,14 +193,17 @@ export class Run {
   async stop(): Promise<void> {
     if (this.end) return
     if (!this.isRemote) return this.finish('run_stopped')
-    await this.log.publish('stop', {})
-    const ended = this.until(() => this.end)
-    if (!(await settlesWithin(LOG_STALL_MS, ended))) await this.log.publish('end', { how: 'run_stopped' })
+    if (this.claim?.handlesStop) {
+      await this.log.publish('stop', {})
+      const ended = this.until(() => this.end)
+      if (await settlesWithin(LOG_STALL_MS, ended)) return
+    }
+    await this.log.publish('end', { how: 'run_stopped' })
   }
 
   /** Ends a run whose handler is in this process. If the log is unavailable, other processes learn of it later. */
   async finish(how: RunEnd): Promise<void> {
-    this.flushLog?.()
+    this.flushLog?.(true)
     const end = { how, writer: this.#options.processId, length: this.written }
     if (this.isShared) await settlesWithin(LOG_STALL_MS, this.#announce('end', end))
     this.endWith(how)

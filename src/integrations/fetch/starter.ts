@@ -130,6 +130,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
         route: caller.route,
         body: body.digest,
         name: name === undefined ? undefined : commonListOf(name),
+        handlesStop: true,
       }
       // Sent together with the claim. If that loses, readers skip the entry, since no run has its token.
       const entry = { id: run.id, owner: own.owner, token: own.token }

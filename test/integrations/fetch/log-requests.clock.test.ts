@@ -3,7 +3,7 @@ import { createLogBus } from '../../../src/backends/log/index.ts'
 import { BusRegistry } from '../../../src/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
 import { type HandlerCall, scripted, textReader } from '../../support/fetch/answers.ts'
-import { keyed } from '../../support/fetch/requests.ts'
+import { command, keyed } from '../../support/fetch/requests.ts'
 import { MemoryServer } from '../../support/log/memory-log.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
@@ -98,6 +98,16 @@ describe('bytes', () => {
     await soon()
     expect(run.stored()).toEqual(['ab', ...end])
   })
+
+  test('that arrive during a write are stored before a stop', async () => {
+    const { writer, other, call, write } = await started()
+    await write('a')
+    void writer.drain()
+    call.write('b')
+    await vi.advanceTimersByTimeAsync(0)
+    await soon(writer(keyed(command('stop'))))
+    expect(await textReader(await soon(other(keyed()))).next()).toBe('ab')
+  })
 })
 
 describe('a start', () => {
@@ -125,6 +135,15 @@ describe('a start', () => {
       expect(buses.filter(({ closed }) => !closed)).toEqual([])
     },
   )
+
+  test('keeps its name when a retry and a replay share its buses through a registry', async () => {
+    const { handler } = scripted()
+    const registry = new BusRegistry()
+    const route = () => resumable(handler, { open: (id) => registry.get(id), ...NAMED })
+    for (const _ of ['start', 'retry']) await soon(route()(keyed()))
+    for (const _ of ['one tab', 'another'])
+      expect((await soon(route().replay(keyed(), 'chat'))).status).toBe(200)
+  })
 
   test('is listed by name although another request closes the list meanwhile', async () => {
     const { handler, open, route } = backend()
