@@ -35,9 +35,10 @@ interface PageRequest {
 
 interface CachedPage {
   readonly events: BusEvent[]
+  readonly lastId: number
   readonly cost: number
   /** The pages of its log. */
-  readonly siblings: Set<CachedPage>
+  readonly siblings: CachedPage[]
 }
 
 /** The least recently used first. */
@@ -46,7 +47,8 @@ let totalCost = 0
 
 export class PageCache {
   readonly #read: ReadPage
-  readonly #pages = new Set<CachedPage>()
+  /** Sorted by ID, and without overlap. Duplicate publishes can leave thousands of small ones. */
+  readonly #pages: CachedPage[] = []
   readonly #requests = new Set<PageRequest>()
   readonly #unused = new Deadline(() => this.clear())
   #trimmedId = 0
@@ -76,14 +78,16 @@ export class PageCache {
   /** Drops the events up to `toId`, including those of a read in flight. */
   trim(toId: number): void {
     this.#trimmedId = toId
-    for (const page of this.#pages) {
-      page.events.splice(0, toId + 1 - firstIdOf(page))
-      if (page.events.length === 0) evict(page)
+    for (const page of this.#pages.splice(0, indexAfter(this.#pages, toId))) {
+      page.events.length = 0
+      uncount(page)
     }
+    const [oldest] = this.#pages
+    oldest?.events.splice(0, toId + 1 - firstIdOf(oldest))
   }
 
   clear(): void {
-    for (const page of this.#pages) evict(page)
+    for (const page of this.#pages.splice(0)) uncount(page)
     this.#unused.set(Infinity)
   }
 
@@ -129,24 +133,21 @@ export class PageCache {
 
   /** The page with the oldest cached event after this ID. */
   #pageAfter(id: number): CachedPage | undefined {
-    let oldest: CachedPage | undefined
-    for (const page of this.#pages) {
-      if (includes(page, id + 1)) return page
-      if (firstIdOf(page) > id && (!oldest || firstIdOf(page) < firstIdOf(oldest))) oldest = page
-    }
-    return oldest
+    return this.#pages[indexAfter(this.#pages, id)]
   }
 
   #add({ events, length }: Page): CachedPage {
-    const page = { events, cost: length + events.length * EVENT_OVERHEAD, siblings: this.#pages }
+    const lastId = (events.at(-1) as BusEvent).id
+    const page = { events, lastId, cost: length + events.length * EVENT_OVERHEAD, siblings: this.#pages }
     if (this.#isClosed) return page
-    this.#pages.add(page)
+    this.#pages.splice(indexAfter(this.#pages, lastId), 0, page)
     totalCost += page.cost
     this.#use(page)
     this.trim(this.#trimmedId)
     for (const oldest of allPages) {
       if (totalCost <= MAX_CACHED_LENGTH) break
-      evict(oldest)
+      oldest.siblings.splice(indexAfter(oldest.siblings, oldest.lastId - 1), 1)
+      uncount(oldest)
     }
     return page
   }
@@ -167,9 +168,20 @@ function includes(page: CachedPage, id: number): boolean {
   return id >= firstIdOf(page) && id < firstIdOf(page) + page.events.length
 }
 
+/** The index of the first page that has an event after this ID. */
+function indexAfter(pages: readonly CachedPage[], id: number): number {
+  let low = 0
+  let high = pages.length
+  while (low < high) {
+    const middle = (low + high) >> 1
+    if ((pages[middle] as CachedPage).lastId > id) high = middle
+    else low = middle + 1
+  }
+  return low
+}
+
 /** Replays that are reading the page keep it. */
-function evict(page: CachedPage): void {
-  page.siblings.delete(page)
+function uncount(page: CachedPage): void {
   allPages.delete(page)
   totalCost -= page.cost
 }

@@ -25,6 +25,15 @@ test('scattered duplicates take one read per page', async () => {
   expect(read).toHaveBeenCalledTimes(2)
 })
 
+test('a backlog that is redelivered in any order reads each event once, also across a trim', async () => {
+  const { bus, read } = await restart()
+  const ids = range(1, 200).map((n) => ((n * 77) % 200) + 1)
+  for (const id of ids) expect(await pay(bus, id)).toBe(id)
+  await bus.trim(50)
+  for (const id of ids.filter((id) => id > 50)) expect(await pay(bus, id)).toBe(id)
+  expect(read).toHaveBeenCalledTimes(200)
+})
+
 test('a key is free if its event is trimmed between the lookup and the read', async () => {
   const { bus, server, read } = await restart()
   read.mockImplementationOnce(async () => {
