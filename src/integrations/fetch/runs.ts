@@ -11,6 +11,7 @@
 import { EventBus } from '../../core/bus.ts'
 import { freshEpoch } from '../../core/options.ts'
 import { bindContext } from '../../util/async-context.ts'
+import { afterDetached } from '../../util/detached-timer.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
 import { after, now } from '../../util/timer.ts'
 import { type Caller, logIdIn } from './access.ts'
@@ -38,7 +39,7 @@ export class Runs {
   readonly processId = freshEpoch()
   readonly #options: Limits
   readonly #openLog: OpenLog | undefined
-  readonly #runs = new Map<string, Promise<Run>>()
+  readonly #runs = new Map<string, Run | Promise<Run>>()
   readonly #used = new Set<Run>()
   /** Called when the last run in use is released. */
   readonly #quiet = new Changes()
@@ -214,6 +215,8 @@ export class Runs {
       // This process wrote the run, and gave up on storing its end.
       if (!run.isRemote && !run.end) void run.finish('writer_lost')
       if (run.head) this.#makeRoom()
+      // Before Node.js 24, a promise keeps the async context of its request.
+      this.#runs.set(id, run)
       return run
     } catch (error) {
       this.#runs.delete(id)
@@ -257,7 +260,7 @@ export class Runs {
     const { keepMs, maxTotalBytes } = this.#options
     this.#idle.set(
       run,
-      after(keepMs, () => this.#drop(run)),
+      afterDetached(keepMs, () => this.#drop(run)),
     )
     if (!run.head) this.#empty.add(run)
     const [oldest] = this.#empty

@@ -13,8 +13,9 @@
  * old process if nothing else uses it. Otherwise that has to confirm the close, or the move is refused.
  */
 
+import { afterDetached } from '../../../util/detached-timer.ts'
 import { evictOldest } from '../../../util/evict-oldest.ts'
-import { after, settlesWithin } from '../../../util/timer.ts'
+import { settlesWithin } from '../../../util/timer.ts'
 import { type Message, notification, sessionInResult, sessionOf } from '../messages.ts'
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
@@ -185,10 +186,13 @@ export class Sessions implements SessionHost {
     const { agent } = this
     const canRelease = agent.supports('session/close') && this.#canReplay
     this.#stopUnusedTimer(session)
-    const stop = after(canRelease && session.isOpenInAgent ? agent.settings.agentGraceMs : Infinity, () => {
-      this.#unused.delete(session)
-      if (this.#isUnused(session)) this.end(session.id, 'forgotten')
-    })
+    const stop = afterDetached(
+      canRelease && session.isOpenInAgent ? agent.settings.agentGraceMs : Infinity,
+      () => {
+        this.#unused.delete(session)
+        if (this.#isUnused(session)) this.end(session.id, 'forgotten')
+      },
+    )
     this.#unused.set(session, stop)
   }
 

@@ -13,8 +13,8 @@
  */
 
 import type { SessionRegistry } from '../../../server/session/index.ts'
+import { afterDetached } from '../../../util/detached-timer.ts'
 import { createError } from '../../../util/errors.ts'
-import { after } from '../../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
@@ -194,7 +194,7 @@ export abstract class Connection implements ClientConnection {
   protected startGrace(ms: number): void {
     this.stopGrace()
     if (this.#state === 'closed') return
-    this.#stopGraceTimer = after(ms, () => {
+    this.#stopGraceTimer = afterDetached(ms, () => {
       this.#isGraceOver = true
       this.closeIfAbandoned()
     })
