@@ -1,8 +1,8 @@
 // Manual: docs/guides/jobs.md
 import { randomUUID } from 'node:crypto'
-import { createServer, type IncomingMessage } from 'node:http'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { BusRegistry, type EventBus } from 'resumable-bus'
+import { type BusLike, BusRegistry } from 'resumable-bus'
 import { connectBus } from 'resumable-bus/client'
 import { serveSse } from 'resumable-bus/node'
 
@@ -18,32 +18,46 @@ const running = new Map<string, { stop: AbortController; done: Promise<void> }>(
 const server = createServer((req, res) => {
   const user = userOf(req)
   if (!user) return void res.writeHead(401).end()
-  const id = req.method === 'POST' ? randomUUID() : `${req.url}`.split(/[/?]/)[2]
-  const name = `${user}/${id}` // users can reach only their own jobs
-  if (req.method === 'POST') {
-    if (!server.listening || Math.max(buses.size, running.size) >= 1000) return void res.writeHead(503).end()
-    const stop = new AbortController()
-    running.set(name, { stop, done: run(buses.get(name), stop.signal).finally(() => running.delete(name)) })
-    return void res.writeHead(201).end(id)
-  }
-  if (req.method === 'DELETE') {
-    running.get(name)?.stop.abort('stopped')
-    return void res.writeHead(204).end()
-  }
-  // peek() never creates a bus, but it misses that of a running job that has been silent for minutes.
-  const bus = running.has(name) ? buses.get(name) : buses.peek(name)
-  if (bus) void serveSse(bus, req, res)
-  else res.writeHead(404).end()
+  const name = `${user}/${`${req.url}`.split(/[/?]/)[2]}` // users can reach only their own jobs
+  const unavailable = () => res.writeHead(503).end()
+  if (req.method === 'POST') startJob(user, res).catch(unavailable)
+  else if (req.method === 'DELETE') stopJob(name, res)
+  else streamJob(name, req, res).catch(unavailable)
 })
 
-async function run(bus: EventBus, signal: AbortSignal) {
+async function startJob(user: string, res: ServerResponse) {
+  if (Math.max(buses.size, running.size) >= 1000) throw new Error('too many jobs')
+  const id = randomUUID()
+  const name = `${user}/${id}`
+  const bus = await buses.get(name) // a promise on PostgreSQL and Redis
+  if (!server.listening) throw new Error('shutting down')
+  const stop = new AbortController()
+  const done = run(bus, stop.signal).catch(console.error)
+  running.set(name, { stop, done: done.finally(() => running.delete(name)) })
+  res.writeHead(201).end(id)
+}
+
+function stopJob(name: string, res: ServerResponse) {
+  running.get(name)?.stop.abort('stopped')
+  res.writeHead(204).end()
+}
+
+async function streamJob(name: string, req: IncomingMessage, res: ServerResponse) {
+  // peek() never creates a bus, but it misses that of a running job that has been silent for minutes.
+  const bus = await (running.has(name) ? buses.get(name) : buses.peek(name))
+  if (bus) void serveSse(bus, req, res)
+  else res.writeHead(404).end()
+}
+
+async function run(bus: BusLike, signal: AbortSignal) {
   try {
-    for await (const data of generate(signal)) bus.publish({ type: 'text', data })
-    bus.publish({ type: 'status', data: 'complete' })
+    for await (const data of generate(signal)) await bus.publish({ type: 'text', data })
+    await bus.publish({ type: 'status', data: 'complete' })
   } catch {
-    bus.publish({ type: 'status', data: signal.aborted ? signal.reason : 'failed' })
+    await bus.publish({ type: 'status', data: signal.aborted ? signal.reason : 'failed' })
+  } finally {
+    await bus.end()
   }
-  bus.end()
 }
 
 async function shutDown() {

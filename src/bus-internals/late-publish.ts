@@ -1,15 +1,67 @@
+/* Writes to a persistent bus that is closed. */
+
 import type { ExtensionPoints } from '../core/bus-hooks.ts'
+import type { BusLike } from '../core/bus-like.ts'
+import { rejection } from '../core/draft.ts'
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 
 const printed = /* @__PURE__ */ new WeakSet<ExtensionPoints>()
+/** The last write of each bus that waits for its successor to open. Later ones must not overtake it. */
+const waiting = /* @__PURE__ */ new WeakMap<ExtensionPoints, Promise<unknown>>()
 
-/** A persistent bus drops a publish. If `close()` is the cause, clients would resume after a restart and never learn of it. */
+/**
+ * If a registry closed the bus for idleness, applies a write to the current bus of its name. Returns the result, or a promise of it
+ * while that bus opens. A failure to open is reported, and becomes a rejection that need not be handled.
+ */
+export function forwardWrite(
+  bus: ExtensionPoints,
+  write: (successor: BusLike) => unknown,
+  drop: (bus: ExtensionPoints) => void = () => {},
+): unknown {
+  const apply = (successor: BusLike | undefined) =>
+    successor?.closed === false ? write(successor) : drop(bus)
+  const successor = successorOf(bus)
+  if (!waiting.has(bus) && !(successor && 'then' in successor)) return apply(successor)
+  const stopWaiting = () => waiting.get(bus) === result && waiting.delete(bus)
+  const result: Promise<unknown> = Promise.resolve(successor).then(
+    (opened) => {
+      stopWaiting()
+      return apply(opened)
+    },
+    (error) => {
+      stopWaiting()
+      bus.report({ ...rejection('not_stored'), error })
+      throw error
+    },
+  )
+  waiting.set(bus, result)
+  result.catch(() => {})
+  return result
+}
+
+/** The result of `forwardWrite` for a synchronous method, which cannot wait for it. */
+export function unlessPending<Result>(result: unknown): Result | undefined {
+  return result instanceof Promise ? undefined : (result as Result)
+}
+
+/** If `close()` is the cause, clients would resume after a restart and never learn of the event. */
 export function dropLatePublish(bus: ExtensionPoints): undefined {
   if (!bus.wasInterrupted || printed.has(bus)) return
   printed.add(bus)
   printUnhandled(
-    'an event was dropped because it was published after close(). Close the bus last, when requests and tasks have finished',
+    'an event was dropped because it was published after close(). Close the bus last, when requests and tasks have finished. ' +
+      'If a registry has a wrapper of this bus, call get() for each use, since it closes idle ones',
     undefined,
     bus.name === undefined ? undefined : `bus ${quoted(bus.name)}`,
   )
+}
+
+function successorOf(bus: ExtensionPoints): BusLike | PromiseLike<BusLike> | undefined {
+  // An `onDiagnostic` that publishes the failure to open would try again forever.
+  if (bus.reporting) return undefined
+  try {
+    return bus.successor?.()
+  } catch (error) {
+    return Promise.reject(error)
+  }
 }

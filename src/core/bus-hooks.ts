@@ -1,6 +1,7 @@
 /* The extension points of a bus: what servers, registries, projections and backends need beyond its public API. */
 
 import { callSafely } from '../util/call-safely.ts'
+import type { BusLike } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
 import { cacheOf, type EncodingCache, sizeOf } from './encoding-cache.ts'
 import type { BusEvent, Frame, StateResyncRequired } from './event.ts'
@@ -16,13 +17,23 @@ export interface Outage {
   onProlonged(listener: () => void): () => void
 }
 
+/** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
+export type Successor = () => BusLike | PromiseLike<BusLike> | undefined
+
 type DiagnosticHandler = (diagnostic: Diagnostic | BackendDiagnostic) => unknown
 
 /** What other copies and earlier releases of the package read under `HOOKS`. These members must keep their names and signatures. */
 export type BusHooks = Pick<ExtensionPoints, BasicHook> & Partial<Pick<ExtensionPoints, NativeHook>>
 type BasicHook = 'onClose' | 'onUse' | 'onEvent' | 'report' | 'checkLimit' | 'flush' | 'cacheOf'
 /** Missing on a wrapper. */
-type NativeHook = 'register' | 'maxAgeMs' | 'ring' | 'joinBudget' | 'hasSmallReplay' | SharedLogHook
+type NativeHook =
+  | 'register'
+  | 'maxAgeMs'
+  | 'ring'
+  | 'joinBudget'
+  | 'hasSmallReplay'
+  | 'successor'
+  | SharedLogHook
 type SharedLogHook = 'readRange' | 'isStale' | 'outage'
 
 export abstract class ExtensionPoints {
@@ -38,6 +49,8 @@ export abstract class ExtensionPoints {
   declare isStale: (() => boolean) | undefined
   /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */
   declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
+  /** Set by a registry that has closed the bus for idleness. */
+  declare successor: Successor | undefined
   /** The diagnostic that the handlers are being called with. */
   reporting: Diagnostic | BackendDiagnostic | undefined
   /** Its name in a registry. */

@@ -25,6 +25,12 @@ interface RingOptions {
   readonly startAfterId: number
 }
 
+/** What a ring has in memory, in an object that does not keep the ring alive. */
+export interface RingUsage {
+  size: number
+  bytes: number
+}
+
 export class EventRing {
   /** The id of the last event, retained or not. */
   lastId: number
@@ -55,6 +61,7 @@ export class EventRing {
   #viewCount = 0
   readonly #chunkMadeAt: number[] = []
   #watcher: ((appendedBytes?: number) => void) | undefined
+  #usage: RingUsage | undefined
 
   constructor({ ringSize, maxRingBytes, maxAgeMs = Infinity, startAfterId }: RingOptions) {
     this.#ages = maxAgeMs < Infinity ? new EventAges(this, maxAgeMs) : undefined
@@ -72,6 +79,12 @@ export class EventRing {
 
   get firstIdInMemory(): number {
     return this.lastId + 1 - this.size
+  }
+
+  /** Always the same object. It stays current until the next `append`. */
+  usage(): RingUsage {
+    this.#usage = Object.assign(this.#usage ?? {}, { size: this.size, bytes: this.bytes })
+    return this.#usage
   }
 
   /** A watched ring measures every event. */
@@ -161,6 +174,7 @@ export class EventRing {
     const at = slot & this.#mask
     if (this.bytes > 0) this.bytes -= sizeOf(chunk[at] as BusEvent)
     chunk[at] = undefined
+    if (this.#usage) this.usage()
     const isLastOfChunk = at === this.#mask || slot === this.#ringSize - 1
     // Unless the newest events have wrapped around into it.
     if (isLastOfChunk && this.size + at < this.#ringSize) this.#setChunk(slot >> this.#shift, undefined)

@@ -245,10 +245,7 @@ describe('a registry', () => {
     expect((await heapBehind(2000)) - before).toBeLessThan(500_000)
     rooms.get('last')
     vi.advanceTimersByTime(1000)
-    expect([rooms.size, vi.getTimerCount()]).toEqual([0, 1])
-    await collect()
-    vi.advanceTimersByTime(1000)
-    expect(vi.getTimerCount()).toBe(0)
+    expect([rooms.size, vi.getTimerCount()]).toEqual([0, 0])
   })
 })
 

@@ -4,7 +4,7 @@
  */
 
 import { hooksOf } from '../../bus-internals/hooks.ts'
-import { dropLatePublish } from '../../bus-internals/late-publish.ts'
+import { dropLatePublish, forwardWrite, unlessPending } from '../../bus-internals/late-publish.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
@@ -151,7 +151,11 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     input: PublishInput<Inputs>,
     options?: PublishArgument<Ignored>,
   ): EventOf<Events> | undefined {
-    if (this.#isOver) return dropLatePublish(this.#core)
+    if (this.#isOver) {
+      return unlessPending(
+        forwardWrite(this.#core, (bus) => bus.publish(input as PublishInput, options), dropLatePublish),
+      )
+    }
     const draft = draftOf(input, true, this.#schemas)
     const key = idempotencyKeyOf(options, input)
     // The events of this turn may evict the one that has the key.
@@ -197,6 +201,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
 
   /** Like `EventBus.publishEphemeral`, and reaches the subscribers of every bus with this key. Nothing is stored. */
   override publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
+    if (this.closed)
+      return unlessPending(forwardWrite(this.#core, (bus) => bus.publishEphemeral?.(input as PublishInput)))
     const event = super.publishEphemeral(input)
     if (!event) return undefined
     for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)
@@ -251,7 +257,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * the end are stored, which a failing file or an open transaction on `database` delays. Later publishes return undefined.
    */
   override end(): void {
-    if (!this.#isOver) this.#file.queue.end(this.#log)
+    if (this.#isOver) forwardWrite(this.#core, (bus) => bus.end())
+    else this.#file.queue.end(this.#log)
   }
 
   /**
@@ -260,6 +267,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    */
   override close(options: CloseOptions = {}): void {
     const drain = checkCloseOptions(options)
+    this.#core.successor = undefined
     this.#file.queue.settle()
     if (drain) this.#archive.secureReplays()
     super.close(options)

@@ -7,6 +7,7 @@
  */
 
 import type { EventRing, RingBudget } from '../../core/ring.ts'
+import { createFinalizer, type Weak, weakly } from '../../util/weak.ts'
 
 /** An event is retained as its object and as its JSON, which are about the same size. */
 const COPIES_PER_EVENT = 2
@@ -18,7 +19,7 @@ const MIN_STALE_ENTRIES = 1024
 /** What one ring is charged for. */
 interface Account {
   /** Weak, so that a bus that its registry has released can be collected with its events. */
-  readonly ring: Pick<WeakRef<EventRing>, 'deref'>
+  readonly ring: Weak<EventRing>
   events: number
   bytes: number
   /** Its entries in the queue. Those beyond `events` are stale. */
@@ -29,8 +30,7 @@ export class HistoryBudget implements RingBudget {
   /** The estimated memory of all retained events. */
   bytes = 0
   readonly #maxBytes: number
-  /** The accounts that have events. */
-  readonly #accounts = new Set<Account>()
+  readonly #finalizer = createFinalizer((account: Account) => this.#charge(account, undefined))
   #events = 0
   #queue: Account[] = []
   #head = 0
@@ -42,6 +42,7 @@ export class HistoryBudget implements RingBudget {
   /** Charges for a ring from now on. The events that it has count as new. The returned function ends that. */
   add(ring: EventRing): () => void {
     const account: Account = { ring: weakly(ring), events: 0, bytes: 0, entries: 0 }
+    this.#finalizer?.register(ring, account)
     const stopWatching = ring.watch((appendedBytes) => {
       if (appendedBytes === undefined) return this.#charge(account, ring)
       // It cannot be retained, and must not cost the other rings their events.
@@ -53,11 +54,6 @@ export class HistoryBudget implements RingBudget {
       stopWatching()
       this.#charge(account, undefined)
     }
-  }
-
-  /** Stops charging for rings that were garbage collected. */
-  sweep(): void {
-    for (const account of this.#accounts) if (!account.ring.deref()) this.#charge(account, undefined)
   }
 
   #update(account: Account, ring: EventRing, newEvents: number): void {
@@ -72,8 +68,6 @@ export class HistoryBudget implements RingBudget {
   #charge(account: Account, ring: EventRing | undefined): void {
     const events = ring?.size ?? 0
     const bytes = memoryOf(events, ring?.bytes ?? 0)
-    if (events === 0) this.#accounts.delete(account)
-    else if (account.events === 0) this.#accounts.add(account)
     this.#events += events - account.events
     this.bytes += bytes - account.bytes
     account.events = events
@@ -101,9 +95,4 @@ export class HistoryBudget implements RingBudget {
 
 function memoryOf(events: number, jsonBytes: number): number {
   return events * EVENT_OVERHEAD_BYTES + jsonBytes * COPIES_PER_EVENT
-}
-
-/** Without `WeakRef`, a registry closes idle buses, which empties their rings. */
-function weakly(ring: EventRing): Account['ring'] {
-  return typeof WeakRef === 'function' ? new WeakRef(ring) : { deref: () => ring }
 }

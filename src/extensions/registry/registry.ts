@@ -4,35 +4,41 @@
  *
  * Somebody may still hold a bus when it goes: a job that has been quiet for long, or a request that is being authorized. If
  * the next `get` made another bus of that name, the job would publish to one and the page listen to the other. So a bus has
- * three states here:
+ * four states here:
  *
  * - *Active*: it has subscribers, or its last use was less than `idleMs` ago.
  * - *Released*: an `EventBus` that became idle. It stays open, but the registry no longer keeps it alive. As long as a job or
  *   a request does, `get` finds it. Its next event or subscriber makes it active again.
- * - *Gone*: released and held by nobody, or closed.
+ * - *Retired*: any other bus that became idle. It is closed, and passes its writes to the current bus of its name.
+ * - *Gone*: held by nobody, deleted, or closed by its user.
  */
 
 import { hooksOf } from '../../bus-internals/hooks.ts'
 import { EventBus } from '../../core/bus.ts'
+import type { Successor } from '../../core/bus-hooks.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
 import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
 import { checkCloseOptions } from '../../core/options.ts'
+import type { EventRing, RingUsage } from '../../core/ring.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check, checkBus } from '../../util/check.ts'
+import { afterDetached } from '../../util/detached-timer.ts'
 import { asyncDispose, dispose } from '../../util/dispose.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
-import { after, now } from '../../util/timer.ts'
+import { now } from '../../util/timer.ts'
 import { HistoryBudget } from './history-budget.ts'
 import { type BusRegistryStats, StatsCollector } from './stats.ts'
+import { WeakValues } from './weak-values.ts'
 
 /** How a `BusRegistry` creates buses, when it releases them, and how many it allows. */
 export interface BusRegistryOptions<Made> {
   /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
   create?: ((name: string) => Made) | undefined
   /**
-   * Milliseconds without subscribers or new events after which a bus is released. An `EventBus` then loses its events,
-   * unless your code still references it. Default: 300,000. 0 means never, as does `Infinity`.
+   * Milliseconds without subscribers or new events after which a bus is released. An in-memory bus then loses its events,
+   * unless your code still references it. A persistent one is closed, and passes later publishes and `end` to the name's current bus.
+   * Default: 300,000. 0 means never, as does `Infinity`.
    */
   idleMs?: number | undefined
   /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
@@ -82,9 +88,9 @@ const SWEEPS_PER_IDLE_TIME = 1000
  * Manages buses by name. `get` returns the result of `create`: a bus or a promise of one.
  *
  * A bus with no subscribers or events for `idleMs` is released with its retained events, and a client that reconnects
- * later receives `epoch_reset`. A released `EventBus` is not closed: while your code references it, it stays usable and
- * `get` returns the same instance, so no event is lost. Other bus classes may hold connections or files, so they are
- * closed and `get` creates a new one. Call `get` again instead of holding such a bus for longer than `idleMs`.
+ * later receives `epoch_reset`. A plain `EventBus` is not closed: while your code references it, it stays usable and
+ * `get` returns the same instance. Other buses may hold connections or files, so they are closed and `get` creates a new one. A
+ * persistent bus of this package then passes `publish`, `publishEphemeral` and `end` to the new one. Call `get` again for anything else.
  *
  * Closing a bus removes it from the registry immediately.
  *
@@ -106,7 +112,9 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   readonly #onDiagnostic: BusRegistryOptions<Made>['onDiagnostic']
   readonly #stats = new StatsCollector()
   readonly #active = new Map<string, NamedBus<Made>>()
-  readonly #released = new Map<string, WeakRef<NamedBus<Made>>>()
+  readonly #released = new WeakValues<NamedBus<Made>, RingUsage>()
+  /** The retired buses of a name share one function, and keep it alive. */
+  readonly #successors = new WeakValues<Successor>()
   #cancelSweep: (() => void) | undefined
   #isClosed = false
 
@@ -144,7 +152,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
       return active.made
     }
     this.#checkLimit()
-    const released = this.#released.get(name)?.deref()
+    const released = this.#released.get(name)
     if (released) this.#use(released, false)
     return released ? released.made : this.#make(name)
   }
@@ -170,17 +178,18 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * such bus. It also closes a released bus, but returns false for it.
    */
   delete(name: string): boolean {
-    const named = this.#active.get(name) ?? this.#released.get(name)?.deref()
+    const named = this.#active.get(name) ?? this.#released.get(name)
     const wasActive = this.#active.delete(name)
     this.#released.delete(name)
+    this.#successors.delete(name)
     if (named) void closeBus(named)
     return wasActive
   }
 
   /** Returns the totals of all buses, for metrics. Takes time in proportion to the number of buses and subscribers. */
   stats(): BusRegistryStats {
-    const sums = this.#stats.sum(this.#all().map(({ bus }) => bus))
-    this.#budget?.sweep()
+    const active = Array.from(this.#active.values(), ({ bus }) => bus)
+    const sums = this.#stats.sum(active, this.#released.summaries())
     return { buses: this.size, ...sums, totalBytes: this.#budget?.bytes ?? 0 }
   }
 
@@ -193,9 +202,10 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     checkCloseOptions(options)
     this.#isClosed = true
     this.#cancelSweep?.()
-    const closing = this.#all().map((named) => closeBus(named, options))
+    const closing = [...this.#active.values(), ...this.#released.takeAll()].map((named) =>
+      closeBus(named, options),
+    )
     this.#active.clear()
-    this.#released.clear()
     return Promise.all(closing).then(() => {})
   }
 
@@ -207,12 +217,6 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   /** Calls `close({ drain: false })`, which discards unread frames, and resolves when every bus is closed. */
   [asyncDispose](): Promise<void> {
     return this.close({ drain: false })
-  }
-
-  /** The active buses, and the released ones that somebody still holds. */
-  #all(): NamedBus<Made>[] {
-    const released = Array.from(this.#released.values(), (reference) => reference.deref() ?? [])
-    return [...this.#active.values(), ...released.flat()]
   }
 
   #checkLimit(): void {
@@ -248,7 +252,10 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     const hooks = hooksOf(bus)
     const onDiagnostic = this.#onDiagnostic
     hooks.register?.(named.name, onDiagnostic && ((diagnostic) => onDiagnostic(diagnostic, named.name)))
-    hooks.onClose(() => this.#forget(named))
+    hooks.onClose(() => {
+      if (this.#active.get(named.name) === named) this.#successors.delete(named.name)
+      this.#forget(named)
+    })
     hooks.onUse((isSubscribed) => this.#use(named, isSubscribed))
     if (bus.closed) this.#forget(named)
   }
@@ -256,7 +263,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   /** The bus is in use, or was until now. */
   #use(named: NamedBus<Made>, isSubscribed: boolean): void {
     named.lastUsedAt = isSubscribed ? Infinity : now()
-    if (this.#released.get(named.name)?.deref() === named) {
+    if (this.#released.get(named.name) === named) {
       this.#released.delete(named.name)
       this.#active.set(named.name, named)
     }
@@ -265,14 +272,14 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
 
   #forget(named: NamedBus<Made>): void {
     if (this.#active.get(named.name) === named) this.#active.delete(named.name)
-    if (this.#released.get(named.name)?.deref() === named) this.#released.delete(named.name)
+    if (this.#released.get(named.name) === named) this.#released.delete(named.name)
     this.#stats.collect(named.bus)
   }
 
   /** One timer serves all buses. It is due no later than the first of them can be idle. */
   #sweepIn(ms: number): void {
     if (this.#isClosed) return
-    this.#cancelSweep ??= after(ms, () => {
+    this.#cancelSweep ??= afterDetached(ms, () => {
       this.#cancelSweep = undefined
       this.#releaseIdle()
     })
@@ -285,21 +292,36 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
       if (now() - named.lastUsedAt > this.#idleMs - 1) this.#release(named)
       else idleSince = Math.min(idleSince, named.lastUsedAt)
     }
-    for (const [name, released] of this.#released) {
-      if (released.deref()) idleSince = Math.min(idleSince, now())
-      else this.#released.delete(name)
-    }
-    this.#budget?.sweep()
     const left = idleSince + this.#idleMs - now()
     if (left < Infinity) this.#sweepIn(Math.max(left, this.#idleMs / SWEEPS_PER_IDLE_TIME))
   }
 
   #release(named: NamedBus<Made>): void {
+    const bus = named.bus as BusLike
+    const hooks = hooksOf(bus)
     this.#active.delete(named.name)
-    if (canBeReleased(named.bus as BusLike)) {
-      this.#released.set(named.name, new WeakRef(named))
-      this.#stats.collect(named.bus)
-    } else void closeBus(named)
+    if (canBeReleased(bus)) {
+      this.#released.set(named.name, named, (hooks.ring as EventRing).usage())
+      this.#stats.collect(bus)
+      return
+    }
+    const isWritable = !bus.ended
+    void closeBus(named)
+    // Without weak references, every name would be remembered forever.
+    if (isWritable && typeof WeakRef === 'function') hooks.successor = this.#successorOf(named.name)
+  }
+
+  #successorOf(name: string): Successor {
+    const successor: Successor =
+      this.#successors.get(name) ??
+      (() => {
+        if (this.#isClosed || this.#successors.get(name) !== successor) return undefined
+        // Like a released bus, it returns even at `maxBuses`.
+        const made = this.#active.has(name) ? this.get(name) : this.#make(name)
+        return this.#active.get(name)?.bus ?? made
+      })
+    this.#successors.set(name, successor)
+    return successor
   }
 }
 

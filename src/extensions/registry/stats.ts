@@ -2,6 +2,7 @@
 
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusStats } from '../../core/diagnostics.ts'
+import type { RingUsage } from '../../core/ring.ts'
 
 const COUNTERS = ['published', 'received', 'rejected', 'refused', 'evicted', 'warned', 'resyncs'] as const
 
@@ -61,7 +62,10 @@ export class StatsCollector {
     this.#totals.refused++
   }
 
-  sum(buses: readonly (BusLike | undefined)[]): Omit<BusRegistryStats, 'buses' | 'totalBytes'> {
+  sum(
+    buses: readonly (BusLike | undefined)[],
+    released: readonly RingUsage[],
+  ): Omit<BusRegistryStats, 'buses' | 'totalBytes'> {
     const gauges = { subscribers: 0, ringEvents: 0, ringBytes: 0, backendAvailable: true }
     // One bus may have several names.
     for (const bus of new Set(buses)) {
@@ -71,6 +75,10 @@ export class StatsCollector {
       gauges.ringEvents += stats.ringEvents
       gauges.ringBytes += stats.ringBytes
       gauges.backendAvailable &&= stats.backendAvailable !== false
+    }
+    for (const { size, bytes } of new Set(released)) {
+      gauges.ringEvents += size
+      gauges.ringBytes += bytes
     }
     return { ...this.#totals, ...gauges }
   }

@@ -1,0 +1,36 @@
+import { createFinalizer, type Weak, weakly } from '../../util/weak.ts'
+
+/** A map that does not keep its values alive. Each has a summary, which can be read without delaying its collection. */
+export class WeakValues<Value extends object, Summary = void> {
+  readonly #entries = new Map<string, { readonly value: Weak<Value>; readonly summary: Summary }>()
+  readonly #finalizer = createFinalizer((key: string) => this.#entries.delete(key))
+
+  get(key: string): Value | undefined {
+    return this.#entries.get(key)?.value.deref()
+  }
+
+  set(key: string, value: Value, summary: Summary): void {
+    this.delete(key)
+    const entry = { value: weakly(value), summary }
+    this.#entries.set(key, entry)
+    this.#finalizer?.register(value, key, entry)
+  }
+
+  delete(key: string): void {
+    const entry = this.#entries.get(key)
+    if (entry) this.#finalizer?.unregister(entry)
+    this.#entries.delete(key)
+  }
+
+  summaries(): Summary[] {
+    return Array.from(this.#entries.values(), ({ summary }) => summary)
+  }
+
+  /** Empties the map, and returns the values that are still alive. */
+  takeAll(): Value[] {
+    const keys = [...this.#entries.keys()]
+    const values = keys.flatMap((key) => this.get(key) ?? [])
+    for (const key of keys) this.delete(key)
+    return values
+  }
+}
