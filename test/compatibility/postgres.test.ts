@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { createPostgresBus } from '../../src/backends/postgres/index.ts'
+import { SCHEMA_REVISION } from '../../src/backends/postgres/schema.ts'
 import type { BusEvent } from '../../src/index.ts'
 import { Follower, publish } from '../support/log/shared-bus.ts'
 import {
@@ -36,6 +37,14 @@ describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
     }
 
     testBackend(stored, 'postgres', load)
+
+    test('opening a bus upgrades the schema', async () => {
+      const url = await restore()
+      await node(url, { key: 'open' })
+      expect(
+        await sql(url, "select obj_description('resumable_bus.version'::regproc, 'pg_proc') as comment"),
+      ).toEqual([{ comment: `revision ${SCHEMA_REVISION}` }])
+    })
 
     test('events count their age from the first bus with maxAgeMs', async () => {
       const url = await restore()

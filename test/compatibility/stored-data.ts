@@ -9,6 +9,7 @@ import { type BusLike, type Frame, readHistory } from '../../src/index.ts'
 import { resumable } from '../../src/integrations/fetch/index.ts'
 import commit2ddedf8 from './fixtures/2ddedf8/written.json'
 import d4b5b25 from './fixtures/d4b5b25/written.json'
+import e173b88 from './fixtures/e173b88/written.json'
 import e65251c from './fixtures/e65251c/written.json'
 import writtenToPostgres from './fixtures/postgres-v1/written.json'
 import written from './fixtures/v1/written.json'
@@ -174,6 +175,41 @@ function testHistory(stored: typeof d4b5b25.sqlite.history, load: Load): void {
   })
 }
 
+function testKeys({ epoch, retained }: typeof e173b88.sqlite.keyed, load: Load): void {
+  const events = retained.map(({ event }) => event)
+  const keyed = retained.filter(({ key }) => key !== undefined)
+  const nextId = Math.max(...events.map(({ id }) => id)) + 1
+  const retry = (bus: BusLike, idempotencyKey: string | undefined) =>
+    bus.publish({ type: 'paid', data: 'retry' }, { idempotencyKey })
+
+  test('a stored idempotency key returns its event, stores nothing and stays hidden', async () => {
+    const bus = await (await load())('keyed')
+    for (const { key, event } of keyed) expect(await retry(bus, key)).toEqual(event)
+    expect(await replayOf(bus, epoch)).toEqual([
+      expect.objectContaining({ type: 'state_resync_required' }),
+      ...events,
+    ])
+    expect([bus.epoch, bus.lastEventId]).toEqual([epoch, nextId - 1])
+  })
+
+  test('concurrent retries store only the key that was trimmed, also after reopening', async () => {
+    const open = await load()
+    const all = [...keyed, { key: 'trimmed', event: { id: nextId, v: 1, type: 'paid', data: 'retry' } }]
+    for (let opening = 0; opening < 2; opening++) {
+      const bus = await open('keyed')
+      expect(await Promise.all(all.map(({ key }) => retry(bus, key)))).toEqual(all.map(({ event }) => event))
+      await bus.close()
+    }
+  })
+
+  test('a trim frees only the stored keys of its events', async () => {
+    const bus = await (await load())('keyed')
+    await bus.trim?.(3)
+    expect(await retry(bus, 'payment:42')).toMatchObject({ id: nextId })
+    expect(await retry(bus, 'reused')).toMatchObject({ id: 4 })
+  })
+}
+
 /** `folder` and `dump` are below `fixtures`. */
 export const VERSIONS = [
   {
@@ -185,6 +221,7 @@ export const VERSIONS = [
   { version: 'e65251c', folder: 'e65251c', dump: 'e65251c', stored: e65251c },
   { version: 'd4b5b25', folder: 'd4b5b25', dump: 'd4b5b25', stored: d4b5b25 },
   { version: '2ddedf8', folder: '2ddedf8', dump: '2ddedf8', stored: commit2ddedf8 },
+  { version: 'e173b88', folder: 'e173b88', dump: 'e173b88', stored: e173b88 },
 ]
 
 export function testBackend(
@@ -193,7 +230,8 @@ export function testBackend(
   load: Load,
 ): void {
   testStoredData(stored[backend], load)
-  const withHistory = [d4b5b25, commit2ddedf8].find((version) => version === stored)
+  const withHistory = [d4b5b25, commit2ddedf8, e173b88].find((version) => version === stored)
   if (stored === e65251c || withHistory) testRepeatedRequests(stored[backend], load)
   if (withHistory) testHistory(withHistory[backend].history, load)
+  if (stored === e173b88) testKeys(e173b88[backend].keyed, load)
 }

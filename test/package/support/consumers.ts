@@ -9,6 +9,7 @@ const FOLDERS = {
   e65251c: 'consumer-e65251c',
   d4b5b25: 'consumer-d4b5b25',
   '2ddedf8': 'consumer-2ddedf8',
+  e173b88: 'consumer-e173b88',
 }
 
 export const FORMATS = [
