@@ -142,6 +142,12 @@ export function tear(res: NodeResponse): void {
   res.destroy()
 }
 
+/** Makes a short response the last on its connection. To be called before its head is written. */
+export function disableKeepAlive(res: NodeResponse): void {
+  ;(res as ServerResponse).shouldKeepAlive = false
+  ;(res as Http2ServerResponse).stream?.session?.close()
+}
+
 export function isEventStream(headers: Headers): boolean {
   return /^text\/event-stream/.test(headers.get('content-type') ?? '')
 }

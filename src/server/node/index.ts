@@ -28,6 +28,7 @@ import {
 } from '../web/internal.ts'
 import {
   CLOSE_TIMEOUT_MS,
+  disableKeepAlive,
   discardUnreadBody,
   isGone,
   isPipelined,
@@ -240,11 +241,11 @@ function checkPair(req: NodeRequest, res: NodeResponse): void {
 
 /** Sends the head, and starts the stream if there is one. `onEnded` is called when the response needs no more care. */
 function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded: () => void): void {
-  const { status, headers, stream, body } = answer
+  const { status, headers, stream, body, isSentAway } = answer
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
   // A client that retries on this connection would keep a closed server open.
-  if (!stream && serverOf(req)?.listening === false) (res as ServerResponse).shouldKeepAlive = false
+  if (!stream && (isSentAway || serverOf(req)?.listening === false)) disableKeepAlive(res)
   writeHead(res, status, headers)
   if (!stream) {
     res.end(body as Uint8Array)

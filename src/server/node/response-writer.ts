@@ -22,6 +22,7 @@ export class ResponseWriter {
   readonly #flush: (() => void) | undefined
   readonly #onDrain: () => void
   #onFinish: (() => void) | undefined
+  #isSentAway = false
 
   /** Unless `body.isLive`, the response shares the event loop with other backlogs. */
   constructor(res: NodeResponse, body: Paced) {
@@ -49,15 +50,20 @@ export class ResponseWriter {
     this.res.end()
   }
 
+  /** See `BytePump.sendAway`. An HTTP/2 session sends GOAWAY, and lets its open streams continue. */
+  sendAway(): void {
+    this.#isSentAway = true
+    this.#session?.close()
+  }
+
   /**
-   * To be called when an event stream has ended. `server.close()` closes only the connections that are idle at that moment, and would
-   * wait for this one. `Connection: close` is no alternative: up to Node 24, `fetch` then takes a truncated body for complete.
+   * To be called when an event stream has ended. `Connection: close` is no alternative: it would have to be sent with every stream,
+   * and up to Node 24, `fetch` then takes a truncated body for complete.
    */
-  closeConnectionAtShutdown(isBusClosed: boolean): void {
-    const isServerClosed = this.#server?.listening === false
-    // An HTTP/2 server may not close idle sessions either.
-    if (this.#session && (isBusClosed || isServerClosed)) this.#session.close()
-    else if (isServerClosed) this.res.req.socket.destroySoon?.()
+  closeConnectionIfUnwanted(): void {
+    // `server.close()` closes only the connections that are idle at that moment, and would wait for this one.
+    if (this.#server?.listening === false) this.sendAway()
+    if (this.#isSentAway && !this.#session) this.res.req?.socket?.destroySoon?.()
   }
 
   /** Removes the listeners. */

@@ -9,13 +9,14 @@ import { onAbort } from '../../util/on-abort.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
-import { ENDED_BY_SHUTDOWN, SELF_PACED } from '../stream/body-marks.ts'
+import { onSentAway, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { atEndOfTick } from './end-of-tick.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,
+  disableKeepAlive,
   discardUnreadBody,
   isEventStream,
   isGone,
@@ -138,6 +139,8 @@ async function sendResponse(
   const { status, statusText, headers, body } = response
   const reader = body?.getReader()
   if (statusText && req.httpVersionMajor < 2) res.statusMessage = statusText
+  // The retry should be able to reach another server.
+  if (status === 503 && headers.has('retry-after')) disableKeepAlive(res)
   writeHead(res, status, req.httpVersionMajor < 2 ? headers : withoutHopByHop(headers))
   if (!body || !reader || req.method === 'HEAD') {
     await reader?.cancel()
@@ -151,10 +154,11 @@ async function sendResponse(
   // A stream that fails, as when it gives up on its client, must not wait for that client to read.
   if (isStream) reader.closed.catch(() => tearSoon(res, gone))
   const writer = new ResponseWriter(res, { isLive: SELF_PACED in body })
+  if (isStream) onSentAway(body, () => writer.sendAway())
   try {
     if (source) await sendSource(source, writer, gone)
     else await sendBody(reader, writer, gone, isStream)
-    if (!gone.aborted) await endResponse(writer, gone, isStream, ENDED_BY_SHUTDOWN in body)
+    if (!gone.aborted) await endResponse(writer, gone, isStream)
   } finally {
     writer.release()
   }
@@ -225,16 +229,11 @@ function untilReady(writer: ResponseWriter, gone: AbortSignal): Promise<void> {
   })
 }
 
-async function endResponse(
-  writer: ResponseWriter,
-  gone: AbortSignal,
-  isStream: boolean,
-  isBusClosed: boolean,
-): Promise<void> {
+async function endResponse(writer: ResponseWriter, gone: AbortSignal, isStream: boolean): Promise<void> {
   const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => tear(writer.res)) : () => {}
   await untilDoneOrGone(gone, (done) => writer.end(done))
   cancelTimeout()
-  if (isStream) writer.closeConnectionAtShutdown(isBusClosed)
+  if (isStream) writer.closeConnectionIfUnwanted()
 }
 
 /** Resolves when `begin` calls back, or when the client has gone: the callback does not come then. */

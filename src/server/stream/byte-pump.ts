@@ -40,6 +40,11 @@ export type EndReason =
   | 'limit'
   | 'error'
 
+/** Whether the client will retry, and may fare better on another server. */
+export function sendsAway(reason: EndReason): boolean {
+  return reason === 'error' || reason === 'aborted' || reason === 'closed' || reason === 'limit'
+}
+
 /** Takes the chunks: a response, or the body of one. */
 export interface Sink {
   /**
@@ -53,6 +58,8 @@ export interface Sink {
   finish(): void
   /** Ends the stream at once, after `pump.flush` if the client may still be there. */
   abort(): void
+  /** See `BytePump.sendAway`. May be called more than once. */
+  sendAway?(): void
   /** The stream is closed: the sink removes its listeners. */
   onClosed(reason: EndReason): void
 }
@@ -218,7 +225,7 @@ export class BytePump {
 
   /** The sink takes more. */
   onReady(): void {
-    this.#source.onAccepted?.()
+    if (!this.#writes.isMidChunk) this.#source.onAccepted?.()
     this.#writes.onSinkReady()
     this.run()
   }
@@ -236,6 +243,7 @@ export class BytePump {
     this.#writes.discard()
     this.#cancelTimer?.()
     this.#cancelDuration?.()
+    if (sendsAway(this.#endReason)) this.sendAway()
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }
@@ -285,6 +293,11 @@ export class BytePump {
     this.onClosed()
   }
 
+  /** Makes the client use a new connection for its next request, so that a TCP load balancer can choose another server. */
+  sendAway(): void {
+    this.#sink?.sendAway?.()
+  }
+
   /** From now on, a client that takes nothing for `stallTimeoutMs` is disconnected. */
   limitStall(stallTimeoutMs: number): void {
     this.#stallTimeoutMs = stallTimeoutMs
@@ -320,7 +333,7 @@ export class BytePump {
     if (this.#stalledSince === undefined) this.#expectProgress()
     try {
       const result = (this.#sink as Sink).write(chunk)
-      if (result !== 'blocked') this.#source.onAccepted?.()
+      if (result !== 'blocked' && !this.#writes.isMidChunk) this.#source.onAccepted?.()
       return result === 'ready'
     } catch {
       this.abort('error')

@@ -3,9 +3,11 @@
  *
  * The wait is not the client's fault, so it must not look like backpressure: more chunks are accepted meanwhile, and also while
  * the sink is busy with the joined write.
+ *
+ * The slices of a large chunk wait here too, but for the client, so they do count as backpressure.
  */
 
-import type { Chunk } from './chunk.ts'
+import { type Chunk, SLICE_BYTES, slicesOf } from './chunk.ts'
 import { eventLoop, type Writer } from './loop-share.ts'
 
 /** With less, a room of large events writes out of turn. More would cost memory and save few system calls. */
@@ -33,6 +35,8 @@ export class PostponedWrites implements Writer {
   sinkState: SinkState = 'blocked'
   heldBytes = 0
   #held: Uint8Array[] | undefined
+  /** The rest of a large chunk, and whatever was sent after it. Never set together with `#held`. */
+  #slices: Uint8Array[] | undefined
   readonly #owner: Owner
 
   constructor(owner: Owner) {
@@ -44,10 +48,20 @@ export class PostponedWrites implements Writer {
     return this.sinkState === 'ready' || this.sinkState === 'absorbing'
   }
 
+  /** The sink has only a part of a large chunk. */
+  get isMidChunk(): boolean {
+    return this.#slices !== undefined
+  }
+
   /** Writes a chunk now or later, also without `hasRoom`. */
   send(chunk: Chunk): void {
     const isReady = this.sinkState === 'ready'
-    if (this.heldBytes + chunk.length > MAX_HELD_BYTES) {
+    if (this.#slices) this.#queueSlices(chunk)
+    else if (chunk.length > SLICE_BYTES) {
+      this.flush()
+      this.#queueSlices(chunk)
+      this.#writeSlices()
+    } else if (this.heldBytes + chunk.length > MAX_HELD_BYTES) {
       const whenBusy = isReady && this.#held ? 'absorbing' : 'blocked'
       this.flush()
       this.#write(chunk, whenBusy)
@@ -58,6 +72,8 @@ export class PostponedWrites implements Writer {
 
   /** Writes what is held, without waiting for a turn. */
   flush(): void {
+    // The sink's own write leads here, and the next slice must not overtake it.
+    while (this.#slices && this.sinkState !== 'writing') this.#writeSlice()
     const parts = this.#held
     if (!parts) return
     const chunk = parts.length === 1 ? (parts[0] as Uint8Array) : { parts, length: this.heldBytes }
@@ -66,13 +82,14 @@ export class PostponedWrites implements Writer {
   }
 
   discard(): void {
-    this.#held = undefined
+    this.#held = this.#slices = undefined
     this.heldBytes = 0
   }
 
   onSinkReady(): void {
     this.sinkState = 'ready'
-    if (this.#held && this.#mayWrite()) this.flush()
+    if (this.#slices) this.#writeSlices()
+    else if (this.#held && this.#mayWrite()) this.flush()
   }
 
   onTurn(): void {
@@ -95,6 +112,25 @@ export class PostponedWrites implements Writer {
     this.heldBytes += chunk.length
     if ('parts' in chunk) this.#held.push(...chunk.parts)
     else this.#held.push(chunk)
+  }
+
+  #queueSlices(chunk: Chunk): void {
+    this.#slices ??= []
+    this.#slices.push(...slicesOf(chunk))
+    this.heldBytes += chunk.length
+  }
+
+  #writeSlices(): void {
+    do this.#writeSlice()
+    while (this.#slices && this.sinkState === 'ready')
+  }
+
+  #writeSlice(): void {
+    const slices = this.#slices as Uint8Array[]
+    const slice = slices.shift() as Uint8Array
+    if (slices.length === 0) this.#slices = undefined
+    this.heldBytes -= slice.length
+    this.#write(slice, 'blocked')
   }
 
   #write(chunk: Chunk, whenBusy: SinkState): void {

@@ -10,7 +10,7 @@ import { resyncFor } from '../../core/replay.ts'
 import { EPHEMERAL_PARAM } from '../../protocol/stream-params.ts'
 import { hasCode } from '../../util/errors.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
-import type { BytePump, EndReason } from '../stream/byte-pump.ts'
+import { type BytePump, type EndReason, sendsAway } from '../stream/byte-pump.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
 import { EventStream } from './event-stream.ts'
@@ -24,6 +24,8 @@ export interface SseAnswer {
   readonly stream?: BytePump
   /** The whole body, if there is a reason to tell instead of a stream. */
   readonly body?: Uint8Array | undefined
+  /** For a response without a stream: see `BytePump.sendAway`. */
+  readonly isSentAway?: boolean
 }
 
 export const LIMIT = { code: 'subscriber_limit_exceeded', error: 'too many subscribers' } as const
@@ -69,9 +71,10 @@ export function answerSse(
     const body = bytes.encode(retry + text)
     const closed = { reason, frames: text ? 1 : 0, bytes: body.length, lastId: undefined }
     callUser(bus, options.onClose, closed)
-    if (status === 200) return { status, headers, body }
+    const isSentAway = !isBad && sendsAway(reason)
+    if (status === 200) return { status, headers, body, isSentAway }
     headers.delete('content-type')
-    return { status, headers }
+    return { status, headers, isSentAway }
   }
   if (isBad) return withoutStream(400, 'error')
   if (isComplete) return withoutStream(204, 'ended')

@@ -6,8 +6,8 @@
 import { utf8 } from '../../core/encoding-cache.ts'
 import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
-import { ENDED_BY_SHUTDOWN, markBody, SELF_PACED } from '../stream/body-marks.ts'
-import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
+import { markBody, markSentAway, SELF_PACED } from '../stream/body-marks.ts'
+import type { BytePump, Sink } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { eventLoop } from '../stream/loop-share.ts'
@@ -33,6 +33,7 @@ export function responseBody(
   const source = new BodySource(pump, signal)
   source.body = new ReadableStream(source, { highWaterMark: 0 })
   markBody(source.body, SELF_PACED)
+  if (source.isSentAway) markSentAway(source.body)
   return source.body
 }
 
@@ -52,6 +53,8 @@ export function watchForUnobservedPipe(body: ReadableStream<Uint8Array>, pump: B
 class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   /** Set once it is constructed. */
   body: ReadableStream<Uint8Array> | undefined
+  /** May be set before there is a body to mark. */
+  isSentAway = false
   readonly #pump: BytePump
   readonly #signal: AbortSignal | undefined
   #controller!: ReadableStreamDefaultController<Uint8Array>
@@ -127,9 +130,13 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     }
   }
 
-  onClosed(reason: EndReason): void {
+  sendAway(): void {
+    this.isSentAway = true
+    if (this.body) markSentAway(this.body)
+  }
+
+  onClosed(): void {
     this.#forgetSignal?.()
-    if (reason === 'closed' && this.body) markBody(this.body, ENDED_BY_SHUTDOWN)
   }
 
   get #isTaken(): boolean {

@@ -9,7 +9,8 @@ import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../../protocol/stream-params.t
 import { callSafely } from '../../util/call-safely.ts'
 import { hasCode } from '../../util/errors.ts'
 import { printUnhandled, quoted } from '../../util/print-unhandled.ts'
-import type { BytePump, EndReason } from '../stream/byte-pump.ts'
+import { type BytePump, type EndReason, sendsAway } from '../stream/byte-pump.ts'
+import type { Chunk } from '../stream/chunk.ts'
 import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
 import { callUser } from './call-user.ts'
 import { type ChannelEndpoint, type ChannelSource, checkSource } from './channel-options.ts'
@@ -30,7 +31,7 @@ export interface ChannelHost {
   /** The channel has something to write. */
   schedule(channel: Channel): void
   /** Writes a chunk out of turn. */
-  send(channel: Channel, chunk: Uint8Array): void
+  send(channel: Channel, chunk: Chunk): void
   /** `isOverdue`: the client has had its time to read the rest. */
   onChannelEnded(reason: EndReason, isOverdue: boolean): void
 }
@@ -91,7 +92,7 @@ export class Channel implements Outlet, ResolutionHandler {
   }
 
   /** The next chunk, or undefined until the channel schedules itself again. */
-  next(): Uint8Array | undefined {
+  next(): Chunk | undefined {
     const chunk = this.#takePrelude() ?? this.#readStream() ?? this.#takePrelude()
     this.bytes += chunk?.length ?? 0
     return chunk
@@ -112,7 +113,7 @@ export class Channel implements Outlet, ResolutionHandler {
     return this.#host.pump.canSend && !this.isFinishing
   }
 
-  send(chunk: Uint8Array): void {
+  send(chunk: Chunk): void {
     this.bytes += chunk.length
     this.#host.send(this, chunk)
   }
@@ -204,7 +205,7 @@ export class Channel implements Outlet, ResolutionHandler {
     stream.onOpened()
   }
 
-  #readStream(): Uint8Array | undefined {
+  #readStream(): Chunk | undefined {
     let chunk: ReturnType<EventStream<Channel>['next']>
     try {
       chunk = this.stream?.next()
@@ -237,6 +238,8 @@ export class Channel implements Outlet, ResolutionHandler {
   #end(reason: EndReason, marker: ChannelMarker, isOverdue = false): void {
     if (this.isFinishing) return
     this.#write(this.#host.bytes.encode(markerBlock(marker)))
+    // Other channels may keep the response open, or let a poll end normally.
+    if (marker !== 'refused' && sendsAway(reason)) this.#host.pump.sendAway()
     this.close(reason)
     this.#host.onChannelEnded(reason, isOverdue)
   }

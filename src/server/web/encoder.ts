@@ -14,6 +14,7 @@ import {
 import { cursorText } from '../../protocol/cursor.ts'
 import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
 import { cursorBlock, frameBlock } from '../../wire/sse/block.ts'
+import { SLICE_BYTES } from '../stream/chunk.ts'
 import { checkFormattedId, hasIdLine, withIdOnLastBlock } from './format-ids.ts'
 import type { StreamSettings } from './options.ts'
 import { type Encoding, SharedEncodings } from './shared-encodings.ts'
@@ -25,6 +26,8 @@ export interface EncodedFrame extends Encoding {
   /** JSON cannot carry the event, or the format threw. The bytes say that it is missing. */
   readonly isLost?: boolean
   readonly completesReplay?: boolean
+  /** Precedes `bytes`. Only for a large event, whose other lines all views share. */
+  readonly idLine?: Uint8Array
 }
 
 /** How a runtime makes bytes. */
@@ -42,6 +45,8 @@ export class FrameEncoder {
   readonly #bytes: Bytes
   /** Only between `open` and `close`. */
   #shared: SharedEncodings | undefined
+  /** Large events without their ID lines. Only for a stream whose IDs depend on its view. */
+  #sharedByViews: SharedEncodings | undefined
   #epoch: string | undefined
   /** What stands for that epoch in IDs. */
   #epochInId: string | undefined
@@ -57,14 +62,17 @@ export class FrameEncoder {
     const { data, event, cursor, view, format } = this.#settings
     this.close()
     this.#setEpoch(epoch)
+    const hasViewInIds = view !== undefined && cursor && !format
     this.#shared = SharedEncodings.join(
       [epoch, view !== undefined && this.#epochInId, format ? 'format' : data, event, cursor].join(),
     )
+    if (hasViewInIds) this.#sharedByViews = SharedEncodings.join([epoch, 'views', data, event].join())
   }
 
   close(): void {
     this.#shared?.leave(this)
-    this.#shared = undefined
+    this.#sharedByViews?.leave(this)
+    this.#shared = this.#sharedByViews = undefined
   }
 
   /** An event, or null if the format leaves it out. */
@@ -76,6 +84,8 @@ export class FrameEncoder {
     if (!format) {
       const known = this.#shared?.get(cache)
       if (known) return known
+      const lines = this.#sharedByViews?.get(cache)
+      if (lines) return this.#withIdLine(lines, event.id)
       // An event that was lost stays lost, even if its publisher has changed it since.
       if (data === 'envelope' ? cache.failed : cache.dataFailed) return this.#lost(event, epoch)
     }
@@ -87,6 +97,7 @@ export class FrameEncoder {
       return this.#lost(event, epoch)
     }
     if (!text) return null
+    if (this.#sharedByViews && text.length > SLICE_BYTES) return this.#shareWithViews(cache, text, event.id)
     const { isReplaying } = subscription
     return format
       ? this.#shareFormatted(cache, text, event.id, isReplaying)
@@ -109,7 +120,7 @@ export class FrameEncoder {
     if (known) return known
     const text = this.#textOf(frame, cache)
     if (!text) return null
-    const id = this.#settings.cursor ? `id: ${cursorText(lastEventId, this.#epochInId)}\n` : ''
+    const id = this.#settings.cursor ? this.#idLine(lastEventId) : ''
     if (!this.#settings.format) return this.#share(cache, id + text, lastEventId, false)
     return {
       bytes: this.#bytes.encode(withIdOnLastBlock(`${text}`, id)),
@@ -137,12 +148,27 @@ export class FrameEncoder {
   /** Encodes a block of a built-in format. */
   #share(cache: EncodingCache, text: string, id: number, isReplaying: boolean): Encoding {
     compactJson(cache)
-    const isShared = this.#shared?.isUsefulToOthers(this, isReplaying)
+    const isShared = this.#shared?.isUsefulToOthers(this, isReplaying, text)
     // The frames of a replay are copied into chunks at once, while a live one may wait for a slow client.
     const bytes = isReplaying && !isShared ? this.#bytes.encode(text) : this.#bytes.encodeUnpooled(text)
     const encoding = { bytes, lastId: this.#settings.cursor ? id : undefined }
     if (isShared) this.#shared?.set(cache, encoding)
     return encoding
+  }
+
+  #shareWithViews(cache: EncodingCache, text: string, id: number): EncodedFrame {
+    compactJson(cache)
+    const lines = { bytes: this.#bytes.encodeUnpooled(text.replace(/^id: .*\n/, '')), lastId: undefined }
+    this.#sharedByViews?.set(cache, lines)
+    return this.#withIdLine(lines, id)
+  }
+
+  #withIdLine({ bytes }: Encoding, id: number): EncodedFrame {
+    return { bytes, lastId: id, idLine: this.#bytes.encode(this.#idLine(id)) }
+  }
+
+  #idLine(id: number): string {
+    return `id: ${cursorText(id, this.#epochInId)}\n`
   }
 
   #shareFormatted(cache: EncodingCache, text: string, id: number, isReplaying: boolean): Encoding {
@@ -151,7 +177,7 @@ export class FrameEncoder {
     const { cursor } = this.#settings
     if (cursor) checkFormattedId(this.#hooks, text, cursor)
     const lastId = hasIdLine(text) ? id : undefined
-    if (known || !this.#shared?.isUsefulToOthers(this, isReplaying) || typeof text !== 'string')
+    if (known || !this.#shared?.isUsefulToOthers(this, isReplaying, text) || typeof text !== 'string')
       return { bytes: this.#bytes.encode(text), lastId }
     const encoding = { bytes: this.#bytes.encodeUnpooled(text), lastId, text }
     this.#shared.set(cache, encoding)

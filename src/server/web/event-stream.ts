@@ -8,6 +8,7 @@ import { callSafely } from '../../util/call-safely.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
+import type { Chunk } from '../stream/chunk.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame } from './encoder.ts'
 import { type FeedListener, FrameFeed, type StreamPlan } from './frame-feed.ts'
@@ -109,7 +110,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
     if (this.#opensDuringOutage) this.onOutage()
   }
 
-  next(): Uint8Array | EndReason | undefined {
+  next(): Chunk | EndReason | undefined {
     this.#hasDeferred = false
     if (this.isFull) return undefined
     if (this.feed.subscription.isBehind) this.onReplay()

@@ -19,7 +19,7 @@ import { cursorAfterGap, replayComplete } from '../../core/replay.ts'
 import { REPLAY_END } from '../../protocol/stream-params.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { EndReason } from '../stream/byte-pump.ts'
-import { CHUNK_BYTES } from '../stream/chunk.ts'
+import { CHUNK_BYTES, type Chunk } from '../stream/chunk.ts'
 import { type Bytes, type EncodedFrame, FrameEncoder } from './encoder.ts'
 import { EphemeralBuffer } from './ephemeral-buffer.ts'
 import { joined } from './join.ts'
@@ -128,15 +128,17 @@ export class FrameFeed {
   }
 
   /** See `Source.next`. */
-  next(): Uint8Array | EndReason | undefined {
+  next(): Chunk | EndReason | undefined {
     return this.nextBefore(Infinity) ?? this.#takeEphemeral() ?? this.#endReason()
   }
 
   /** The next chunk of the frames that precede the event with this ID. */
-  nextBefore(id: number): Uint8Array | undefined {
+  nextBefore(id: number): Chunk | undefined {
     const first = this.#peekBefore(id)
     if (!first) return undefined
     this.#take(first)
+    if (first.idLine)
+      return { parts: [first.idLine, first.bytes], length: first.idLine.length + first.bytes.length }
     // Most often there is one frame, and no list is made.
     let next = this.#peekBefore(id)
     let size = first.bytes.length

@@ -8,6 +8,7 @@
 import type { AnyEvents } from '../../core/event.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
 import { check, wrongType } from '../../util/check.ts'
+import { markSentAway } from '../stream/body-marks.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
 import { responseBody, watchForUnobservedPipe, webBytes } from './body.ts'
@@ -114,7 +115,11 @@ export function sseTransport(
 }
 
 function responseOf(answer: SseAnswer, request: Request): Response {
-  if (!answer.stream) return new Response(answer.body as BodyInit | undefined, answer)
+  if (!answer.stream) {
+    const response = new Response(answer.body as BodyInit | undefined, answer)
+    if (answer.isSentAway && response.body) markSentAway(response.body)
+    return response
+  }
   const body = responseBody(answer.stream, request)
   if (body) watchForUnobservedPipe(body, answer.stream)
   return new Response(body, answer)

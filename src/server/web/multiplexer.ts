@@ -6,7 +6,7 @@ import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { now } from '../../util/timer.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
-import { CHUNK_BYTES, type Chunk } from '../stream/chunk.ts'
+import { CHUNK_BYTES, type Chunk, partsOf } from '../stream/chunk.ts'
 import { Channel, type ChannelHost } from './channel.ts'
 import type { ChannelEndpoint } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
@@ -115,7 +115,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
         chunks.push(selector)
         size += selector.length
       }
-      chunks.push(chunk)
+      chunks.push(...partsOf(chunk))
       size += chunk.length
     }
     if (chunks.length === 0) return this.#openCount === 0 ? this.#lastEndReason : undefined
@@ -127,7 +127,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     for (const { stream } of this.#channels) stream?.sendDeferred()
   }
 
-  send(channel: Channel, chunk: Uint8Array): void {
+  send(channel: Channel, chunk: Chunk): void {
     if (channel !== this.#selected) this.pump.send(this.#select(channel))
     this.pump.send(chunk)
   }

@@ -9,7 +9,7 @@
 import type { EncodingCache } from '../../core/encoding-cache.ts'
 import { SharedTimer } from '../../util/shared-timer.ts'
 import { now } from '../../util/timer.ts'
-import { CHUNK_BYTES } from '../stream/chunk.ts'
+import { CHUNK_BYTES, SLICE_BYTES } from '../stream/chunk.ts'
 
 /** For all buses of the process. */
 const MAX_BYTES = 32 * 2 ** 20
@@ -28,6 +28,8 @@ export interface Encoding {
 const groups = /* @__PURE__ */ new Map<string, SharedEncodings>()
 const filled = /* @__PURE__ */ new Set<SharedEncodings>()
 const timer = /* @__PURE__ */ new SharedTimer(now, clearAll)
+/** Keeps a large encoding alive while a response holds any slice of its bytes. */
+const encodingsByBuffer = /* @__PURE__ */ new WeakMap<ArrayBufferLike, Encoding>()
 let totalBytes = 0
 
 function clearAll(): void {
@@ -43,7 +45,7 @@ export class SharedEncodings {
   /** The first stream that has encoded a replayed event since the last `clear`. */
   #firstToReplay: object | undefined
   /** Shared while any response holds them. Within the limit, a few would displace each other, and every client would get a copy. */
-  #large: WeakMap<EncodingCache, { bytes: WeakRef<Uint8Array>; lastId: number | undefined }> | undefined
+  #large: WeakMap<EncodingCache, WeakRef<Encoding>> | undefined
 
   /** `key` has everything that the bytes depend on, apart from the event. To be followed by `leave`. */
   static join(key: string): SharedEncodings {
@@ -66,9 +68,10 @@ export class SharedEncodings {
 
   /**
    * Whether another stream is likely to want what this one encodes. A lone replay would fill the cache with bytes that only a full
-   * garbage collection frees, which pauses the live streams.
+   * garbage collection frees, which pauses the live streams. A very long text is worth that: its download may last until others join.
    */
-  isUsefulToOthers(stream: object, isReplaying: boolean): boolean {
+  isUsefulToOthers(stream: object, isReplaying: boolean, text: string): boolean {
+    if (text.length > SLICE_BYTES) return true
     if (this.#streams === 1 || !isReplaying) return this.#streams > 1
     if (!this.#firstToReplay) {
       this.#firstToReplay = stream
@@ -78,18 +81,15 @@ export class SharedEncodings {
   }
 
   get(event: EncodingCache): Encoding | undefined {
-    const small = this.#small?.get(event)
-    if (small) return small
-    const large = this.#large?.get(event)
-    const bytes = large?.bytes.deref()
-    return large && bytes && { bytes, lastId: large.lastId }
+    return this.#small?.get(event) ?? this.#large?.get(event)?.deref()
   }
 
   set(event: EncodingCache, encoding: Encoding): void {
-    const { bytes, lastId, text = '' } = encoding
-    if (bytes.length > CHUNK_BYTES && !text && typeof WeakRef === 'function') {
+    const { bytes, text = '' } = encoding
+    if (bytes.length > CHUNK_BYTES && typeof WeakRef === 'function') {
       this.#large ??= new WeakMap()
-      this.#large.set(event, { bytes: new WeakRef(bytes), lastId })
+      this.#large.set(event, new WeakRef(encoding))
+      encodingsByBuffer.set(bytes.buffer, encoding)
       return
     }
     const size = OVERHEAD_BYTES + bytes.length + 2 * text.length

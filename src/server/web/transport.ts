@@ -39,6 +39,9 @@ const TRANSPORT_RULES = {
   headers: {},
 } as const satisfies OptionRules<SseTransportOptions>
 
+/** Clients do not reconnect after these, so they need no other server. */
+const FINAL_REASONS = ['gone', 'session_taken_over']
+
 /** Text that waits to be sent. */
 interface QueuedText {
   text: string
@@ -97,8 +100,7 @@ export function openTransport(
         const frame = { v: 1, type: 'stream_error', data: { error: reason, code: reason } }
         void write(() => `event: stream_error\ndata: ${JSON.stringify(frame)}\n\n`)
       }
-      // `closed` as for a stream of the bus itself: over HTTP/2, `NodeSink` then closes the connection, too.
-      source.endReason = reason === 'bus_closed' ? 'closed' : 'ended'
+      source.endReason = reason === undefined || FINAL_REASONS.includes(reason) ? 'ended' : 'error'
       if (closeTimeoutMs < Infinity) pump.limitStall(closeTimeoutMs)
       pump.wake()
     },

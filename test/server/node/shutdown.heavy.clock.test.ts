@@ -219,7 +219,7 @@ describe('the end of a stream', () => {
     toNodeHandler: (bus, signal) => toNodeHandler((request) => sseResponse(bus, request, { signal })),
   }
 
-  describe.each(Object.entries(routes))('of %s', (_, route) => {
+  describe.each(Object.entries(routes))('of %s', (name, route) => {
     const path = '/?channels=[["a"]]'
 
     it('is the last chunk, and closes the connection of a closed server, even if its client does not', async () => {
@@ -237,7 +237,8 @@ describe('the end of a stream', () => {
 
     it('keeps the connection of a server that is handed its sockets', async () => {
       const stop = new AbortController()
-      const worker = createServer(route(makeBus(), stop.signal))
+      const bus = makeBus()
+      const worker = createServer(route(bus, stop.signal))
       const primary = await serve(() => {})
       primary.server
         .removeAllListeners('connection')
@@ -246,7 +247,8 @@ describe('the end of a stream', () => {
         once(worker, 'request'),
         primary.open({ ...keepAlive, path }),
       ])
-      stop.abort()
+      if (name === 'sseTransport') stop.abort()
+      else bus.end()
       await ended(client)
       expect(req.socket.writable).toBe(true)
     })
