@@ -4,27 +4,37 @@ import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after, sleep } from '../../util/timer.ts'
 import { BackendUnavailableError } from './errors.ts'
-import { Health } from './health.ts'
+import { type Ability, Health, type Probe } from './health.ts'
+import { joinProbeGroup, type Membership } from './probe-group.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
 
 const FIRST_RETRY_MS = 100
 const LONGEST_RETRY_MS = 1000
 /** Of the errors that this layer creates, which no driver knows. */
 const FATAL_CODES = ['invalid_log', 'backend_unsupported', 'read_only'] as const
+const CUSTOM_BACKENDS: object = {}
 
 export function retryDelay(failures: number): number {
   return Math.min(FIRST_RETRY_MS * 2 ** failures, LONGEST_RETRY_MS)
 }
 
+/** Its code, or else its first word: the rest of a message may name the log. */
+function signatureOf(error: unknown): string {
+  const { code, message } = (error ?? {}) as { code?: unknown; message?: unknown }
+  return String(code ?? /^[a-z]*/i.exec(String(message))?.[0])
+}
+
 /** What the built-in drivers add to the public contract. */
 export interface Driver extends SharedLog {
+  /** The same object for all logs on one database or server. */
+  readonly failureDomain?: object | undefined
   /** Resolves if an append would be stored now. Stores nothing. */
   checkWritable?(): Promise<void>
 }
 
 export class Backend {
   readonly log: Driver
-  readonly health = new Health()
+  readonly health: Health = new Health(this)
   readonly timeoutMs: number
   isAvailable = false
   isClosed = false
@@ -50,13 +60,25 @@ export class Backend {
     for (const wake of this.#waiting) wake()
   }
 
+  /** Probes in turn with the other logs that have this fault. A custom driver does not name its backend, so its error stands for that. */
+  startProbing(ability: Ability, error: unknown, probe: Probe, isReady = (): boolean => true): Membership {
+    const { failureDomain } = this.log
+    const cause = failureDomain ? this.classify(error) === 'fatal' : signatureOf(error)
+    return joinProbeGroup(failureDomain ?? CUSTOM_BACKENDS, `${ability} ${cause}`, {
+      isReady: () => this.isAvailable && isReady(),
+      probe,
+    })
+  }
+
   /**
    * Repeats a request until it succeeds. Rejects with a fatal error, and with the last error once the bus is closed or
    * the signal has aborted. Nothing of an aborted call remains, however long the backend is unavailable.
+   * While `isPaced`, it leaves the repeats to the probes.
    */
-  async retry<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+  async retry<T>(request: () => Promise<T>, signal?: AbortSignal, isPaced?: () => boolean): Promise<T> {
     for (let failures = 0; !this.isClosed && !signal?.aborted; ) {
-      if (this.isAvailable) {
+      if (this.isAvailable && failures > 0 && isPaced?.()) await sleep(retryDelay(failures++))
+      else if (this.isAvailable) {
         try {
           return await request()
         } catch (error) {

@@ -4,21 +4,24 @@
  */
 
 import type { BackendDiagnostic } from '../../core/diagnostics.ts'
-import { after } from '../../util/timer.ts'
+import type { Membership } from './probe-group.ts'
 
 /** With their backoff, these take about five seconds. Fewer are no outage. */
 const MAX_FAILED_ATTEMPTS = 8
-const PROBE_PAUSE_MS = 1000
 
 /** To follow the end of the log, to read older events, and to store events. */
-type Ability = 'follow' | 'read' | 'store'
+export type Ability = 'follow' | 'read' | 'store'
 
 /** Resolves if the ability is back. An unhealthy process gets no traffic, so nothing else would find out. */
 export type Probe = () => Promise<unknown>
 
 interface Fault {
   attempts: number
-  cancelProbe?: () => void
+  probing?: Membership
+}
+
+interface Prober {
+  startProbing(ability: Ability, error: unknown, probe: Probe): Membership
 }
 
 export class Health {
@@ -27,6 +30,16 @@ export class Health {
   /** Created on first use: a process may have thousands of buses. */
   #faults: Map<Ability, Fault> | undefined
   #isStopped = false
+  readonly #prober: Prober
+
+  constructor(prober: Prober) {
+    this.#prober = prober
+  }
+
+  /** Whether so many logs have lost this ability that they take turns to test it. */
+  isPaced(ability: Ability): boolean {
+    return this.#faults?.get(ability)?.probing?.isCrowded() === true
+  }
 
   /** An attempt has failed, and will be repeated. */
   onRetry(ability: Ability, error: unknown, probe?: Probe): void {
@@ -37,7 +50,12 @@ export class Health {
   onFailure(ability: Ability, error: unknown, probe?: Probe): void {
     const fault = this.#faultOf(ability)
     fault.attempts = MAX_FAILED_ATTEMPTS
-    if (probe && !fault.cancelProbe) this.#probeLater(ability, fault, probe)
+    if (probe && !this.#isStopped) {
+      fault.probing ??= this.#prober.startProbing(ability, error, async () => {
+        await probe()
+        if (this.#faults?.get(ability) === fault) this.onSuccess(ability)
+      })
+    }
     if (!this.isAvailable) return
     this.isAvailable = false
     this.onChange?.({ type: 'backend_unavailable', error })
@@ -45,7 +63,7 @@ export class Health {
 
   onSuccess(ability: Ability): void {
     const faults = this.#faults
-    faults?.get(ability)?.cancelProbe?.()
+    faults?.get(ability)?.probing?.leave()
     if (!faults?.delete(ability) || this.isAvailable || this.#isStopped) return
     for (const { attempts } of faults.values()) if (attempts >= MAX_FAILED_ATTEMPTS) return
     this.isAvailable = true
@@ -55,7 +73,7 @@ export class Health {
   stop(): void {
     this.#isStopped = true
     this.onChange = undefined
-    for (const fault of this.#faults?.values() ?? []) fault.cancelProbe?.()
+    for (const fault of this.#faults?.values() ?? []) fault.probing?.leave()
   }
 
   #faultOf(ability: Ability): Fault {
@@ -63,16 +81,5 @@ export class Health {
     const fault = this.#faults.get(ability) ?? { attempts: 0 }
     this.#faults.set(ability, fault)
     return fault
-  }
-
-  #probeLater(ability: Ability, fault: Fault, probe: Probe): void {
-    if (this.#isStopped) return
-    const isCurrent = () => this.#faults?.get(ability) === fault
-    fault.cancelProbe = after(PROBE_PAUSE_MS, () => {
-      probe().then(
-        () => isCurrent() && this.onSuccess(ability),
-        () => isCurrent() && this.#probeLater(ability, fault, probe),
-      )
-    })
   }
 }

@@ -340,7 +340,11 @@ export class PublishQueue {
   async #recover(batch: Batch, isUnknown: boolean): Promise<void> {
     const tail = this.#tail
     try {
-      await tail.backend.retry(() => tail.catchUp())
+      await tail.backend.retry(
+        () => tail.catchUp(),
+        undefined,
+        () => tail.isPaced && this.#pending.size === 0,
+      )
     } catch (error) {
       return this.#abandon(batch, error)
     }

@@ -6,8 +6,9 @@
  */
 
 import { freshEpoch } from '../../core/options.ts'
+import type { Driver } from './backend.ts'
 import { readOnlyError, unsupported } from './errors.ts'
-import type { LogBounds, LogFollower, SharedLog } from './shared-log.ts'
+import type { LogBounds, LogFollower } from './shared-log.ts'
 
 interface OwnEpoch {
   readonly name: string
@@ -17,7 +18,7 @@ interface OwnEpoch {
 }
 
 /** Throws with `code: 'backend_unsupported'` if the driver has no `inspect`. */
-export function readOnlyLog(log: SharedLog): SharedLog {
+export function readOnlyLog(log: Driver): Driver {
   if (!log.inspect) throw unsupported('readOnly', 'a log with inspect')
   let own: OwnEpoch | undefined
   const renamed = <T extends { readonly epoch: string }>(item: T): T =>
@@ -51,6 +52,9 @@ export function readOnlyLog(log: SharedLog): SharedLog {
     },
     get isPaused(): boolean {
       return log.isPaused ?? !log.watch
+    },
+    get failureDomain(): object | undefined {
+      return log.failureDomain
     },
     setIdle: (isIdle) => log.setIdle?.(isIdle),
     classify: (error) => log.classify?.(error) ?? 'unknown',

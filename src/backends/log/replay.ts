@@ -179,8 +179,12 @@ export class LogReplay extends Replay {
     const { backend } = this.#tail
     this.#pending = new AbortController()
     const { signal } = this.#pending
+    // A fatal error must reach the subscriber.
+    const isPaced = (): boolean =>
+      (this.#tail.isPaced || backend.health.isPaced('read')) &&
+      backend.classify(backend.lastError) !== 'fatal'
     try {
-      return await backend.retry(() => send(signal), signal)
+      return await backend.retry(() => send(signal), signal, isPaced)
     } catch (error) {
       if (backend.classify(error) === 'fatal' && !backend.isClosed) {
         this.#error = error

@@ -22,6 +22,7 @@ import { EventWindow } from './event-window.ts'
 import type { CheckedLogOptions } from './options.ts'
 import { OutageTimer, PROLONGED_MS } from './outage.ts'
 import { PageCache } from './page-cache.ts'
+import type { Membership } from './probe-group.ts'
 import { readPage } from './read-page.ts'
 import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
 import { joinSweep, leaveSweep } from './sweep.ts'
@@ -66,6 +67,8 @@ export class LogTail implements LogFollower {
   isFollowing = false
   /** No hints came while the bus was idle, and it has not caught up since, so `head` may be far behind. */
   isStale = false
+  /** The last sync failed, as did those of other logs. Unless a hint or a caller asks for one, the next waits for its turn as a probe. */
+  isPaced = false
   /** The result of the last sync. */
   bounds: LogBounds | undefined
   window: EventWindow
@@ -90,6 +93,8 @@ export class LogTail implements LogFollower {
   #isInterrupted = false
   #failures = 0
   #cancelRetry: (() => void) | undefined
+  /** Set while syncs fail. */
+  #probing: Membership | undefined
 
   constructor(backend: Backend, options: CheckedLogOptions) {
     this.backend = backend
@@ -172,7 +177,7 @@ export class LogTail implements LogFollower {
     )
     // Without a safety check, nothing else would repeat a refused request.
     const isChecked = this.#isInSweep && this.#options.checkIntervalMs <= PROLONGED_MS
-    if (backend.isAvailable && !this.isFollowing && !isChecked) this.onChange()
+    if (backend.isAvailable && !this.isFollowing && !isChecked && !this.isPaced) this.onChange()
   }
 
   /**
@@ -200,7 +205,7 @@ export class LogTail implements LogFollower {
     if (!isIdle && this.#lacksHints) {
       this.isStale = now() - this.#caughtUpAt > FRESH_MS
       this.onChange()
-    }
+    } else if (!isIdle && this.isPaced) this.onChange()
     this.backend.log.setIdle?.(isIdle)
     this.#updateSweep()
   }
@@ -209,6 +214,7 @@ export class LogTail implements LogFollower {
     this.isFollowing = false
     this.listener = undefined
     this.#cancelRetry?.()
+    this.#stopProbing()
     this.setIdle(true)
     this.expiry?.stop()
     this.window.ring.clear()
@@ -227,7 +233,7 @@ export class LogTail implements LogFollower {
   /** An idle bus goes without the safety check only while hints keep it current. */
   #updateSweep(): void {
     const mayFallBehind = !this.hasEnded && (this.#lacksHints || !this.isFollowing)
-    const needsCheck = !this.backend.isClosed && (!this.#isIdle || mayFallBehind)
+    const needsCheck = !this.backend.isClosed && !this.isPaced && (!this.#isIdle || mayFallBehind)
     if (needsCheck === this.#isInSweep) return
     this.#isInSweep = needsCheck
     if (needsCheck) joinSweep(this, this.#options.checkIntervalMs)
@@ -303,6 +309,7 @@ export class LogTail implements LogFollower {
       for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
       await this.#readToLastId()
       this.#failures = 0
+      this.#stopProbing()
       if (this.isFollowing) {
         this.outage.stop()
         this.backend.health.onSuccess('follow')
@@ -319,14 +326,32 @@ export class LogTail implements LogFollower {
         this.window.ring.trim(this.head)
         this.#pages?.clear()
       }
+      if (backend.isAvailable) this.#startProbing(error)
       if (backend.classify(error) === 'fatal') this.#stopFollowing(error)
       else if (backend.isAvailable) {
-        this.#cancelRetry = after(retryDelay(this.#failures++), () => this.onChange())
+        if (!this.isPaced) this.#cancelRetry = after(retryDelay(this.#failures), () => this.onChange())
+        this.#failures++
         backend.health.onRetry('follow', error)
       }
       for (const waiter of waiters) waiter.reject(error)
     }
     this.#updateSweep()
+  }
+
+  #startProbing(error: unknown): void {
+    this.#probing ??= this.backend.startProbing(
+      'follow',
+      error,
+      () => this.catchUp(),
+      () => this.isPaced && !this.#isBusy,
+    )
+    this.isPaced = this.#probing.isCrowded()
+  }
+
+  #stopProbing(): void {
+    this.#probing?.leave()
+    this.#probing = undefined
+    this.isPaced = false
   }
 
   async #sync(): Promise<void> {

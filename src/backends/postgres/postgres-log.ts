@@ -62,6 +62,10 @@ export class PostgresLog implements Driver {
     this.#join()
   }
 
+  get failureDomain(): object {
+    return this.#database
+  }
+
   get isPaused(): boolean {
     return this.#mayPause && this.#database.lacksNotifications
   }

@@ -70,6 +70,10 @@ export class RedisLog implements Driver {
     })
   }
 
+  get failureDomain(): object {
+    return this.#deployment.serverOf(this.#options.key) ?? this.#deployment
+  }
+
   /** Even while the fallback reads the stream, since `XREAD` notices neither a trim nor a deletion. */
   get isPaused(): boolean {
     return this.#link?.reader.isResponsibleFor(this.#stream) === true

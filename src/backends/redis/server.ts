@@ -7,6 +7,7 @@
 import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import { joinProbeGroup, type Membership } from '../log/probe-group.ts'
 import { Connection } from './connection.ts'
 import { type Address, databaseAt, type Target } from './dialer.ts'
 import { broadcastPrefix, parseAnnouncement } from './entries.ts'
@@ -31,6 +32,8 @@ interface Link {
   readonly reader: StreamReader
   /** Streams that the server has unsubscribed. Unsubscribing again could be confused with its next such notice. */
   readonly dropped: WeakSet<WatchedStream>
+  /** Streams that are unavailable because the server refuses their subscriptions. */
+  readonly refused: Map<WatchedStream, Membership>
   /** The reader's, while it runs. */
   blocking?: Connection
 }
@@ -95,6 +98,7 @@ export class RedisServer {
   delete(stream: WatchedStream): void {
     this.streams.delete(stream.key)
     const link = this.#link
+    if (link) this.#forgetRefusal(link, stream)
     if (link && this.#isUp && !link.reader.unsubscribed.delete(stream) && !link.dropped.delete(stream)) {
       link.subscriber.use((connection) => connection.unsubscribe(stream.key)).catch(() => {})
     }
@@ -183,6 +187,7 @@ export class RedisServer {
     const link: Link = {
       database: databaseAt(target),
       dropped: new WeakSet(),
+      refused: new Map(),
       commands: new OnDemandConnection(target, {
         onLost,
         redial,
@@ -255,25 +260,40 @@ export class RedisServer {
     else if (needsLogin(refusal)) return this.#lose(refusal)
     else if (code !== 'NOPERM' && code !== 'ERR') {
       // The slot has moved, or the cluster is down.
-      if (code === 'MOVED') this.#host.onSlotMoved()
-      else {
+      if (code === 'MOVED') {
+        this.#forgetRefusal(link, stream)
+        this.#host.onSlotMoved()
+        this.#subscribeLater(link, stream)
+      } else {
         this.#host.onUnreachable()
-        stream.setUnavailable(refusal)
+        this.#onRefusal(link, stream, refusal)
       }
-      this.#subscribeLater(link, stream)
       return
     } else {
       const obstacle = await this.#obstacleToReading(stream, refusal)
       if (!this.#isCurrent(link, stream)) return
-      if (obstacle) {
-        stream.setUnavailable(obstacle)
-        this.#subscribeLater(link, stream)
-        return
-      }
+      if (obstacle) return this.#onRefusal(link, stream, obstacle)
       link.reader.unsubscribed.add(stream)
       if (code === 'ERR') this.#host.onPubSubMissing(refusal)
     }
+    this.#forgetRefusal(link, stream)
     stream.setAvailable()
+  }
+
+  #onRefusal(link: Link, stream: WatchedStream, error: unknown): void {
+    if (!link.refused.has(stream)) {
+      const probe = async (): Promise<void> => {
+        await this.#subscribe(link, stream)
+        if (link.refused.has(stream)) throw error
+      }
+      link.refused.set(stream, joinProbeGroup(link, replyCodeOf(error), { isReady: () => true, probe }))
+    }
+    stream.setUnavailable(error)
+  }
+
+  #forgetRefusal(link: Link, stream: WatchedStream): void {
+    link.refused.get(stream)?.leave()
+    link.refused.delete(stream)
   }
 
   /** Why the fallback reader cannot replace a refused subscription, if it cannot. */
@@ -352,6 +372,7 @@ export class RedisServer {
     this.#link = undefined
     this.#isUp = false
     link?.reader.stop()
+    for (const probing of link?.refused.values() ?? []) probing.leave()
     for (const connection of [link?.commands, link?.subscriber, link?.blocking]) connection?.close(cause)
   }
 }

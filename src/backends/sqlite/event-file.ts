@@ -285,6 +285,11 @@ export class EventFile {
     if (refusal) throw refusal
   }
 
+  /** Whether the file can be written, and this log read. Missing if an older copy of the package opened the file. */
+  isAvailableTo?(log: OpenLog): boolean {
+    return this.#health.isAvailableTo(log)
+  }
+
   /** The stored events after an ID, up to the end of a row. Throws `SqliteBusError`. Missing if an older copy of the package opened the file. */
   readAfter?(log: OpenLog, afterId: number): BusEvent[] {
     try {

@@ -1,11 +1,11 @@
 /* Whether a file can be read and written. Each affected bus is told once when an outage begins, and once when it ends. */
 
 import { after } from '../../util/timer.ts'
+import { joinProbeGroup, type Membership } from '../log/probe-group.ts'
 import { errorOf, isTooLarge } from './errors.ts'
 import type { LogReader, OpenLog } from './open-log.ts'
 import type { Tables } from './tables.ts'
 
-const PROBE_EVERY_MS = 1000
 /** A smaller row could fit into a page that has space left, in a file that cannot grow. */
 const MIN_PROBE_LENGTH = 16_384
 const MAX_PROBE_LENGTH = 2 ** 20
@@ -15,16 +15,18 @@ type Cause = 'queue' | 'write' | OpenLog
 
 interface Fault {
   /** Throws while the fault lasts. */
-  readonly probe: (() => void) | undefined
+  probe?: () => void
+  /** Those whose buses have yet to be told. */
   readonly logs: Set<OpenLog>
+  probing?: Membership
+  cancelFirstProbe?: () => void
 }
 
 export class Health {
   readonly #tables: Tables
   readonly #fileName: string
   readonly #faults = new Map<Cause, Fault>()
-  readonly #told = new Set<LogReader>()
-  #cancelProbe: (() => void) | undefined
+  readonly #told = new Map<LogReader, OpenLog>()
 
   constructor(tables: Tables, fileName: string) {
     this.#tables = tables
@@ -35,9 +37,14 @@ export class Health {
     return this.#faults.size === 0
   }
 
+  /** A failed write affects every log of the file, and a failed read only its own. */
+  isAvailableTo(log: OpenLog): boolean {
+    return !this.#faults.has('queue') && !this.#faults.has('write') && !this.#faults.has(log)
+  }
+
   /** The queue does its own retries. */
   queueFailed(logs: readonly OpenLog[], error: unknown): void {
-    this.#faults.set('queue', { probe: undefined, logs: new Set() })
+    this.#faults.set('queue', { logs: new Set() })
     this.#tell(logs, error)
   }
 
@@ -53,10 +60,13 @@ export class Health {
   }
 
   recover(cause: Cause): void {
-    if (!this.#faults.delete(cause) || !this.isAvailable) return
-    const told = [...this.#told]
-    this.clear()
-    for (const reader of told) reader.report({ type: 'backend_available' })
+    if (!this.#forget(cause)) return
+    for (const reader of [...(typeof cause === 'string' ? this.#told.keys() : cause.readers)]) {
+      const log = this.#told.get(reader)
+      if (!log || !this.isAvailableTo(log)) continue
+      this.#told.delete(reader)
+      reader.report({ type: 'backend_available' })
+    }
   }
 
   /** A bus has closed. */
@@ -66,42 +76,52 @@ export class Health {
   }
 
   clear(): void {
-    this.#faults.clear()
+    for (const cause of this.#faults.keys()) this.#forget(cause)
     this.#told.clear()
-    this.#cancelProbe?.()
-    this.#cancelProbe = undefined
+  }
+
+  /** Returns whether there was such a fault. */
+  #forget(cause: Cause): boolean {
+    const fault = this.#faults.get(cause)
+    fault?.cancelFirstProbe?.()
+    fault?.probing?.leave()
+    return this.#faults.delete(cause)
   }
 
   /** The failed operation reports its own error. An outage is announced only when a probe confirms it. */
   #watch(cause: Cause, logs: Iterable<OpenLog>, probe: () => void): void {
-    const fault = { probe, logs: this.#faults.get(cause)?.logs ?? new Set() }
+    const fault: Fault = this.#faults.get(cause) ?? { logs: new Set() }
+    fault.probe = probe
     for (const log of logs) fault.logs.add(log)
     this.#faults.set(cause, fault)
-    this.#cancelProbe ??= after(0, () => this.#probe())
+    const isReady = (): boolean => !this.#tables.connection.isBusy
+    fault.cancelFirstProbe ??= after(0, () => {
+      const member = { isReady, probe: () => this.#probe(cause, fault) }
+      fault.probing = joinProbeGroup(this, cause === 'write' ? 'write' : 'read', member)
+      if (isReady()) member.probe().catch(() => {})
+    })
   }
 
-  #probe(): void {
-    this.#cancelProbe = after(PROBE_EVERY_MS, () => this.#probe())
-    for (const [cause, { probe, logs }] of [...this.#faults]) {
-      // A handler of an earlier diagnostic may have closed the file.
-      if (!probe || !this.#faults.has(cause) || this.#tables.connection.isBusy) continue
-      try {
-        probe()
-        this.recover(cause)
-      } catch (error) {
-        const untold = [...logs]
-        logs.clear()
-        this.#tell(untold, error)
-      }
+  async #probe(cause: Cause, { probe, logs }: Fault): Promise<void> {
+    try {
+      probe?.()
+    } catch (error) {
+      const untold = [...logs]
+      logs.clear()
+      this.#tell(untold, error)
+      throw error
     }
+    this.recover(cause)
   }
 
   #tell(logs: readonly OpenLog[], cause: unknown): void {
     const error = errorOf(cause, this.#fileName)
-    for (const reader of logs.flatMap(({ readers }) => [...readers])) {
-      if (this.#told.has(reader) || this.isAvailable) continue
-      this.#told.add(reader)
-      reader.report({ type: 'backend_unavailable', error })
+    for (const log of logs) {
+      for (const reader of [...log.readers]) {
+        if (this.#told.has(reader) || this.isAvailableTo(log)) continue
+        this.#told.set(reader, log)
+        reader.report({ type: 'backend_unavailable', error })
+      }
     }
   }
 }

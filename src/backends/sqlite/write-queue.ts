@@ -91,7 +91,7 @@ export class WriteQueue {
     this.#fileName = fileName
   }
 
-  /** The file cannot be read or written. Buses of every copy of the package read it here. */
+  /** The file cannot be read or written. Buses of older copies of the package read it here. */
   get isFailing(): boolean {
     return !this.#health.isAvailable
   }

@@ -200,8 +200,8 @@ describe('sync', () => {
     log.sync.mockRejectedValueOnce(failure('unknown'))
     follower.onChange()
     await settle()
-    // The retry, and the timer of the outage.
-    expect(vi.getTimerCount()).toBe(2)
+    // The retry, and the timers of the outage and the probes.
+    expect(vi.getTimerCount()).toBe(3)
     await (event === 'the bus closes' ? bus.close() : bus.catchUp())
     expect(vi.getTimerCount()).toBe(0)
   })
