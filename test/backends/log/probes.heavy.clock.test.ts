@@ -21,7 +21,7 @@ async function brokenRoom(methods: readonly Method[], error: Error) {
   const room = { state: 'working' as 'working' | 'broken' | 'silent', requests: 0 }
   for (const method of ['sync', 'read', 'append'] as const) {
     const send = log[method] as (...args: unknown[]) => Promise<never>
-    log[method] = (...args: unknown[]) => {
+    log[method] = (...args: unknown[]): Promise<never> => {
       if (room.state === 'working' || !methods.includes(method)) return send(...args)
       room.requests++
       return room.state === 'silent' ? never() : Promise.reject(error)
