@@ -2,10 +2,10 @@
 
 import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
+import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
 import { after, sleep } from '../../util/timer.ts'
 import { BackendUnavailableError } from './errors.ts'
 import { type Ability, Health, type Probe } from './health.ts'
-import { joinProbeGroup, type Membership } from './probe-group.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
 
 const FIRST_RETRY_MS = 100

@@ -4,7 +4,7 @@
  */
 
 import type { BackendDiagnostic } from '../../core/diagnostics.ts'
-import type { Membership } from './probe-group.ts'
+import type { Membership } from '../../util/probe-group.ts'
 
 /** With their backoff, these take about five seconds. Fewer are no outage. */
 const MAX_FAILED_ATTEMPTS = 8

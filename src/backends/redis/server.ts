@@ -5,9 +5,9 @@
  */
 
 import { createError } from '../../util/errors.ts'
+import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
 import { after } from '../../util/timer.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
-import { joinProbeGroup, type Membership } from '../log/probe-group.ts'
 import { Connection } from './connection.ts'
 import { type Address, databaseAt, type Target } from './dialer.ts'
 import { broadcastPrefix, parseAnnouncement } from './entries.ts'

@@ -238,7 +238,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
 
   /**
    * Like `EventBus.stats`. `received` counts the events of other buses with this key. `backendAvailable` is false from a
-   * failed read or write until the file works again, which is checked every second.
+   * failed write to the file, or a failed read of this log, until that works again.
    */
   override stats(): BusStats {
     const stats = super.stats()
@@ -248,7 +248,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       ringBytes: stats.ringBytes + (archive && !isWatched ? archive.bytes : 0),
       published: this.#published,
       received: this.#received,
-      backendAvailable: !this.#file.queue.isFailing,
+      backendAvailable: this.#file.isAvailableTo?.(this.#log) ?? !this.#file.queue.isFailing,
     }
   }
 

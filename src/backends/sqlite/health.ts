@@ -1,7 +1,7 @@
 /* Whether a file can be read and written. Each affected bus is told once when an outage begins, and once when it ends. */
 
+import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
 import { after } from '../../util/timer.ts'
-import { joinProbeGroup, type Membership } from '../log/probe-group.ts'
 import { errorOf, isTooLarge } from './errors.ts'
 import type { LogReader, OpenLog } from './open-log.ts'
 import type { Tables } from './tables.ts'

@@ -5,8 +5,8 @@
  * waits for another, so a log that stays broken or silent does not block the rest.
  */
 
-import { SharedTimer } from '../../util/shared-timer.ts'
-import { now } from '../../util/timer.ts'
+import { SharedTimer } from './shared-timer.ts'
+import { now } from './timer.ts'
 
 const ROUND_MS = 1000
 const PROBES_PER_ROUND = 2
