@@ -19,14 +19,17 @@ const server = createServer((req, res) => {
   const user = userOf(req)
   if (!user) return void res.writeHead(401).end()
   const name = `${user}/${`${req.url}`.split(/[/?]/)[2]}` // users can reach only their own jobs
-  const unavailable = () => res.writeHead(503).end()
+  const unavailable = (error: unknown) => {
+    console.error(error)
+    res.writeHead(503).end()
+  }
   if (req.method === 'POST') startJob(user, res).catch(unavailable)
   else if (req.method === 'DELETE') stopJob(name, res)
   else streamJob(name, req, res).catch(unavailable)
 })
 
 async function startJob(user: string, res: ServerResponse) {
-  if (Math.max(buses.size, running.size) >= 1000) throw new Error('too many jobs')
+  if (Math.max(buses.size, running.size) >= 1000) throw new Error('too many jobs') // finished ones count for idleMs
   const id = randomUUID()
   const name = `${user}/${id}`
   const bus = await buses.get(name) // a promise on PostgreSQL and Redis
@@ -44,6 +47,7 @@ function stopJob(name: string, res: ServerResponse) {
 
 async function streamJob(name: string, req: IncomingMessage, res: ServerResponse) {
   // peek() never creates a bus, but it misses that of a running job that has been silent for minutes.
+  // On a persistent backend, look up the job in your database, and always call get().
   const bus = await (running.has(name) ? buses.get(name) : buses.peek(name))
   if (bus) void serveSse(bus, req, res)
   else res.writeHead(404).end()

@@ -5,6 +5,8 @@ import type { BusLike } from '../core/bus-like.ts'
 import { rejection } from '../core/draft.ts'
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 
+export type Write = 'publish' | 'publishEphemeral' | 'end'
+
 const printed = /* @__PURE__ */ new WeakSet<ExtensionPoints>()
 /** The last write of each bus that waits for its successor to open. Later ones must not overtake it. */
 const waiting = /* @__PURE__ */ new WeakMap<ExtensionPoints, Promise<unknown>>()
@@ -13,20 +15,16 @@ const waiting = /* @__PURE__ */ new WeakMap<ExtensionPoints, Promise<unknown>>()
  * If a registry closed the bus for idleness, applies a write to the current bus of its name. Returns the result, or a promise of it
  * while that bus opens. A failure to open is reported, and becomes a rejection that need not be handled.
  */
-export function forwardWrite(
-  bus: ExtensionPoints,
-  write: (successor: BusLike) => unknown,
-  drop: (bus: ExtensionPoints) => void = () => {},
-): unknown {
-  const apply = (successor: BusLike | undefined) =>
-    successor?.closed === false ? write(successor) : drop(bus)
+export function forwardWrite(bus: ExtensionPoints, method: Write, ...args: unknown[]): unknown {
   const successor = successorOf(bus)
-  if (!waiting.has(bus) && !(successor && 'then' in successor)) return apply(successor)
+  if (!waiting.has(bus) && !(successor && 'then' in successor)) return apply(bus, successor, method, args)
+  // An open bus would have serialized them by the time that the caller reuses them.
+  const copies = copyOrKeep(args)
   const stopWaiting = () => waiting.get(bus) === result && waiting.delete(bus)
   const result: Promise<unknown> = Promise.resolve(successor).then(
     (opened) => {
       stopWaiting()
-      return apply(opened)
+      return apply(bus, opened, method, copies)
     },
     (error) => {
       stopWaiting()
@@ -44,8 +42,35 @@ export function unlessPending<Result>(result: unknown): Result | undefined {
   return result instanceof Promise ? undefined : (result as Result)
 }
 
+function apply(
+  bus: ExtensionPoints,
+  successor: BusLike | undefined,
+  method: Write,
+  args: unknown[],
+): unknown {
+  const write = successor?.closed === false && successor[method]
+  if (write) return Reflect.apply(write, successor, args)
+  return method === 'publish' ? dropLatePublish(bus) : undefined
+}
+
+function copyOrKeep(args: unknown[]): unknown[] {
+  try {
+    return args.map(copyPlain)
+  } catch {
+    // The successor reports a cycle, or a getter that throws.
+    return args
+  }
+}
+
+/** Instances stay as they are, since a schema or `toJSON` may need them. */
+function copyPlain(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyPlain)
+  if (!value || Object.getPrototypeOf(value) !== Object.prototype) return value
+  return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, copyPlain(member)]))
+}
+
 /** If `close()` is the cause, clients would resume after a restart and never learn of the event. */
-export function dropLatePublish(bus: ExtensionPoints): undefined {
+function dropLatePublish(bus: ExtensionPoints): undefined {
   if (!bus.wasInterrupted || printed.has(bus)) return
   printed.add(bus)
   printUnhandled(

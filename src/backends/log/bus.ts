@@ -3,10 +3,10 @@
  * A cursor is checked against the log itself, so it means the same in every process.
  */
 
-import { dropLatePublish, forwardWrite, unlessPending } from '../../bus-internals/late-publish.ts'
+import { forwardWrite, unlessPending, type Write } from '../../bus-internals/late-publish.ts'
 import { BusCore } from '../../core/bus-core.ts'
 import { attachHooks } from '../../core/bus-hooks.ts'
-import type { BusLike, CloseOptions, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
+import type { CloseOptions, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import type { BusStats } from '../../core/diagnostics.ts'
 import { draftOf, rejection } from '../../core/draft.ts'
 import {
@@ -252,8 +252,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    */
   publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
     if (this.readOnly) return void this.#refuseWrite('publishEphemeral')
-    if (this.#isEnding)
-      return unlessPending(this.#forward((bus) => bus.publishEphemeral?.(input as PublishInput)))
+    if (this.#isEnding) return unlessPending(this.#forward('publishEphemeral', input))
     const event = this.#core.publishEphemeral(input)
     if (event) void this.#ephemeralRelay().send(event)
     return event as EphemeralOf<EventOf<Events>> | undefined
@@ -442,10 +441,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
 
   async #publish(input: PublishInput<Inputs>, options: unknown): Promise<EventOf<Events> | undefined> {
     if (this.readOnly) throw this.#refuseWrite('publish')
-    if (this.#isEnding) {
-      const publish = (bus: BusLike) => bus.publish(input as PublishInput, options as PublishArgument)
-      return this.#forward(publish, dropLatePublish) as Promise<EventOf<Events> | undefined>
-    }
+    if (this.#isEnding)
+      return this.#forward('publish', input, options) as Promise<EventOf<Events> | undefined>
     const draft = draftOf(input, true, this.#options.schemas)
     const key = idempotencyKeyOf(options, input)
     // Getters and `toJSON` have run, and may have ended the bus.
@@ -482,12 +479,12 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   async #end(): Promise<void> {
-    await (this.#ended ? this.#forward((bus) => bus.end()) : this.#queue.end())
+    await (this.#ended ? this.#forward('end') : this.#queue.end())
   }
 
   /** Like `forwardWrite`. A later `close` waits for the write. */
-  #forward(write: (bus: BusLike) => unknown, drop?: typeof dropLatePublish): unknown {
-    const result = forwardWrite(this.#core, write, drop)
+  #forward(method: Write, ...args: unknown[]): unknown {
+    const result = forwardWrite(this.#core, method, ...args)
     if (result) this.#closing = Promise.allSettled([this.#closing, result]).then(() => {})
     return result
   }

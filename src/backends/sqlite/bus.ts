@@ -4,7 +4,7 @@
  */
 
 import { hooksOf } from '../../bus-internals/hooks.ts'
-import { dropLatePublish, forwardWrite, unlessPending } from '../../bus-internals/late-publish.ts'
+import { forwardWrite, unlessPending } from '../../bus-internals/late-publish.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
@@ -151,11 +151,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     input: PublishInput<Inputs>,
     options?: PublishArgument<Ignored>,
   ): EventOf<Events> | undefined {
-    if (this.#isOver) {
-      return unlessPending(
-        forwardWrite(this.#core, (bus) => bus.publish(input as PublishInput, options), dropLatePublish),
-      )
-    }
+    if (this.#isOver) return unlessPending(forwardWrite(this.#core, 'publish', input, options))
     const draft = draftOf(input, true, this.#schemas)
     const key = idempotencyKeyOf(options, input)
     // The events of this turn may evict the one that has the key.
@@ -201,8 +197,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
 
   /** Like `EventBus.publishEphemeral`, and reaches the subscribers of every bus with this key. Nothing is stored. */
   override publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
-    if (this.closed)
-      return unlessPending(forwardWrite(this.#core, (bus) => bus.publishEphemeral?.(input as PublishInput)))
+    if (this.closed) return unlessPending(forwardWrite(this.#core, 'publishEphemeral', input))
     const event = super.publishEphemeral(input)
     if (!event) return undefined
     for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)
@@ -257,7 +252,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    * the end are stored, which a failing file or an open transaction on `database` delays. Later publishes return undefined.
    */
   override end(): void {
-    if (this.#isOver) forwardWrite(this.#core, (bus) => bus.end())
+    if (this.#isOver) forwardWrite(this.#core, 'end')
     else this.#file.queue.end(this.#log)
   }
 

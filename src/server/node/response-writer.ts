@@ -60,9 +60,10 @@ export class ResponseWriter {
    * To be called when an event stream has ended. `Connection: close` is no alternative: it would have to be sent with every stream,
    * and up to Node 24, `fetch` then takes a truncated body for complete.
    */
-  closeConnectionIfUnwanted(): void {
+  closeConnectionIfUnwanted(isBusClosed: boolean): void {
     // `server.close()` closes only the connections that are idle at that moment, and would wait for this one.
-    if (this.#server?.listening === false) this.sendAway()
+    // An HTTP/2 server may not close idle sessions either.
+    if (this.#server?.listening === false || (this.#session && isBusClosed)) this.sendAway()
     if (this.#isSentAway && !this.#session) this.res.req?.socket?.destroySoon?.()
   }
 

@@ -1,4 +1,4 @@
-import type { BytePump, Sink } from '../stream/byte-pump.ts'
+import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { type NodeRequest, type NodeResponse, onDisconnect, tear } from './exchange.ts'
 import { flushBeforeDestroy, interceptResponse } from './intercept-response.ts'
 import { ResponseWriter } from './response-writer.ts'
@@ -39,12 +39,12 @@ export class NodeSink extends ResponseWriter implements Sink {
     tear(this.res)
   }
 
-  onClosed(): void {
+  onClosed(reason: EndReason): void {
     this.#forgetClient()
     this.release()
     // Nothing else ends the response of a client that has gone.
     if (!this.res.writableEnded) this.res.destroy()
-    this.closeConnectionIfUnwanted()
+    this.closeConnectionIfUnwanted(reason === 'closed')
     this.#onClosed()
   }
 }

@@ -1,5 +1,8 @@
 /* What the body of a `Response` tells `toNodeHandler`. The symbols are global, since the two may come from different bundles. */
 
+/** The body ended because its bus was closed. */
+export const ENDED_BY_SHUTDOWN: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.endedByShutdown')
+
 /** The client should not reuse its connection: see `BytePump.sendAway`. */
 const SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.sentAway')
 const ON_SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.onSentAway')

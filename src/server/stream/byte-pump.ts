@@ -243,7 +243,8 @@ export class BytePump {
     this.#writes.discard()
     this.#cancelTimer?.()
     this.#cancelDuration?.()
-    if (sendsAway(this.#endReason)) this.sendAway()
+    // Healthy servers close buses too, and closing a socket can fail the next request on it. If the bus stays closed, the retry is sent away.
+    if (sendsAway(this.#endReason) && this.#endReason !== 'closed') this.sendAway()
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }

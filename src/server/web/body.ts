@@ -6,8 +6,8 @@
 import { utf8 } from '../../core/encoding-cache.ts'
 import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
-import { markBody, markSentAway, SELF_PACED } from '../stream/body-marks.ts'
-import type { BytePump, Sink } from '../stream/byte-pump.ts'
+import { ENDED_BY_SHUTDOWN, markBody, markSentAway, SELF_PACED } from '../stream/body-marks.ts'
+import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { eventLoop } from '../stream/loop-share.ts'
@@ -135,7 +135,8 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     if (this.body) markSentAway(this.body)
   }
 
-  onClosed(): void {
+  onClosed(reason: EndReason): void {
+    if (reason === 'closed' && this.body) markBody(this.body, ENDED_BY_SHUTDOWN)
     this.#forgetSignal?.()
   }
 

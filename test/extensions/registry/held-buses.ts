@@ -60,10 +60,12 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
     expect(seen).toEqual(['typing', 'result'])
   })
 
-  test('keeps its order while the room reopens', async () => {
+  test('keeps its order and its data while the room reopens', async () => {
     const { rooms, held, stored } = await idleJob()
     const second = Promise.resolve(rooms.get('job')).then(() => void held.publish({ type: 'second' }))
-    void held.publish({ type: 'first' })
+    const input = { type: 'first' }
+    void held.publish(input)
+    input.type = 'reused'
     await second
     await held.close()
     expect(await stored()).toEqual(['started', 'first', 'second'])
