@@ -9,7 +9,7 @@ import { onAbort } from '../../util/on-abort.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
-import { onSentAway, SELF_PACED } from '../stream/body-marks.ts'
+import { ENDED_BY_SHUTDOWN, onSentAway, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { atEndOfTick } from './end-of-tick.ts'
@@ -158,7 +158,7 @@ async function sendResponse(
   try {
     if (source) await sendSource(source, writer, gone)
     else await sendBody(reader, writer, gone, isStream)
-    if (!gone.aborted) await endResponse(writer, gone, isStream)
+    if (!gone.aborted) await endResponse(writer, gone, isStream, ENDED_BY_SHUTDOWN in body)
   } finally {
     writer.release()
   }
@@ -229,11 +229,16 @@ function untilReady(writer: ResponseWriter, gone: AbortSignal): Promise<void> {
   })
 }
 
-async function endResponse(writer: ResponseWriter, gone: AbortSignal, isStream: boolean): Promise<void> {
+async function endResponse(
+  writer: ResponseWriter,
+  gone: AbortSignal,
+  isStream: boolean,
+  isBusClosed: boolean,
+): Promise<void> {
   const cancelTimeout = isStream ? after(CLOSE_TIMEOUT_MS, () => tear(writer.res)) : () => {}
   await untilDoneOrGone(gone, (done) => writer.end(done))
   cancelTimeout()
-  if (isStream) writer.closeConnectionIfUnwanted()
+  if (isStream) writer.closeConnectionIfUnwanted(isBusClosed)
 }
 
 /** Resolves when `begin` calls back, or when the client has gone: the callback does not come then. */

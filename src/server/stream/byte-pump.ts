@@ -139,6 +139,7 @@ export class BytePump {
   readonly #limits: DurationLimits | undefined
   #sink: Sink | undefined
   /** What ended the stream first. */
+  #isSentAway = false
   #endReason: EndReason | undefined
   /** When the last chunk was written, or a heartbeat was due. */
   #lastWriteAt = 0
@@ -244,7 +245,7 @@ export class BytePump {
     this.#cancelTimer?.()
     this.#cancelDuration?.()
     // Healthy servers close buses too, and closing a socket can fail the next request on it. If the bus stays closed, the retry is sent away.
-    if (sendsAway(this.#endReason) && this.#endReason !== 'closed') this.sendAway()
+    if (this.#isSentAway || (sendsAway(this.#endReason) && this.#endReason !== 'closed')) this.sendAway()
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }
@@ -296,6 +297,7 @@ export class BytePump {
 
   /** Makes the client use a new connection for its next request, so that a TCP load balancer can choose another server. */
   sendAway(): void {
+    this.#isSentAway = true
     this.#sink?.sendAway?.()
   }
 

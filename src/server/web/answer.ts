@@ -82,6 +82,7 @@ export function answerSse(
   try {
     const plan = { bus, subscribeOptions, client, settings, bytes, onError: settings.onError }
     const { pump } = new EventStream(plan, (stream) => createPump(stream, settings, pollMs, bytes))
+    if (bus.closed) pump.sendAway()
     return streamAnswer(request, headers, pump, pollMs)
   } catch (error) {
     if (!hasCode(error, LIMIT.code)) throw error

@@ -77,7 +77,7 @@ const causes: Record<string, () => Source> = {
     const stop = new AbortController()
     return { bus: quietBus(), signal: stop.signal, onOpen: () => stop.abort() }
   },
-  'the close of the bus'() {
+  'a request for a closed bus'() {
     const bus = quietBus()
     bus.close()
     return { bus }
@@ -142,6 +142,18 @@ describe.each([
     expect(await isKept(toNodeHandler(() => new Response(null, { status: 503 })))).toBe(true)
   })
 })
+
+it.each(['serveSse', 'sseResponse'])(
+  '%s keeps the socket of a stream whose room is deleted',
+  async (name) => {
+    const bus = quietBus()
+    const route = routes[name] as Route
+    const isKept = keepsSocket(route({ bus }))
+    await until(() => bus.subscriberCount === 1)
+    bus.close()
+    expect(await isKept).toBe(true)
+  },
+)
 
 it.each(Object.entries(channelRoutes))(
   '%s sends GOAWAY when one channel fails, and the others continue',
