@@ -17,6 +17,8 @@ export interface AgentScope {
   readonly hasOwner: boolean
   /** Work continues without clients, because their owner can return. */
   readonly outlivesClients: boolean
+  /** The agent can load a stored session with its history. */
+  readonly canReplay: boolean
   supports(method: Parameters<ProtocolVersion['supports']>[0]): boolean
   report(type: 'message_dropped' | 'permission_timeout' | 'open_timeout', sessionId?: string): void
   close(): void

@@ -103,6 +103,10 @@ export class Agent implements AgentScope {
     return this.#context.owner !== undefined
   }
 
+  get canReplay(): boolean {
+    return this.supports(this.version.historyRequest.method)
+  }
+
   get outlivesClients(): boolean {
     return this.#host.isShared()
   }
@@ -119,6 +123,12 @@ export class Agent implements AgentScope {
   /** It has no connection and no unfinished work. */
   get isUnused(): boolean {
     return this.#clients.size === 0 && !this.#router.sessions.all.some(({ isBusy }) => isBusy)
+  }
+
+  /** It may be closed to make room for another agent of its owner. */
+  get givesWay(): boolean {
+    const { displacement } = this.sessions
+    return displacement.areAllAbsent && displacement.mayStop()
   }
 
   /** Client messages that the agent has not read yet. */

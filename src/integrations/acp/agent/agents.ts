@@ -104,7 +104,7 @@ export class Agents {
     this.#running.add(running)
   }
 
-  /** At a limit, closes one unused agent, the owner's own if possible. False if there is none. */
+  /** At a limit, closes one unused agent, the owner's own if possible, or else one that only the owner's absent clients use. False if there is none. */
   #makeRoomFor(owner: string | undefined): boolean {
     const { maxAgents, maxAgentsPerOwner } = this.#host.settings.limits
     const all = [...this.#running]
@@ -112,8 +112,10 @@ export class Agents {
     const isOwnerFull = own.length >= maxAgentsPerOwner
     if (!isOwnerFull && all.length < maxAgents) return true
     const unused = (isOwnerFull ? own : [...own, ...all]).find(({ agent }) => agent.isUnused)
-    unused?.agent.closeBecause('evicted')
-    return unused !== undefined
+    const { agent } = unused ?? own.find(({ agent }) => agent.givesWay) ?? {}
+    for (const client of [...(agent?.clients ?? [])]) client.expire()
+    agent?.closeBecause('evicted')
+    return agent !== undefined
   }
 
   #create(offer: Offer, context: Omit<AgentContext, 'signal'>): RunningAgent {

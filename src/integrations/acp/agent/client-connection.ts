@@ -9,8 +9,12 @@ import type { Message } from '../messages.ts'
 export interface ClientConnection {
   /** The same on all connections of one client, if it sends a name. The agent sets it. */
   clientName: unknown
-  /** False while the client is disconnected but may still return. */
+  /** False while the client is disconnected or silent, but may still return. */
   readonly isAttached: boolean
+  /** The client has only just sent `initialize`, and has yet to open its first stream. */
+  readonly isArriving: boolean
+  /** Ends the grace period now. A client that returns starts a new connection, logs in again, and is told to reload its sessions. */
+  expire(): void
   /** Sends a notification or a request. False if it cannot reach this client. */
   send(message: Message, sessionId: string | undefined): boolean
   /**

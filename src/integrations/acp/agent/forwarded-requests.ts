@@ -67,8 +67,8 @@ export class ForwardedRequests {
     )
   }
 
-  get size(): number {
-    return this.#pending.size
+  get senders(): ClientConnection[] {
+    return Array.from(this.#pending.values(), ({ request }) => request.client)
   }
 
   isForking(sessionId: string): boolean {

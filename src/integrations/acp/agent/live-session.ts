@@ -80,6 +80,22 @@ export class LiveSession implements OpenedSession {
     return this.turns.isRunning || this.turns.background.length > 0
   }
 
+  /** It is busy, or the agent is opening or forking it. */
+  get hasWork(): boolean {
+    return this.isBusy || this.isOpening || this.#host.forwarded.isForking(this.id)
+  }
+
+  get isUnused(): boolean {
+    return this.participants.all.length === 0 && !this.hasWork
+  }
+
+  /** None of its work can continue until a client responds. */
+  get waitsForClient(): boolean {
+    return (
+      !this.isWorking && (this.turns.requiresAction || this.#host.agentRequests.blockedIn(this.id).length > 0)
+    )
+  }
+
   /** It has work that continues without a user. */
   get isWorking(): boolean {
     const blocked = this.#host.agentRequests.blockedIn(this.id)

@@ -98,8 +98,7 @@ export class SessionOpener {
   /** The session's work has ended, so the agent can be asked for the history. */
   workEnded(): void {
     this.#replays = new WeakMap()
-    if (this.#agentSupports(this.#host.agent.version.historyRequest.method))
-      this.#session.history.offerWholeHistory()
+    if (this.#host.agent.canReplay) this.#session.history.offerWholeHistory()
   }
 
   /** The agent has created or opened the session. */

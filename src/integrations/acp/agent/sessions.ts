@@ -10,7 +10,7 @@
  * | `stopped` | The agent's process stops | No |
  *
  * A session is open in one agent at a time. Some agents keep a lock or a cached copy even after `session/close`, so a move stops the
- * old process if nothing else uses it. Otherwise that has to confirm the close, or the move is refused.
+ * old process if displacement.ts allows that. Otherwise that has to confirm the close, or the move is refused.
  */
 
 import { afterDetached } from '../../../util/detached-timer.ts'
@@ -24,6 +24,7 @@ import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest } from './client-request.ts'
+import { Displacement } from './displacement.ts'
 import type { ForwardedRequests } from './forwarded-requests.ts'
 import { LiveSession } from './live-session.ts'
 import type { Claim, SessionHost } from './session-host.ts'
@@ -43,6 +44,7 @@ export class Sessions implements SessionHost {
   readonly agent: AgentScope
   readonly agentRequests: AgentRequests
   readonly forwarded: ForwardedRequests
+  readonly displacement: Displacement
   readonly #siblings: () => Sessions[]
   readonly #sessions = new Map<string, LiveSession>()
   /** The sessions without clients or work, oldest first, each with the function that stops its timer. */
@@ -64,6 +66,7 @@ export class Sessions implements SessionHost {
     this.agentRequests = agentRequests
     this.forwarded = forwarded
     this.#siblings = siblings
+    this.displacement = new Displacement(this, () => this.all.filter(({ id }) => this.#active(id)))
   }
 
   get all(): LiveSession[] {
@@ -157,7 +160,7 @@ export class Sessions implements SessionHost {
   /** Starts the timers of the sessions that have become unused, and limits their number. */
   usageChanged(): void {
     for (const session of this.#sessions.values()) {
-      if (!this.#isUnused(session)) this.#stopUnusedTimer(session)
+      if (!session.isUnused) this.#stopUnusedTimer(session)
       else if (!this.#unused.has(session)) this.#startUnusedTimer(session)
     }
     // Counted separately, so that requests for unknown sessions never evict live ones.
@@ -173,36 +176,24 @@ export class Sessions implements SessionHost {
     if (update && retentionOf(update) === 'history') this.#startUnusedTimer(session)
   }
 
-  #isUnused(session: LiveSession): boolean {
-    return session.participants.all.length === 0 && !this.#hasWork(session)
-  }
-
-  #hasWork({ id, isBusy, isOpening }: LiveSession): boolean {
-    return isBusy || isOpening || this.forwarded.isForking(id)
-  }
-
   /** The owner has as long to return to a session as to an agent. It stays if its transcript is the only copy of the history. */
   #startUnusedTimer(session: LiveSession): void {
     const { agent } = this
-    const canRelease = agent.supports('session/close') && this.#canReplay
+    const canRelease = agent.supports('session/close') && agent.canReplay
+    const { agentGraceMs, maxUnattendedMs } = agent.settings
+    // Closing a session ends its jobs.
+    const keepMs = session.turns.mayHaveJobs ? Math.max(agentGraceMs, maxUnattendedMs) : agentGraceMs
     this.#stopUnusedTimer(session)
-    const stop = afterDetached(
-      canRelease && session.isOpenInAgent ? agent.settings.agentGraceMs : Infinity,
-      () => {
-        this.#unused.delete(session)
-        if (this.#isUnused(session)) this.end(session.id, 'forgotten')
-      },
-    )
+    const stop = afterDetached(canRelease && session.isOpenInAgent ? keepMs : Infinity, () => {
+      this.#unused.delete(session)
+      if (session.isUnused) this.end(session.id, 'forgotten')
+    })
     this.#unused.set(session, stop)
   }
 
   #stopUnusedTimer(session: LiveSession): void {
     this.#unused.get(session)?.()
     this.#unused.delete(session)
-  }
-
-  get #canReplay(): boolean {
-    return this.agent.supports(this.agent.version.historyRequest.method)
   }
 
   // Moves
@@ -244,16 +235,14 @@ export class Sessions implements SessionHost {
   /** Omits a session that was only mentioned, as in an update that follows its close. */
   #active(sessionId: string): LiveSession | undefined {
     const session = this.#sessions.get(sessionId)
-    return session && (session.isOpenInAgent || this.#hasWork(session)) ? session : undefined
+    return session && (session.isOpenInAgent || session.hasWork) ? session : undefined
   }
 
   #canGiveUp(sessionId: string): boolean {
     const { agent } = this
     if (agent.peer.state !== 'open') return true
     const session = this.#active(sessionId)
-    // Only the same owner may displace a client that is reconnecting.
-    const hasClient = session?.participants.all.some(({ isAttached }) => isAttached || !agent.hasOwner)
-    if (hasClient || (session && this.#hasWork(session))) return false
+    if (session && !this.displacement.mayMove(session)) return false
     return (
       agent.supports('session/close') ||
       this.#ended.get(sessionId) === 'closed' ||
@@ -262,9 +251,17 @@ export class Sessions implements SessionHost {
   }
 
   #canStopFor(sessionId: string): boolean {
-    if (this.forwarded.size > 0 || (this.#isConfigured && this.agent.clients.size > 0)) return false
-    const others = this.all.filter(({ id }) => id !== sessionId && this.#active(id))
-    return others.every((session) => this.#isUnused(session) && this.#canReplay)
+    return (!this.#isConfigured || this.displacement.areAllAbsent) && this.displacement.mayStop(sessionId)
+  }
+
+  /** A connection stays if it loses neither a session nor a login with the process. */
+  #stopProcess(): void {
+    const { agent } = this
+    const showsSession = (client: ClientConnection) =>
+      this.all.some(({ id }) => this.#active(id)?.participants.has(client))
+    const displaced = [...agent.clients].filter((client) => this.#isConfigured || showsSession(client))
+    agent.stopProcess()
+    for (const client of displaced) client.expire()
   }
 
   /** Resolves when the process has stopped, or has responded to `session/close`. */
@@ -272,7 +269,7 @@ export class Sessions implements SessionHost {
     const { peer } = this.agent
     this.#moved.add(sessionId)
     this.end(sessionId, 'moved')
-    if (peer.state === 'open' && this.#canStopFor(sessionId)) this.agent.stopProcess()
+    if (peer.state === 'open' && this.#canStopFor(sessionId)) this.#stopProcess()
     await (peer.state === 'open' ? this.#ended.get(sessionId) : peer.stopped)
   }
 
@@ -308,7 +305,7 @@ export class Sessions implements SessionHost {
     if (this.agent.peer.state !== 'open') return false
     if (ending === 'closed') return true
     if (ending === 'stopped' || !this.agent.supports('session/close')) return false
-    return ending === 'moved' || this.#canReplay || this.agent.supports('session/resume')
+    return ending === 'moved' || this.agent.canReplay || this.agent.supports('session/resume')
   }
 
   #closeInAgent(sessionId: string): void {

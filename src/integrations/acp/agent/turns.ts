@@ -31,6 +31,10 @@ export interface Turns {
   readonly isRunning: boolean
   /** That work has started, and the agent does not report that it needs its user. */
   readonly isProgressing: boolean
+  /** The agent reports that it needs its user. */
+  readonly requiresAction: boolean
+  /** A tool has run, and the agent would not report a job that it has left running. */
+  readonly mayHaveJobs: boolean
   /** The work that continues outside of turns. */
   readonly background: readonly Fields[]
   /** The client that sent the running prompt, and displays it by itself. */
@@ -62,6 +66,8 @@ export function createTurns(version: ProtocolVersion, host: TurnsHost): Turns {
 class BridgeManagedTurns implements Turns {
   readonly prompts = new Set<ClientRequest>()
   readonly background = []
+  readonly requiresAction = false
+  mayHaveJobs = false
   prompter: ClientConnection | undefined
   readonly #host: TurnsHost
   #echo = new PromptEcho()
@@ -117,6 +123,9 @@ class BridgeManagedTurns implements Turns {
   }
 
   observe({ sessionUpdate, content }: Fields): boolean {
+    // Outside a turn, it is replayed history.
+    this.mayHaveJobs ||=
+      this.isRunning && (sessionUpdate === 'tool_call' || sessionUpdate === 'tool_call_update')
     return !(this.isRunning && sessionUpdate === 'user_message_chunk' && this.#echo.consume(content))
   }
 
@@ -135,6 +144,7 @@ class BridgeManagedTurns implements Turns {
 class AgentManagedTurns implements Turns {
   readonly prompts = new Set<ClientRequest>()
   readonly prompter = undefined
+  readonly mayHaveJobs = false
   background: readonly Fields[] = []
   #endedCount = 0
   readonly #host: TurnsHost
@@ -151,7 +161,11 @@ class AgentManagedTurns implements Turns {
   }
 
   get isRunning(): boolean {
-    return this.isProgressing || this.#state === 'requires_action' || this.#stopStartTimer !== undefined
+    return this.isProgressing || this.requiresAction || this.#stopStartTimer !== undefined
+  }
+
+  get requiresAction(): boolean {
+    return this.#state === 'requires_action'
   }
 
   get isProgressing(): boolean {

@@ -15,6 +15,7 @@
 import type { SessionRegistry } from '../../../server/session/index.ts'
 import { afterDetached } from '../../../util/detached-timer.ts'
 import { createError } from '../../../util/errors.ts'
+import { now } from '../../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
@@ -24,6 +25,9 @@ import { streamError, undeliverable } from './errors.ts'
 import type { BridgeSettings } from './options.ts'
 import type { SessionSlots } from './session-slots.ts'
 import { AcpStream, type AcpStreamOptions, type StreamChange } from './stream.ts'
+
+/** How long a client counts as connected between the response to `initialize` and its first stream. */
+const ARRIVAL_MS = 10_000
 
 /** What the connections of a bridge share. */
 export interface BridgeContext {
@@ -74,6 +78,7 @@ export abstract class Connection implements ClientConnection {
   #state: 'starting' | 'open' | 'draining' | 'closed' = 'starting'
   #stopGraceTimer = () => {}
   #isGraceOver = false
+  #openedAt = Infinity
 
   /** `stallTimeoutMs` is for the connection's own stream. */
   constructor({ id, owner, agent, context, onClose }: ConnectionOptions, stallTimeoutMs: number) {
@@ -166,6 +171,7 @@ export abstract class Connection implements ClientConnection {
       throw createError('closed', 'the connection is closed')
     }
     this.#state = 'open'
+    this.#openedAt = now()
     onOpen(response)
     if (agent.isGone) this.agentGone()
     return response
@@ -206,7 +212,15 @@ export abstract class Connection implements ClientConnection {
   }
 
   protected closeIfAbandoned(): void {
-    if (!this.#isGraceOver || this.sessionStreams().length > 0) return
+    if (this.#isGraceOver && this.sessionStreams().length === 0) this.expire()
+  }
+
+  /** It may expire early, to make room for another connection of its owner. */
+  get givesWay(): boolean {
+    return this.#agent.sessions.displacement.mayExpire(this)
+  }
+
+  expire(): void {
     this.close(this.#state === 'draining' ? 'agent_gone' : 'expired')
   }
 
@@ -254,6 +268,11 @@ export abstract class Connection implements ClientConnection {
 
   get isAttached(): boolean {
     return this.ownStream.isAttached || this.sessionStreams().some((stream) => stream.isAttached)
+  }
+
+  get isArriving(): boolean {
+    const hadStream = this.#allStreams().some(({ wasOpened }) => wasOpened)
+    return !hadStream && !this.#hasEnded && now() - this.#openedAt < ARRIVAL_MS
   }
 
   send(message: Message, sessionId: string | undefined): boolean {

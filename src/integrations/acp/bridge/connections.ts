@@ -35,30 +35,41 @@ export class Connections implements BridgeContext {
     return this.#closing.signal
   }
 
-  get isFull(): boolean {
+  hasRoomFor(owner: string | undefined): boolean {
+    return !this.#isFull || this.#displaceableBy(owner) !== undefined
+  }
+
+  #displaceableBy(owner: string | undefined): Connection | undefined {
+    return [...this.#connections.values()].find(
+      (connection) => connection.owner === owner && connection.givesWay,
+    )
+  }
+
+  get #isFull(): boolean {
     return this.#connections.size >= this.settings.limits.maxConnections
   }
 
   /** Returns the error response if the request may not open a connection. `mayResume` is asked only at `maxConnections`. */
   checkRequest(
-    request: Request,
+    { request, owner }: Caller,
     mayResume: (connection: Connection) => boolean = () => false,
   ): Response | undefined {
     const forbidden = checkHostAndOrigin(request, this.settings)
     if (forbidden !== undefined) return textResponse(403, forbidden)
-    const hasSlot = !this.isFull || [...this.#connections.values()].some(mayResume)
+    const hasSlot = this.hasRoomFor(owner) || [...this.#connections.values()].some(mayResume)
     // No agent is started for a client that has already disconnected.
     if (this.signal.aborted || !hasSlot || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
     return undefined
   }
 
-  /** Creates a connection. Returns undefined if it needs a new agent and the limits allow none. */
+  /** Creates a connection, which `hasRoomFor` must allow. Returns undefined if it needs a new agent and the limits allow none. */
   open<Opened extends Connection>(
     Transport: new (options: ConnectionOptions) => Opened,
     id: string,
     { request, owner }: Caller,
     initialize: Message,
   ): Opened | undefined {
+    if (this.#isFull) this.#displaceableBy(owner)?.expire()
     const agent = this.#agents.agentFor(initialize, { connectionId: id, request, owner })
     if (!agent) return undefined
     const onClose = () => this.#connections.delete(id)

@@ -77,7 +77,7 @@ async function initialize(message: Message, caller: Caller, connections: Connect
   const { request } = caller
   if (request.headers.get(CONNECTION_HEADER)) return alreadyInitialized()
   if (message.id === null || keyOf(message.id) === '') return textResponse(400, 'initialize requires an id')
-  const rejection = connections.checkRequest(request)
+  const rejection = connections.checkRequest(caller)
   if (rejection) return rejection
   const connection = connections.open(HttpConnection, newConnectionId(), caller, message)
   if (!connection) return unavailable(TOO_MANY_AGENTS)

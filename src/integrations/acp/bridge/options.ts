@@ -10,13 +10,14 @@ import type { MessageStream } from '../messages.ts'
 /** The resource limits of a bridge. Each is an integer ≥ 1, or `Infinity` for no limit. */
 export interface AcpLimits {
   /**
-   * Maximum connections across the bridge. At the limit, existing connections can still resume, and `initialize` gets a
-   * 503 or WebSocket close code 1013. Default: 4096.
+   * Maximum connections across the bridge. At the limit, existing connections can still resume, and a disconnected one of the same
+   * owner gives way. If none can, `initialize` gets a 503 or WebSocket close code 1013. Default: 4096.
    */
   maxConnections?: number | undefined
   /**
    * Maximum running agents across the bridge. At the limit, an agent without a connection or a running turn is closed,
-   * the same owner's if possible. If there is none, `initialize` gets a 503, or WebSocket close code 1013.
+   * the same owner's if possible, or else one that only waits for that owner's disconnected clients. If there is none,
+   * `initialize` gets a 503, or WebSocket close code 1013.
    * Default: `maxConnections`.
    */
   maxAgents?: number | undefined
@@ -125,7 +126,8 @@ export interface AcpBridgeOptions {
    * Applies only if `authorize` returned an owner and the agent uses neither its client's `fs` nor its `terminal`. Other
    * agents stop with their last connection.
    *
-   * A session without clients or work is closed after the same time, if its agent can close it and load it again.
+   * A session without clients or work is closed after the same time, if its agent can close it and load it again. In version 1, a
+   * session that has run a tool waits for `maxUnattendedMs` while its agent runs, since it may have a background job.
    */
   agentGraceMs?: number | undefined
   /**
@@ -158,7 +160,7 @@ export interface AcpBridgeOptions {
   limits?: AcpLimits | undefined
   /**
    * Milliseconds between heartbeats on an idle stream or WebSocket, by which clients detect a dead connection; 0
-   * disables them. Default: 8000.
+   * disables them. A socket of `ws` is also pinged, and counts as disconnected after two missed pongs. Default: 8000.
    */
   heartbeatMs?: number | undefined
   /**

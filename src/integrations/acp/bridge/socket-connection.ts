@@ -77,10 +77,21 @@ export class SocketConnection extends Connection {
     return true
   }
 
+  override get isAttached(): boolean {
+    return super.isAttached && !this.#socket?.isSilent
+  }
+
+  override expire(): void {
+    // A silent client that wakes up must reconnect, and not take the connection's end for its agent's.
+    if (this.#socket?.isSilent) this.#socket.close(CLOSE.interrupted)
+    super.expire()
+  }
+
   // The socket
 
   #watch(socket: ServerSocket): void {
     this.#socket = socket
+    socket.onSilenceChange = () => this.#onSilenceChange(socket)
     void socket.closed.then((code) => {
       if (this.#socket === socket) this.#onSocketClosed(code)
     })
@@ -97,9 +108,16 @@ export class SocketConnection extends Connection {
     const { heartbeatMs } = this.context.settings
     const received = this.#canResume ? () => this.#receivedCount : undefined
     const position = { epoch: this.ownStream.epoch, id: cursor?.id ?? 0 }
-    this.ownStream.attach(new SocketTransport(socket.webSocket, position, heartbeatMs, received), cursor)
+    this.ownStream.attach(new SocketTransport(socket, position, heartbeatMs, received), cursor)
     this.agent.presenceChanged()
     socket.listen((message) => this.#receive(message))
+  }
+
+  #onSilenceChange({ isSilent }: ServerSocket): void {
+    if (isSilent) this.startGrace(Math.max(this.context.settings.sessionGraceMs, STALL_TIMEOUT_MS))
+    else this.stopGrace()
+    this.context.report({ type: isSilent ? 'stream_detached' : 'stream_reclaimed', connectionId: this.id })
+    this.agent.presenceChanged()
   }
 
   #onSocketClosed(code: number): void {

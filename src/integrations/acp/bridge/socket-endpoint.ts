@@ -35,7 +35,7 @@ export async function handleUpgrade(
   if (!('owner' in caller)) return caller
   // Resuming needs no new slot, and only the first message tells whether the socket resumes.
   const rejection = connections.checkRequest(
-    request,
+    caller,
     (connection) =>
       connection instanceof SocketConnection && connection.canResume && connection.owner === caller.owner,
   )
@@ -66,7 +66,7 @@ async function serveSocket(
   if (first.method !== 'initialize' || !isRequest(first) || first.id === null) {
     return socket.close(CLOSE.protocolError, NO_INITIALIZE)
   }
-  if (connections.isFull) return socket.close(CLOSE.tryLater, TOO_MANY_CONNECTIONS)
+  if (!connections.hasRoomFor(caller.owner)) return socket.close(CLOSE.tryLater, TOO_MANY_CONNECTIONS)
   const connection = connections.open(SocketConnection, id, caller, first)
   if (!connection) return socket.close(CLOSE.tryLater, TOO_MANY_AGENTS)
   try {

@@ -14,7 +14,7 @@ import { after } from '../../../util/timer.ts'
 import { notification } from '../messages.ts'
 import { HEARTBEAT_METHOD } from '../socket-wire.ts'
 import { streamError } from './errors.ts'
-import { CLOSE, type ServerWebSocket } from './socket.ts'
+import { CLOSE, type ServerSocket, type ServerWebSocket } from './socket.ts'
 import { REPLAY_COMPLETE } from './stream.ts'
 import { WriteBatch } from './write-batch.ts'
 
@@ -25,6 +25,7 @@ const HEARTBEAT_FRAME = JSON.stringify(notification(HEARTBEAT_METHOD, {}))
 
 export class SocketTransport implements TransportStream {
   readonly closed: Promise<void>
+  readonly #link: ServerSocket
   readonly #socket: ServerWebSocket
   readonly #transport: WebSocketTransport
   readonly #batch: WriteBatch
@@ -36,11 +37,13 @@ export class SocketTransport implements TransportStream {
 
   /** `position` is the client's cursor. */
   constructor(
-    socket: ServerWebSocket,
+    link: ServerSocket,
     position: { readonly epoch: string; readonly id: number },
     heartbeatMs: number,
     received?: () => number,
   ) {
+    const socket = link.webSocket
+    this.#link = link
     this.#socket = socket
     this.#transport = new WebSocketTransport(socket)
     this.#batch = new WriteBatch(socket)
@@ -103,14 +106,12 @@ export class SocketTransport implements TransportStream {
     return `${rest}"cursor":"${cursorText(this.#cursorId, this.#epoch)}","received":${received}}`
   }
 
-  /** A socket with buffered data needs no heartbeat. Clients that cannot resume get a ping, if the socket supports it. */
+  /** A socket with buffered data needs no heartbeat. Clients that cannot resume get only the ping. */
   #scheduleHeartbeat(ms: number): void {
     this.#stopHeartbeat = after(ms, () => {
       if (this.isClosed) return
-      if (!this.#socket.bufferedAmount) {
-        if (this.#received) this.#writeAndForget(HEARTBEAT_FRAME)
-        else (this.#socket as { ping?: () => void }).ping?.()
-      }
+      if (this.#received && !this.#socket.bufferedAmount) this.#writeAndForget(HEARTBEAT_FRAME)
+      this.#link.ping()
       this.#scheduleHeartbeat(ms)
     })
   }

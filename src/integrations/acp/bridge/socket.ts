@@ -29,7 +29,18 @@ export const CLOSE = {
 /** `readyState` of an open socket. Higher: it is closing or closed. */
 const OPEN = 1
 
+/** A link is silent once this many pings in a row have had no response. */
+const MISSED_PINGS = 2
+
+/** What a socket of `ws` adds. A standard one cannot ping. */
+interface Pingable {
+  ping?(): void
+  on?(type: 'pong', listener: () => void): unknown
+}
+
 export class ServerSocket {
+  /** Called when `isSilent` has changed. */
+  onSilenceChange: (() => void) | undefined
   readonly webSocket: ServerWebSocket
   /** Resolves with the code of the close frame. */
   readonly closed: Promise<number>
@@ -37,6 +48,7 @@ export class ServerSocket {
   readonly #queue: Message[] = []
   /** Errors that were sent since the send buffer was last empty. */
   #unreadErrors = 0
+  #unansweredPings = 0
   #listener: ((message: Message) => void) | undefined
 
   constructor(webSocket: ServerWebSocket, limits: BridgeSettings['limits']) {
@@ -48,6 +60,26 @@ export class ServerSocket {
     // `close` follows. Without a listener for errors, `ws` would throw.
     webSocket.addEventListener('error', () => {})
     webSocket.addEventListener('message', ({ data }) => this.#receive(data))
+    ;(webSocket as Pingable).on?.('pong', () => this.#setUnansweredPings(0))
+  }
+
+  /** The socket stays open meanwhile, since a ping or pong may only be waiting behind a large message. */
+  get isSilent(): boolean {
+    return this.#unansweredPings > MISSED_PINGS
+  }
+
+  /** To be called at every heartbeat. */
+  ping(): void {
+    const socket = this.webSocket as Pingable
+    if (!socket.ping || this.isSilent) return
+    socket.ping()
+    if (socket.on) this.#setUnansweredPings(this.#unansweredPings + 1)
+  }
+
+  #setUnansweredPings(count: number): void {
+    const wasSilent = this.isSilent
+    this.#unansweredPings = count
+    if (this.isSilent !== wasSilent && this.webSocket.readyState === OPEN) this.onSilenceChange?.()
   }
 
   /** Calls back with each message, starting with the queued ones. Without a listener, messages are queued. */
@@ -92,6 +124,7 @@ export class ServerSocket {
   #receive(data: unknown): void {
     // The client resends what arrives after the bridge has started to close the socket.
     if (this.webSocket.readyState > OPEN) return
+    this.#setUnansweredPings(0)
     const { maxBodyBytes, maxPendingRequests } = this.#limits
     if (isLargerThan(maxBodyBytes, data)) {
       this.close(CLOSE.tooLarge, 'maxBodyBytes')

@@ -9,6 +9,7 @@ interface AgentProcess {
   /** The prompts of each open session. */
   readonly open: Map<string, string[]>
   readonly signal: AbortSignal
+  isLoggedIn?: boolean
   send(message: Message): void
 }
 
@@ -17,6 +18,8 @@ export class StoringAgents {
   readonly processes: AgentProcess[] = []
   /** The function that ends each running turn, by session. */
   readonly turns = new Map<string, () => void>()
+  /** The sessions whose turn waits for a permission. */
+  readonly waiting = new Set<string>()
   /** What the bridge must never cause. */
   readonly violations: string[] = []
   /** Version 1 only. */
@@ -25,6 +28,7 @@ export class StoringAgents {
   readonly ignored = new Set<string>()
   /** How many loads and resumes have arrived. */
   openCount = 0
+  needsLogin = false
   readonly #version: Version
   #sessionCount = 0
 
@@ -37,6 +41,13 @@ export class StoringAgents {
     return this.processes
       .filter(({ open, signal }) => !signal.aborted && open.has(sessionId))
       .map(({ query }) => query)
+  }
+
+  /** Makes a running turn wait for a permission. */
+  ask(sessionId: string): void {
+    const process = this.processes.find(({ open, signal }) => !signal.aborted && open.has(sessionId))
+    this.waiting.add(sessionId)
+    process?.send({ id: `ask ${sessionId}`, method: 'session/request_permission', params: { sessionId } })
   }
 
   readonly connect = ({ signal, request }: AgentContext): MessageStream => {
@@ -55,6 +66,8 @@ export class StoringAgents {
   }
 
   #handle(process: AgentProcess, { id, method, params }: Message): void {
+    if (method === 'session/cancel' && this.waiting.delete(params.sessionId))
+      this.turns.get(params.sessionId)?.()
     if (id === undefined || method === undefined || this.ignored.has(method)) return
     const { open, send } = process
     const sessionId = method === 'session/new' ? `s${this.#sessionCount++}` : params.sessionId
@@ -63,6 +76,11 @@ export class StoringAgents {
       const fields =
         this.#version === 2 ? { capabilities: { session: {} } } : { agentCapabilities: this.capabilities }
       send({ id, result: { protocolVersion: this.#version, ...fields } })
+    } else if (method === 'authenticate' || method === 'auth/login') {
+      process.isLoggedIn = true
+      send({ id, result: {} })
+    } else if (this.needsLogin && !process.isLoggedIn) {
+      send({ id, error: { code: -32000, message: 'Authentication required' } })
     } else if (method === 'session/new') {
       this.stored.set(sessionId, [])
       open.set(sessionId, [])

@@ -1,0 +1,175 @@
+import { beforeEach, describe, expect, test } from 'vitest'
+import { fakeClock } from '../../../support/http/surfaces.ts'
+import { type DeploymentOptions, flush, pass, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
+import { textBlock } from '../support/model-agent.ts'
+import { deploy, openWith, passSeconds } from '../support/scenes.ts'
+import { StoringAgents } from '../support/storing-agents.ts'
+
+beforeEach(() => void fakeClock())
+
+const HOUR = 3_600_000
+const LIMITS = ['maxConnections', 'maxAgents', 'maxAgentsPerOwner']
+
+/** An editor with the chats `s0` and `s1`. The query `?bob` is another user. */
+async function twoChats(
+  setup: Setup,
+  options: DeploymentOptions = {},
+  capabilities: object = { loadSession: true },
+) {
+  const agents = Object.assign(new StoringAgents(setup.version), { capabilities })
+  const { site } = deploy(setup, {
+    connectAgent: agents.connect,
+    authorize: ({ url }) => (url.includes('?bob') ? 'bob' : 'ada'),
+    sessionGraceMs: HOUR,
+    connectionGraceMs: HOUR,
+    ...options,
+  })
+  const editor = await site.create({ clientCapabilities: { terminal: true } })
+  await editor.create()
+  return {
+    site,
+    agents,
+    editor,
+    isStopped: () => agents.processes[0]?.signal.aborted,
+    async prompt(sessionId: string) {
+      void editor.request('session/prompt', { sessionId, prompt: [textBlock('go')] })
+      await flush()
+    },
+    async vanish() {
+      await flush()
+      editor.network.goOffline()
+      await flush()
+    },
+    async openElsewhere(sessionId: string) {
+      await flush()
+      const { error } = await openWith(await site.connect({ query: '?other' }), { sessionId })
+      return error?.data.code ?? 'opened'
+    },
+    /** Sends only `initialize`, and returns the status. */
+    async arrive(query: string) {
+      const body = JSON.stringify({
+        jsonrpc: '2.0',
+        id: 0,
+        method: 'initialize',
+        params: { protocolVersion: setup.version },
+      })
+      const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body }
+      return (await site.bridge.handleRequest(new Request(`http://host/acp${query}`, init))).status
+    },
+  }
+}
+
+describe.each(SETUPS)('version $version over $transport', (setup) => {
+  test('an absent editor gives way with its other chat and its login, and recovers both when it returns', async () => {
+    const { agents, editor, vanish, openElsewhere, isStopped } = await twoChats(setup)
+    await editor.request(setup.version === 1 ? 'authenticate' : 'auth/login', { methodId: 'key' })
+    await vanish()
+    expect([await openElsewhere('s0'), isStopped()]).toEqual(['opened', true])
+    agents.needsLogin = true
+    editor.network.goOnline()
+    await passSeconds(3)
+    const notices = editor.received.filter(({ method }) =>
+      /state_resync_required|session_expired/.test(method),
+    )
+    expect(new Set(notices.map(({ params }) => params.sessionId))).toEqual(new Set(['s0', 's1']))
+    expect(await openWith(editor, { sessionId: 's1' })).toHaveProperty('result')
+    expect([agents.processes.at(-1)?.isLoggedIn, agents.holdersOf('s0'), agents.violations]).toEqual([
+      true,
+      ['?other'],
+      [],
+    ])
+  })
+
+  test.each([
+    ['session/request_permission', { sessionId: 's0' }],
+    ['mcp/message', { serverId: 'tools' }],
+  ])('a turn gives way only once it waits for an absent client, with %s', async (method, params) => {
+    const { agents, prompt, vanish, openElsewhere } = await twoChats(setup)
+    await prompt('s0')
+    await vanish()
+    expect(await openElsewhere('s0')).toBe('session_in_use')
+    agents.processes[0]?.send({ id: 0, method, params })
+    expect(await openElsewhere('s0')).toBe('opened')
+  })
+
+  test('work in another chat keeps the process running', async () => {
+    const { prompt, vanish, openElsewhere, isStopped } = await twoChats(setup)
+    await prompt('s1')
+    await vanish()
+    await openElsewhere('s0')
+    expect(isStopped()).toBe(false)
+  })
+
+  test('a client without a user ID does not give way', async () => {
+    const { vanish, openElsewhere } = await twoChats(setup, { authorize: () => true })
+    await vanish()
+    expect(await openElsewhere('s0')).toBe('session_in_use')
+  })
+
+  test.each(LIMITS)('at %s, a client gives way once it is absent, and only to its owner', async (limit) => {
+    const { site, vanish, arrive, isStopped } = await twoChats(setup, { limits: { [limit]: 1 } })
+    expect(await arrive('?other')).toBe(503)
+    await vanish()
+    expect([await arrive('?bob'), isStopped()]).toEqual([limit === 'maxAgentsPerOwner' ? 200 : 503, false])
+    expect(await openWith(await site.connect({ query: '?other' }), { sessionId: 's0' })).toHaveProperty(
+      'result',
+    )
+    expect(site.bridge.stats().connections).toBe(limit === 'maxAgentsPerOwner' ? 2 : 1)
+  })
+
+  test('a session that has run a tool is kept for its jobs, unless the agent would report them', async () => {
+    const agents = new StoringAgents(setup.version)
+    const { site } = deploy(setup, {
+      connectAgent: agents.connect,
+      agentGraceMs: 1000,
+      maxUnattendedMs: 4000,
+    })
+    const [tab] = [await site.create(), await site.connect()]
+    void tab.request('session/prompt', { sessionId: 's0', prompt: [textBlock('build')] })
+    await flush()
+    const update = {
+      sessionUpdate: setup.version === 1 ? 'tool_call' : 'tool_call_update',
+      toolCallId: 'b',
+      title: 'Build',
+    }
+    agents.processes[0]?.send({ method: 'session/update', params: { sessionId: 's0', update } })
+    agents.turns.get('s0')?.()
+    await flush()
+    await tab.close()
+    await passSeconds(3)
+    expect(agents.holdersOf('s0')).toHaveLength(setup.version === 1 ? 1 : 0)
+    await passSeconds(2)
+    expect(agents.holdersOf('s0')).toEqual([])
+  })
+})
+
+describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
+  test('a chat that the agent cannot load does not move', async () => {
+    const { vanish, openElsewhere, agents } = await twoChats(
+      setup,
+      {},
+      { sessionCapabilities: { close: {} } },
+    )
+    await vanish()
+    expect([await openElsewhere('s0'), agents.holdersOf('s0')]).toEqual(['session_in_use', ['']])
+  })
+
+  test.each(LIMITS)('at %s, neither work nor the only copy of a chat gives way', async (limit) => {
+    const options = { limits: { [limit]: 1 } }
+    const [working, unstored] = [await twoChats(setup, options), await twoChats(setup, options, {})]
+    await working.prompt('s1')
+    for (const { vanish, arrive, isStopped } of [working, unstored]) {
+      await vanish()
+      expect([await arrive('?other'), isStopped()]).toEqual([503, false])
+    }
+  })
+})
+
+test.each(LIMITS)('at %s, a new client has ten seconds to open its first stream', async (limit) => {
+  const { editor, arrive } = await twoChats({ version: 1, transport: 'HTTP' }, { limits: { [limit]: 1 } })
+  await editor.close()
+  await flush()
+  expect([await arrive('?a'), await arrive('?b')]).toEqual([200, 503])
+  await pass(10_000)
+  expect(await arrive('?b')).toBe(200)
+})
