@@ -3,8 +3,8 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'
-import type { Browser } from 'playwright-core'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { Browser, Page } from 'playwright-core'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
@@ -18,7 +18,7 @@ describeOnNode24('the apps of the guides', () => {
     const project = usePackedProject()
     let browser: Browser
     beforeAll(async () => {
-      await link(project(), 'fastify', 'express', '@agentclientprotocol/sdk')
+      await link(project(), 'fastify', 'express', 'ws', '@agentclientprotocol/sdk')
       await mkdir(join(project().directory, 'public'))
       browser = await launchBrowser()
     })
@@ -80,27 +80,71 @@ describeOnNode24('the apps of the guides', () => {
       expect(await server.exited).toBe(0)
     })
 
-    test('the ACP page prompts an agent, and shows the conversation after a reload', async () => {
+    /** The page is behind a proxy, because the server must list its origin before it has a port. */
+    async function startAcpApp(version: number) {
       const fences = await fencesIn('docs/guides/acp.md')
       const printed = (part: string) => fences.find(({ text }) => text.includes(part))?.text ?? ''
       const agent = JSON.stringify(join(ROOT, 'examples/acp-bridge/agent.mjs'))
       const { directory } = project()
+      const proxy = await chaosProxy(0)
+      const client = printed(version === 1 ? 'loadOrCreate' : 'resumeOrCreate')
       const files = {
-        'server.mjs': printed('express.static').replace(/'npx', \[.*?\]/, `'node', [${agent}]`),
-        'client-v1.ts': printed('loadOrCreate').replace('/home/me/project', directory),
+        'server.mjs': printed('express.static')
+          .replace(/'npx', \[.*?\]/, `'node', [${agent}]`)
+          .replaceAll(':3000', `:${proxy.port}`),
+        'client.ts': client.replace('/home/me/project', directory),
         'public/index.html': printed('<!doctype'),
       }
-      await buildApp(files, 'client-v1.ts', 'public/client.js')
-      const page = await browser.newPage()
-      await page.goto((await serve(directory, ['server.mjs'])).url)
-      await page.getByLabel('Prompt').fill('Say hello')
-      await page.getByRole('button').click()
-      const shown = async () => (await page.locator('pre').textContent()) ?? ''
-      await eventually(shown).toMatch(/^Say hello\s*\w+/)
-      const before = await shown()
-      await page.reload()
-      await eventually(shown).toContain(before)
-      await page.close()
+      await buildApp(files, 'client.ts', 'public/client.js')
+      const server = await serve(directory, ['server.mjs'])
+      proxy.target = server.port
+      // Only the tabs of one context share the browser's connection limit.
+      const context = await browser.newContext()
+      onTestFinished(() => context.close())
+      async function openTab(url = `http://127.0.0.1:${proxy.port}`): Promise<Page> {
+        const tab = await context.newPage()
+        await tab.goto(url)
+        return tab
+      }
+      return { context, openTab, unlistedOrigin: server.url }
+    }
+
+    test.each([1, 2])(
+      'the ACP page of version %i works in seven tabs, and after a reload',
+      async (version) => {
+        const { openTab } = await startAcpApp(version)
+        const shown = async (tab: Page) => (await tab.locator('pre').textContent()) ?? ''
+        async function promptInNewTab(text: string): Promise<Page> {
+          const tab = await openTab()
+          await tab.getByLabel('Prompt').fill(text)
+          await tab.getByRole('button').click()
+          await eventually(() => shown(tab)).toMatch(new RegExp(`^${text}\\s*\\w+`))
+          return tab
+        }
+        const first = await promptInNewTab('Hello from tab 1')
+        for (let count = 2; count <= 7; count++) await promptInNewTab(`Hello from tab ${count}`)
+        const before = await shown(first)
+        await first.reload()
+        await eventually(() => shown(first)).toContain(before)
+      },
+    )
+
+    test("the ACP page's server requires its cookie and a listed origin", async () => {
+      const { context, openTab, unlistedOrigin } = await startAcpApp(1)
+      const connects = (tab: Page) =>
+        tab.evaluate(
+          () =>
+            new Promise((resolve) => {
+              const socket = new WebSocket('/acp')
+              socket.onopen = () => resolve(true)
+              socket.onerror = () => resolve(false)
+            }),
+        )
+      const tab = await openTab()
+      expect(await connects(tab)).toBe(true)
+      expect(await connects(await openTab(unlistedOrigin))).toBe(false)
+      await context.clearCookies()
+      expect(await connects(tab)).toBe(false)
     })
   })
 })

@@ -1,11 +1,8 @@
 // Manual: docs/guides/acp.md
 import { client, type NewSessionRequest, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
-import { createAcpHttpStream } from 'resumable-bus/acp'
+import { createAcpWebSocketStream } from 'resumable-bus/acp'
 
-const stream = createAcpHttpStream('/acp', {
-  headers: { authorization: 'Bearer token' },
-  state: sessionStorage,
-})
+const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const view = document.body.appendChild(document.createElement('pre'))
 
 const app = client({ name: 'mine' })

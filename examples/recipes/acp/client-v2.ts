@@ -5,12 +5,9 @@ import {
   PROTOCOL_VERSION,
   SessionUpdate,
 } from '@agentclientprotocol/sdk/experimental/v2'
-import { createAcpHttpStream } from 'resumable-bus/acp'
+import { createAcpWebSocketStream } from 'resumable-bus/acp'
 
-const stream = createAcpHttpStream('/acp', {
-  headers: { authorization: 'Bearer token' },
-  state: sessionStorage,
-})
+const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const view = document.body.appendChild(document.createElement('pre'))
 const messages = new Map<string, string>()
 const textOf = (block: ContentBlock) => (ContentBlock.isText(block) ? block.text : '')
