@@ -8,7 +8,7 @@
  * Streams omit settled requests from their replay, so that no user is asked twice.
  */
 
-import { after } from '../../../util/timer.ts'
+import { after, now } from '../../../util/timer.ts'
 import { cancelledResponse, keyOf, type Message, notification, sessionOf } from '../messages.ts'
 import { isExtension, ruleOf } from '../protocol.ts'
 import type { AgentScope } from './agent-scope.ts'
@@ -17,8 +17,9 @@ import type { ClientConnection } from './client-connection.ts'
 /** Every client that could respond to a request about the session, or about none. */
 type ClientsIn = (sessionId: string | undefined) => ClientConnection[]
 
-interface PendingRequest {
+export interface PendingRequest {
   readonly message: Message
+  readonly receivedAt: number
   /** The top-level session that it belongs to, if any. */
   readonly sessionId: string | undefined
   /** The only client that may respond, if there is one. */
@@ -60,12 +61,12 @@ export class AgentRequests {
    * give up on those without canceling them.
    */
   blockedIn(sessionId: string | undefined): unknown[] {
-    return this.#about(sessionId).flatMap(({ message }) => (isExtension(message) ? [] : [sessionOf(message)]))
+    return this.about(sessionId).flatMap(({ message }) => (isExtension(message) ? [] : [sessionOf(message)]))
   }
 
   /** Whether any request about the session, or about none, is pending. */
   hasAbout(sessionId: string | undefined): boolean {
-    return this.#about(sessionId).length > 0
+    return this.about(sessionId).length > 0
   }
 
   /** Replaces a pending request with the same ID. No client receives it before `deliver`. */
@@ -75,6 +76,7 @@ export class AgentRequests {
     const timeoutMs = isPermission ? this.#agent.settings.permissionTimeoutMs : Infinity
     this.#pending.set(keyOf(message.id), {
       message,
+      receivedAt: now(),
       sessionId,
       addressee,
       isForActiveClient: ruleOf(message).recipient === 'active-client',
@@ -90,7 +92,7 @@ export class AgentRequests {
 
   /** Sends the requests about a session, or about none, to the clients that lack them. The most recently active client comes last. */
   deliver(clients: Iterable<ClientConnection>, sessionId: string | undefined): void {
-    for (const request of this.#about(sessionId)) {
+    for (const request of this.about(sessionId)) {
       const { message, recipients, sentTo } = request
       for (const client of chooseRecipients(request, [...clients])) {
         if (recipients.has(client) || !client.send(message, sessionId)) continue
@@ -124,7 +126,7 @@ export class AgentRequests {
 
   /** To be called when a client has left a session, since the remaining clients may all have responded with errors. */
   clientLeft(client: ClientConnection, sessionId: string | undefined): void {
-    for (const request of this.#about(sessionId)) {
+    for (const request of this.about(sessionId)) {
       request.recipients.delete(client)
       if (request.addressee === client) this.cancel(request.message.id)
       const error = [...request.errors.values()].at(-1)
@@ -144,11 +146,12 @@ export class AgentRequests {
 
   /** Cancels the requests about a session, or all requests. */
   cancelAll(sessionId?: string): void {
-    const requests = sessionId === undefined ? [...this.#pending.values()] : this.#about(sessionId)
+    const requests = sessionId === undefined ? [...this.#pending.values()] : this.about(sessionId)
     for (const { message } of requests) this.cancel(message.id)
   }
 
-  #about(sessionId: string | undefined): PendingRequest[] {
+  /** The pending requests about a session, or about none. */
+  about(sessionId: string | undefined): PendingRequest[] {
     return [...this.#pending.values()].filter((request) => request.sessionId === sessionId)
   }
 

@@ -112,7 +112,8 @@ export class Agents {
     const isOwnerFull = own.length >= maxAgentsPerOwner
     if (!isOwnerFull && all.length < maxAgents) return true
     const unused = (isOwnerFull ? own : [...own, ...all]).find(({ agent }) => agent.isUnused)
-    const { agent } = unused ?? own.find(({ agent }) => agent.givesWay) ?? {}
+    const abandoned = own.filter(({ agent }) => agent.givesWay)
+    const { agent } = unused ?? abandoned.find(({ agent }) => agent.requests.size === 0) ?? abandoned[0] ?? {}
     for (const client of [...(agent?.clients ?? [])]) client.expire()
     agent?.closeBecause('evicted')
     return agent !== undefined

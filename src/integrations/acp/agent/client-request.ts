@@ -4,7 +4,7 @@ import type { ClientConnection } from './client-connection.ts'
 
 export const AGENT_GONE = 'the agent is no longer running'
 export const SESSION_IN_USE =
-  'the session is in use by another agent: close it there first, or disconnect that client'
+  'the session is in use by another agent: close it there first, or disconnect that client. If a turn is still running, try again when it has ended'
 export const SESSION_CLOSED = 'the session is closed'
 
 /** A client's request, until it has a response. */

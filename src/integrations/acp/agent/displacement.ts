@@ -5,10 +5,19 @@
  * waits for them. A connected client, work that is progressing, and history that the agent cannot load again never do.
  */
 
+import { now } from '../../../util/timer.ts'
+import { sessionOf } from '../messages.ts'
+import { isExtension } from '../protocol.ts'
+import type { PendingRequest } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 import type { LiveSession } from './live-session.ts'
 import type { SessionHost } from './session-host.ts'
+
+/** Output this soon after a request belongs to it, such as the tool call that a permission is for. */
+const REQUEST_OUTPUT_MS = 500
+/** Where a request alone does not show that a turn is waiting, this much silence does. */
+const QUIET_MS = 30_000
 
 export class Displacement {
   readonly #agent: AgentScope
@@ -60,16 +69,34 @@ export class Displacement {
 
   #isNeeded(session: LiveSession): boolean {
     if (!session.participants.all.every((client) => this.isAbsent(client))) return true
+    return session.hasWork && !(this.#agent.hasOwner && this.#waitsForClient(session))
+  }
+
+  #waitsForClient(session: LiveSession): boolean {
+    const { requiresAction, background } = session.turns
+    const blocked: unknown[] = this.#requestsOf(session)
+      .filter((request) => blocks(request, session))
+      .map(({ message }) => sessionOf(message) ?? session.id)
     return (
-      session.hasWork && !(this.#agent.hasOwner && (session.waitsForClient || this.#waitsForMcpHost(session)))
+      (requiresAction || blocked.length > 0) &&
+      background.every(({ sessionId }) => blocked.includes(sessionId))
     )
   }
 
-  /** A request for a client's MCP server need not name its session. It then belongs to a turn only if there is no other. */
-  #waitsForMcpHost(session: LiveSession): boolean {
-    if (!this.areAllAbsent || session.turns.background.length > 0) return false
-    const named = this.#host.agentRequests.blockedIn(undefined)
+  /** A request that names no session, as for a client's MCP server, belongs to a turn only if there is no other. */
+  #requestsOf(session: LiveSession): PendingRequest[] {
+    const { agentRequests } = this.#host
     const isAlone = this.#sessions().every((other) => other === session || !other.isWorking)
-    return named.includes(session.id) || (named.includes(undefined) && isAlone)
+    const belongs = ({ message }: PendingRequest) =>
+      sessionOf(message) ? sessionOf(message) === session.id : isAlone
+    const general = this.areAllAbsent ? agentRequests.about(undefined).filter(belongs) : []
+    return [...agentRequests.about(session.id), ...general]
   }
+}
+
+/** Parallel tools continue beside a request. Agents also give up on extensions without canceling them. */
+function blocks({ message, receivedAt }: PendingRequest, { lastOutputAt }: LiveSession): boolean {
+  const hasContinued = lastOutputAt > receivedAt + REQUEST_OUTPUT_MS
+  const isQuiet = now() - Math.max(receivedAt, lastOutputAt) >= QUIET_MS
+  return isExtension(message) ? !hasContinued && isQuiet : !hasContinued || isQuiet
 }

@@ -8,6 +8,7 @@
  * - session-opener.ts: `session/load` and `session/resume`
  */
 
+import { now } from '../../../util/timer.ts'
 import { cancelledResponse, type Fields, fieldsOf, type Message } from '../messages.ts'
 import { ruleOf, updateIn, updateNotification } from '../protocol.ts'
 import type { Terms } from '../terms.ts'
@@ -40,6 +41,8 @@ export class LiveSession implements OpenedSession {
   isClosing = false
   /** Unlike `isLive`, also true if the agent opened it too late for the client, or accepted a prompt without opening it. */
   isOpenInAgent = false
+  /** When the agent last added to the history. */
+  lastOutputAt = -Infinity
   readonly #host: SessionHost
   readonly #opener: SessionOpener
   /** Prompts and requests to open the session that wait for the end of an opening or a turn. */
@@ -87,13 +90,6 @@ export class LiveSession implements OpenedSession {
 
   get isUnused(): boolean {
     return this.participants.all.length === 0 && !this.hasWork
-  }
-
-  /** None of its work can continue until a client responds. */
-  get waitsForClient(): boolean {
-    return (
-      !this.isWorking && (this.turns.requiresAction || this.#host.agentRequests.blockedIn(this.id).length > 0)
-    )
   }
 
   /** It has work that continues without a user. */
@@ -261,6 +257,7 @@ export class LiveSession implements OpenedSession {
     if (rule.retention !== 'current') {
       const mayBeLate = this.#host.forwarded.mayReplayLate(this.id)
       if (mayBeLate && !this.#lateReplay.accepts(!this.isOpening && !this.isBusy)) return true
+      this.lastOutputAt = now()
       this.#opener.observeHistory(update)
       this.history.record({ update, childId }, rule)
       return this.participants.broadcast(message)

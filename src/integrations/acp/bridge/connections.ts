@@ -69,8 +69,11 @@ export class Connections implements BridgeContext {
     { request, owner }: Caller,
     initialize: Message,
   ): Opened | undefined {
-    if (this.#isFull) this.#displaceableBy(owner)?.expire()
-    const agent = this.#agents.agentFor(initialize, { connectionId: id, request, owner })
+    const findAgent = () => this.#agents.agentFor(initialize, { connectionId: id, request, owner })
+    let agent = findAgent()
+    if (agent && this.#isFull) this.#displaceableBy(owner)?.expire()
+    // That was its last connection.
+    if (agent?.isGone) agent = findAgent()
     if (!agent) return undefined
     const onClose = () => this.#connections.delete(id)
     const connection = new Transport({ id, owner, agent, context: this, onClose })

@@ -35,6 +35,8 @@ async function twoChats(
       void editor.request('session/prompt', { sessionId, prompt: [textBlock('go')] })
       await flush()
     },
+    update: (sessionId: string, update: object) =>
+      agents.processes[0]?.send({ method: 'session/update', params: { sessionId, update } }),
     async vanish() {
       await flush()
       editor.network.goOffline()
@@ -92,6 +94,26 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(await openElsewhere('s0')).toBe('opened')
   })
 
+  test.each([
+    ['session/request_permission', true, 'opened'],
+    ['_vendor/ask', false, 'opened'],
+    ['_vendor/ask', true, 'session_in_use'],
+  ])(
+    'with %s pending and later output: %s, 30 s of silence lead to %s',
+    async (method, hasOutput, outcome) => {
+      const { agents, prompt, update, vanish, openElsewhere } = await twoChats(setup)
+      await prompt('s0')
+      agents.processes[0]?.send({ id: 0, method, params: { sessionId: 's0' } })
+      await vanish()
+      await pass(1000)
+      if (hasOutput)
+        update('s0', { sessionUpdate: 'agent_message_chunk', messageId: 'm', content: textBlock('more') })
+      expect(await openElsewhere('s0')).toBe('session_in_use')
+      await pass(30_000)
+      expect(await openElsewhere('s0')).toBe(outcome)
+    },
+  )
+
   test('work in another chat keeps the process running', async () => {
     const { prompt, vanish, openElsewhere, isStopped } = await twoChats(setup)
     await prompt('s1')
@@ -144,6 +166,34 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
 })
 
 describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
+  test.each([false, true])(
+    "another chat's jobs end only if the process keeps a lock: %s",
+    async (keepsLocks) => {
+      const capabilities = { loadSession: true, sessionCapabilities: { close: {} } }
+      const { agents, prompt, update, vanish, openElsewhere, isStopped } = await twoChats(
+        setup,
+        {},
+        capabilities,
+      )
+      agents.keepsLocks = keepsLocks
+      await prompt('s1')
+      update('s1', { sessionUpdate: 'tool_call', toolCallId: 'b', title: 'Build' })
+      agents.turns.get('s1')?.()
+      await vanish()
+      expect([await openElsewhere('s0'), isStopped()]).toEqual(['opened', keepsLocks])
+    },
+  )
+
+  test('nobody gives way to a client that another limit refuses', async () => {
+    const { site, editor, arrive } = await twoChats(setup, { limits: { maxConnections: 2, maxAgents: 1 } })
+    await editor.close()
+    await flush()
+    const [absent] = [await site.create(), await site.create()]
+    absent.unload()
+    await flush()
+    expect([await arrive('?other'), site.bridge.stats().connections]).toEqual([503, 2])
+  })
+
   test('a chat that the agent cannot load does not move', async () => {
     const { vanish, openElsewhere, agents } = await twoChats(
       setup,
