@@ -1,4 +1,4 @@
-// Manual: docs/start/bus.md
+// Manual: docs/reference/router.md
 import { EventBus } from 'resumable-bus'
 import { AwaitService, handleEvents, startRouter } from 'resumable-bus/router'
 

@@ -25,8 +25,8 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
    */
   (request: Req, ...rest: Rest): Promise<Response>
   /**
-   * Returns the newest in-progress response that `nameOf` gave this name, from its start: the route that `useChat({
-   * resume: true })` requests after a reload. The status is 204 if there is none, and 404 if it belongs to another
+   * Returns the newest in-progress response that `nameOf` gave this name, from its start: the route that a page
+   * requests after a reload. The status is 204 if there is none, and 404 if it belongs to another
    * caller. Rejects with a `TypeError` if `name` is not a string.
    */
   replay(request: Req, name: string): Promise<Response>
