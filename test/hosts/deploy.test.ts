@@ -1,11 +1,11 @@
 /** A deploy drill: real processes that shut down with the manual's code, while slow POSTs and a crowd of clients keep running. */
 
-import { writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { Agent, request } from 'node:http'
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { watchBus } from '../../src/client/index.ts'
-import { link, usePackedProject } from '../package/support/project.ts'
+import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { range } from '../support/bus/frames.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
@@ -50,7 +50,32 @@ const APPS = {
 
 describeOnNode24('a deploy', () => {
   const project = usePackedProject()
-  beforeAll(() => link(project(), 'fastify', 'pg', 'redis'))
+  beforeAll(() => link(project(), 'fastify', 'hono', '@hono/node-server', 'pg', 'redis'))
+
+  test('with Hono ends its streams, and drains an unfinished response before the timeouts', async () => {
+    const { directory } = project()
+    const page = await readFile(join(ROOT, 'docs/production/deploying.md'), 'utf8')
+    const drain = page.match(/await handler\.drain\(.*?\)/)?.[0]
+    await writeFile(
+      join(directory, 'hono.mts'),
+      `import { EventBus } from 'resumable-bus'
+      import { resumable } from 'resumable-bus/fetch'
+      const bus = new EventBus()
+      const handler = resumable(() => new Response(new ReadableStream({ start: (body) => body.enqueue(Buffer.from('hi')) })))
+      ${printedWith('integrations/frameworks.md', 'new Hono()').replace('req.raw', '$&, { signal: stop.signal }')}
+      app.post('/', (context) => handler(context.req.raw))
+      ${printedWith('integrations/frameworks.md', '@hono/node-server')}
+      ${printedWith('production/deploying.md', 'function shutDown').replace('stop.abort()', `$&; ${drain}; console.log('drained')`)}`,
+    )
+    const server = await serve(directory, ['hono.mts'], { NODE_NO_WARNINGS: '1' })
+    const stream = await fetch(`${server.url}/events`)
+    const headers = { 'idempotency-key': crypto.randomUUID() }
+    const response = await fetch(server.url, { method: 'POST', headers })
+    server.terminate()
+    await stream.text()
+    await expect(response.text()).rejects.toThrow()
+    expect([await server.exited, server.output()]).toEqual([0, expect.stringContaining('drained')])
+  })
 
   function drill(backend: keyof typeof BUSES, locate: () => Promise<string>) {
     test.each(Object.entries(APPS))(

@@ -7,7 +7,10 @@ import { createServer } from 'node:http'
 import { get } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describe, onTestFinished } from 'vitest'
+import { finished } from 'node:stream/promises'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { EventBus } from '../../src/index.ts'
+import { serveSse } from '../../src/server/node/index.ts'
 import { bodyOf, describeWrites, listen } from '../support/http/write-rules.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
@@ -56,4 +59,15 @@ describe.skipIf(!hasNginx)('nginx', () => {
     const { host, port } = await listen(createServer(listener))
     return bodyOf(get({ host, port: await startNginx(port), path, rejectUnauthorized: false }))
   })
+
+  it.each(['/', '/events'])(
+    'does not complete the response of %s when the server disconnects',
+    async (path) => {
+      const server = createServer((req, res) => serveSse(new EventBus(), req, res))
+      const { host, port } = await listen(server)
+      const body = await bodyOf(get({ host, port: await startNginx(port), path, rejectUnauthorized: false }))
+      server.closeAllConnections()
+      await expect(finished(body.resume())).rejects.toMatchObject({ code: 'ECONNRESET' })
+    },
+  )
 })

@@ -17,6 +17,7 @@ const FRAMEWORKS = [
   'fast-check',
   'fastify',
   'hono',
+  '@hono/node-server',
   'koa',
   'compression',
   'redis',

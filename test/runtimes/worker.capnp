@@ -11,7 +11,8 @@ const config :Workerd.Config = (
 
 const worker :Workerd.Worker = (
   modules = [(name = "worker.js", esModule = embed "worker.bundle.js")],
-  compatibilityDate = "2025-01-01",
+  # The earliest date that docs/integrations/frameworks.md allows.
+  compatibilityDate = "2024-10-14",
   durableObjectNamespaces = [(className = "Room", uniqueKey = "resumable-bus-room")],
   durableObjectStorage = (inMemory = void),
   bindings = [(name = "ROOM", durableObjectNamespace = "Room")],

@@ -27,7 +27,7 @@ export async function startWorker(project: Project, { hasNodeApis = false } = {}
   })
   const config = await readFile(join(project.directory, 'worker.capnp'), 'utf8')
   // From this date on, Node's APIs are there by default.
-  const dated = hasNodeApis ? config.replace('2025-01-01', '2026-10-01') : config
+  const dated = hasNodeApis ? config.replace('2024-10-14', '2026-10-01') : config
   await writeFile(join(project.directory, 'dated.capnp'), dated)
   const args = ['serve', 'dated.capnp', '--socket-addr=http=127.0.0.1:0', '--control-fd=3']
   const child = spawn(runtime('workerd'), args, {
