@@ -3,6 +3,7 @@ import * as pgCore from 'drizzle-orm/pg-core'
 import type pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { POSTGRES_SCHEMA_SQL, type PostgresBus } from '../../../src/backends/postgres/index.ts'
+import { SCHEMA_REVISION } from '../../../src/backends/postgres/schema.ts'
 import { createProjection, createStore } from '../../../src/extensions/state/index.ts'
 import type { BusEvent } from '../../../src/index.ts'
 import { serveSse } from '../../../src/server/node/index.ts'
@@ -56,6 +57,12 @@ describeWithDatabases('the recipes of the guide', (databases) => {
     const { bus } = await node(url, { pool, key: 'room:42' })
     return { url, pool, bus, rows: async () => (await pool.query('select * from messages order by id')).rows }
   }
+
+  it('read the revision of the schema', async () => {
+    const { pool } = await scene()
+    const { rows } = await pool.query(printedSql('backends/postgres.md', 'select obj_description'))
+    expect(rows).toEqual([{ obj_description: `revision ${SCHEMA_REVISION}` }])
+  })
 
   it.each(Object.keys(writers))('deliver exactly the committed rows with %s', async (name) => {
     const { pool, bus, rows } = await scene()
