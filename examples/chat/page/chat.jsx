@@ -1,6 +1,6 @@
 /** The chat's page: `useChat` of the AI SDK as everybody uses it. Its transport gets a `fetch` that resumes. */
 import { useChat } from '@ai-sdk/react'
-import { DefaultChatTransport } from 'ai'
+import { DefaultChatTransport, lastAssistantMessageIsCompleteWithToolCalls } from 'ai'
 import { useEffect, useRef, useState, useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
 import { resumingFetch } from 'resumable-bus/fetch'
@@ -9,8 +9,19 @@ import { connections, listedFetch } from './connections.js'
 // `useChat` aborts its request on unmount. With 'detach', that leaves the response running.
 // Your own page needs no `fetch` option: this one lists the requests.
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: listedFetch })
+
+// After a client-side tool, `resumeStream()` would replace the saved message, whereas `sendMessage()` continues it.
+// With the metadata 'join', that call reads the current run instead of starting one.
+class JoiningTransport extends DefaultChatTransport {
+  async sendMessages(options) {
+    if (options.metadata !== 'join') return super.sendMessages(options)
+    const run = await this.reconnectToStream(options)
+    if (!run) throw new DOMException('No run to join', 'AbortError') // `useChat` shows no error for an abort
+    return run
+  }
+}
 // A run that follows a tool approval continues a saved message, so joining it must not clear that message.
-const transport = new DefaultChatTransport({
+const transport = new JoiningTransport({
   api: '/api/chat',
   fetch: chatFetch,
   resumeStreamIsReplay: false,
@@ -43,19 +54,26 @@ function Chat({ id, saved }) {
     chatFetch.stop()
     stop()
   }
-  // The answer may have ended after the messages were loaded, and before the stream was asked for.
+  const [isJoining, setIsJoining] = useState(true)
+  // The response may have ended after the messages were loaded, and before the stream was asked for.
   useEffect(() => {
-    resumeStream()
+    const joined = lastAssistantMessageIsCompleteWithToolCalls({ messages: saved })
+      ? sendMessage(undefined, { metadata: 'join' })
+      : resumeStream()
+    joined
+      .finally(() => setIsJoining(false))
       .then(() => load(id))
       .then((latest) => hasActed.current || setMessages(latest), console.warn)
-  }, [id, resumeStream, setMessages])
+  }, [id, saved, resumeStream, sendMessage, setMessages])
   const isAnswering = status === 'submitted' || status === 'streaming'
+  // A message sent during a response would save the page's partial copy of it.
+  const canSend = !isJoining && !isAnswering
   return (
     <main className="chat">
       <section className="panel talk" aria-label="The chat">
         <Messages messages={messages} isWaiting={status === 'submitted'} onSuggestion={onSend} />
         {error && <p className="failure">{FAILURES[error.code] ?? error.message}</p>}
-        <Composer isAnswering={isAnswering} onSend={onSend} onStop={onStop} />
+        <Composer canSend={canSend} isAnswering={isAnswering} onSend={onSend} onStop={onStop} />
       </section>
       <aside>
         <Buttons isAnswering={isAnswering} onStop={onStop} />
@@ -112,14 +130,13 @@ function Part({ part }) {
   )
 }
 
-function Composer({ isAnswering, onSend, onStop }) {
+function Composer({ canSend, isAnswering, onSend, onStop }) {
   const [text, setText] = useState('')
   const send = (event) => {
     event.preventDefault()
-    if (isAnswering) return onStop()
-    if (text.trim() === '') return undefined
+    if (!canSend || text.trim() === '') return
     onSend(text)
-    return setText('')
+    setText('')
   }
   return (
     <form className="composer" onSubmit={send}>
@@ -129,9 +146,15 @@ function Composer({ isAnswering, onSend, onStop }) {
         placeholder="Write a message"
         aria-label="Message"
       />
-      <button type="submit" className={isAnswering ? 'stop' : ''}>
-        {isAnswering ? 'Stop' : 'Send'}
-      </button>
+      {isAnswering ? (
+        <button key="stop" type="button" className="stop" onClick={onStop}>
+          Stop
+        </button>
+      ) : (
+        <button key="send" type="submit" disabled={!canSend}>
+          Send
+        </button>
+      )}
     </form>
   )
 }

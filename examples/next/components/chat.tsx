@@ -5,7 +5,7 @@ import Link from 'next/link'
 import { useResumableChat } from './use-resumable-chat'
 
 export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
-  const { messages, error, isResponding, send, stop } = useResumableChat(id, saved)
+  const { messages, error, isResponding, canSend, send, stop } = useResumableChat(id, saved)
   return (
     <section className="chat" aria-label="Chat">
       <div className="transcript">
@@ -25,7 +25,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       )}
       <form action={(form) => send(String(form.get('text')))}>
         <input name="text" aria-label="Message" placeholder="Write a message" autoComplete="off" required />
-        <button type="submit" disabled={isResponding}>
+        <button type="submit" disabled={!canSend}>
           Send
         </button>
         <button type="button" disabled={!isResponding} onClick={stop}>

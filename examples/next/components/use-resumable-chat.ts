@@ -1,13 +1,29 @@
 import { useChat } from '@ai-sdk/react'
-import { DefaultChatTransport, type UIMessage } from 'ai'
-import { useEffect, useRef } from 'react'
+import {
+  type ChatTransport,
+  DefaultChatTransport,
+  lastAssistantMessageIsCompleteWithToolCalls,
+  type UIMessage,
+} from 'ai'
+import { useEffect, useRef, useState } from 'react'
 import { resumingFetch } from 'resumable-bus/fetch'
 import { droppableFetch } from '@/lib/network'
 
 // `useChat` aborts its request on unmount. With 'detach', that leaves the response running.
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: droppableFetch })
+
+// After a client-side tool, `resumeStream()` would replace the saved message, whereas `sendMessage()` continues it.
+// With the metadata 'join', that call reads the current run instead of starting one.
+class JoiningTransport extends DefaultChatTransport<UIMessage> {
+  override async sendMessages(options: Parameters<ChatTransport<UIMessage>['sendMessages']>[0]) {
+    if (options.metadata !== 'join') return super.sendMessages(options)
+    const run = await this.reconnectToStream(options)
+    if (!run) throw new DOMException('No run to join', 'AbortError') // `useChat` shows no error for an abort
+    return run
+  }
+}
 // A run that follows a tool approval continues a saved message, so joining it must not clear that message.
-const transport = new DefaultChatTransport({
+const transport = new JoiningTransport({
   api: '/api/chat',
   fetch: chatFetch,
   resumeStreamIsReplay: false,
@@ -22,26 +38,38 @@ export function useResumableChat(id: string, saved: UIMessage[]) {
   })
   // Cancelled once the user sends or stops: from then on, the page is ahead of the database.
   const joining = useRef<AbortController>(null)
+  const [isJoining, setIsJoining] = useState(true)
+  const isResponding = status === 'submitted' || status === 'streaming'
 
   useEffect(() => {
     const controller = new AbortController()
     joining.current = controller
-    async function refresh() {
+    async function refresh(): Promise<UIMessage[]> {
       const response = await fetch(`/api/chat/${id}`, { signal: controller.signal })
-      if (response.ok) setMessages(await response.json())
+      if (!response.ok) return [] // join anyway, which reports an expired login
+      const latest = await response.json()
+      setMessages(latest)
+      return latest
     }
+    const join = (messages: UIMessage[]) =>
+      lastAssistantMessageIsCompleteWithToolCalls({ messages })
+        ? sendMessage(undefined, { metadata: 'join' })
+        : resumeStream()
     // Refresh before, because the Back button restores a cached page, and after, because the response may just have ended.
     refresh()
-      .then(() => resumeStream())
+      .then(join)
+      .finally(() => joining.current === controller && setIsJoining(false))
       .then(refresh)
       .catch((error) => controller.signal.aborted || console.warn(error))
     return () => controller.abort()
-  }, [id, resumeStream, setMessages])
+  }, [id, resumeStream, sendMessage, setMessages])
 
   return {
     messages,
     error,
-    isResponding: status === 'submitted' || status === 'streaming',
+    isResponding,
+    // A message sent during a response would save the page's partial copy of it.
+    canSend: !isJoining && !isResponding,
     send(text: string) {
       joining.current?.abort()
       void sendMessage({ text })

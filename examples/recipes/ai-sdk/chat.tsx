@@ -1,12 +1,28 @@
 // Manual: docs/integrations/ai-sdk.md
 import { useChat } from '@ai-sdk/react'
-import { DefaultChatTransport, type UIMessage } from 'ai'
-import { useEffect, useRef } from 'react'
+import {
+  type ChatTransport,
+  DefaultChatTransport,
+  lastAssistantMessageIsCompleteWithToolCalls,
+  type UIMessage,
+} from 'ai'
+import { useEffect, useRef, useState } from 'react'
 import { resumingFetch } from 'resumable-bus/fetch'
 
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
+
+// After a client-side tool, `resumeStream()` would replace the saved message, whereas `sendMessage()` continues it.
+// With the metadata 'join', that call reads the current run instead of starting one.
+class JoiningTransport extends DefaultChatTransport<UIMessage> {
+  override async sendMessages(options: Parameters<ChatTransport<UIMessage>['sendMessages']>[0]) {
+    if (options.metadata !== 'join') return super.sendMessages(options)
+    const run = await this.reconnectToStream(options)
+    if (!run) throw new DOMException('No run to join', 'AbortError') // `useChat` shows no error for an abort
+    return run
+  }
+}
 // A run that follows a tool approval continues a saved message, so joining it must not clear that message.
-const transport = new DefaultChatTransport({
+const transport = new JoiningTransport({
   api: '/api/chat',
   fetch: chatFetch,
   resumeStreamIsReplay: false,
@@ -19,22 +35,33 @@ export async function load(id: string, signal?: AbortSignal): Promise<UIMessage[
 }
 
 export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
-  const { messages, setMessages, sendMessage, resumeStream, stop, error } = useChat({
+  const { messages, setMessages, sendMessage, resumeStream, stop, status, error } = useChat({
     id,
     transport,
     messages: saved,
   })
   const joining = useRef<AbortController>(null)
+  const [isJoining, setIsJoining] = useState(true)
+  const isResponding = status === 'submitted' || status === 'streaming'
   useEffect(() => {
     const controller = new AbortController()
     joining.current = controller
-    const refresh = () => load(id, controller.signal).then(setMessages)
+    async function refresh() {
+      const latest = await load(id, controller.signal)
+      setMessages(latest)
+      return latest
+    }
+    const join = (messages: UIMessage[]) =>
+      lastAssistantMessageIsCompleteWithToolCalls({ messages })
+        ? sendMessage(undefined, { metadata: 'join' })
+        : resumeStream()
     refresh()
-      .then(() => resumeStream())
+      .then(join)
+      .finally(() => joining.current === controller && setIsJoining(false))
       .then(refresh)
       .catch((error) => controller.signal.aborted || console.warn(error))
     return () => controller.abort()
-  }, [id, resumeStream, setMessages])
+  }, [id, resumeStream, sendMessage, setMessages])
 
   function onAsk(form: FormData) {
     joining.current?.abort()
@@ -52,8 +79,11 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       ))}
       <output>{error?.message}</output>
       <input name="question" />
-      <button type="button" onClick={onStop}>
+      <button type="button" disabled={!isResponding} onClick={onStop}>
         Stop
+      </button>
+      <button type="submit" disabled={isJoining || isResponding}>
+        Send
       </button>
     </form>
   )
