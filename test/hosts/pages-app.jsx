@@ -18,11 +18,14 @@ let log = []
 let client
 
 /** What the manual warns against. */
-function useInvalidatedQuery(channel, queryKey, queryFn) {
+function useInvalidatedQuery(events, name, queryKey, queryFn) {
   const query = useQuery({ queryKey, queryFn })
   const [status, onStatus] = useState('connecting')
   const reload = () => client.invalidateQueries()
-  useEffect(() => watchBus(channel, { onReset: reload, onEvent: reload, onStatus }), [channel.name])
+  useEffect(
+    () => watchBus(events.channel(name), { onReset: reload, onEvent: reload, onStatus }),
+    [events, name],
+  )
   return { ...query, isLive: status === 'live' && query.isSuccess && query.fetchStatus === 'idle' }
 }
 
@@ -60,9 +63,7 @@ function startQueries(isNaive) {
   }
 
   function View({ project, keySuffix }) {
-    const { data, isLive } = useHook(events.channel(project), ['version', project, keySuffix], () =>
-      load(project),
-    )
+    const { data, isLive } = useHook(events, project, ['version', project, keySuffix], () => load(project))
     useLayoutEffect(() => void report({ kind: 'render', project, version: data?.version, isLive }))
     return null
   }

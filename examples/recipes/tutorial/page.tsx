@@ -19,9 +19,7 @@ async function request<Result>(url: string, init?: RequestInit): Promise<Result>
 
 function Tasks({ project }: { project: string }) {
   const url = `/projects/${project}/tasks`
-  const tasks = useLiveQuery(events.channel(`project:${project}`), ['tasks', project], () =>
-    request<Task[]>(url),
-  )
+  const tasks = useLiveQuery(events, `project:${project}`, ['tasks', project], () => request<Task[]>(url))
   const add = useMutation({
     mutationFn: (form: FormData) =>
       request(url, { method: 'POST', body: JSON.stringify(Object.fromEntries(form)) }),
