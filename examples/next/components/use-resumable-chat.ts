@@ -38,6 +38,7 @@ export function useResumableChat(id: string, saved: UIMessage[]) {
   })
   // Cancelled once the user sends or stops: from then on, the page is ahead of the database.
   const joining = useRef<AbortController>(null)
+  const [initial] = useState(saved)
   const [isJoining, setIsJoining] = useState(true)
   const isResponding = status === 'submitted' || status === 'streaming'
 
@@ -46,7 +47,7 @@ export function useResumableChat(id: string, saved: UIMessage[]) {
     joining.current = controller
     async function refresh(): Promise<UIMessage[]> {
       const response = await fetch(`/api/chat/${id}`, { signal: controller.signal })
-      if (!response.ok) return [] // join anyway, which reports an expired login
+      if (!response.ok) throw new Error(`cannot load the chat: ${response.status}`)
       const latest = await response.json()
       setMessages(latest)
       return latest
@@ -57,12 +58,16 @@ export function useResumableChat(id: string, saved: UIMessage[]) {
         : resumeStream()
     // Refresh before, because the Back button restores a cached page, and after, because the response may just have ended.
     refresh()
+      .catch(() => {
+        controller.signal.throwIfAborted()
+        return initial // join anyway, which reports an expired login
+      })
       .then(join)
       .finally(() => joining.current === controller && setIsJoining(false))
       .then(refresh)
       .catch((error) => controller.signal.aborted || console.warn(error))
     return () => controller.abort()
-  }, [id, resumeStream, sendMessage, setMessages])
+  }, [id, initial, resumeStream, sendMessage, setMessages])
 
   return {
     messages,

@@ -41,6 +41,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
     messages: saved,
   })
   const joining = useRef<AbortController>(null)
+  const [initial] = useState(saved)
   const [isJoining, setIsJoining] = useState(true)
   const isResponding = status === 'submitted' || status === 'streaming'
   useEffect(() => {
@@ -56,12 +57,16 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
         ? sendMessage(undefined, { metadata: 'join' })
         : resumeStream()
     refresh()
+      .catch(() => {
+        controller.signal.throwIfAborted()
+        return initial // join anyway, which reports an expired login
+      })
       .then(join)
       .finally(() => joining.current === controller && setIsJoining(false))
       .then(refresh)
       .catch((error) => controller.signal.aborted || console.warn(error))
     return () => controller.abort()
-  }, [id, resumeStream, sendMessage, setMessages])
+  }, [id, initial, resumeStream, sendMessage, setMessages])
 
   function onAsk(form: FormData) {
     joining.current?.abort()

@@ -31,7 +31,7 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
    * Milliseconds between safety checks, the requests that find changes whose notification was lost. They run while the bus has a
    * subscriber or a projection, or gets no notifications. Default: 1000. Values below 100, including 0, are refused.
    *
-   * `Infinity` disables the check, and such a change is then found with the next event, resume or `catchUp`. It also lets an unread bus
+   * `Infinity` disables the check, and such a change is then found with the next event, resume or `catchUp`. It also lets a bus without readers
    * stop polling and reconnecting. Its next subscriber may then get old events as live ones, unless you await `catchUp()` first.
    */
   checkIntervalMs?: number | undefined

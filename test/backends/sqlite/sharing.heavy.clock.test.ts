@@ -283,6 +283,8 @@ describe('on a bus in a file', () => {
     }
     const reader = textReader(await runUntil(serve(file)))
     expect(await runUntil(reader.next())).toBe('the beginning')
+    await vi.advanceTimersByTimeAsync(250) // for its batch
+    await new Promise(setImmediate)
     const next = textReader(await runUntil(serve(file.killed())))
     expect(await runUntil(next.next())).toBe('the beginning')
     expect(await runUntil(codeOf(next.next()))).toBe('writer_lost')

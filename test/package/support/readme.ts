@@ -47,8 +47,6 @@ export const GIVEN: Record<string, string> = {
   jobs: 'declare const jobs: { initial: Record<string, { title: string; percent: number }>; reduce: (state: typeof jobs.initial, event: any) => typeof jobs.initial }',
   projection:
     "declare const projection: import('resumable-bus/state').Projection<Record<string, { title: string; percent: number }>>",
-  store:
-    "declare const store: import('resumable-bus/state').StateStore<Record<string, { title: string; percent: number }>>",
   AnswerEvents: 'type AnswerEvents = { text: string; done: void; failed: { reason: string } }',
 }
 
