@@ -11,14 +11,9 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
-  publish:
-    needs: test
+  build:
     runs-on: ubuntu-latest
     timeout-minutes: 15
-    environment: npm
-    permissions:
-      contents: read
-      id-token: write # For provenance and trusted publishing.
     steps:
       - uses: actions/checkout@v7
         with:
@@ -42,14 +37,38 @@ jobs:
 
       # The registry accepts provenance only if `repository` names the repository that runs this workflow.
       - name: Add the repository to package.json
-        run: |
-          url=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY
-          npm pkg set repository.type=git repository.url="git+$url.git" homepage="$url#readme" bugs.url="$url/issues"
+        run: .ci/set-repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
 
       - name: Build
         run: npm ci --ignore-scripts && npm pack
 
+      - name: Smoke test
+        run: node test/smoke/run.mjs resumable-bus-*.tgz
+
+      - uses: actions/upload-artifact@v7
+        with:
+          name: release
+          path: resumable-bus-*.tgz
+          if-no-files-found: error
+
+  # Only this job may publish, so it runs no code of the repository or its dependencies.
+  publish:
+    needs: [test, build]
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    environment: npm
+    permissions:
+      id-token: write # For provenance and trusted publishing.
+    steps:
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          package-manager-cache: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: release
+
       - name: Publish
         run: |
           if [[ $GITHUB_REF_NAME == *-* ]]; then tag=next; else tag=latest; fi
-          npm publish "./resumable-bus-${GITHUB_REF_NAME#v}.tgz" --provenance --access public --tag "$tag"
+          npm publish "./resumable-bus-${GITHUB_REF_NAME#v}.tgz" --ignore-scripts --provenance --access public --tag "$tag"
