@@ -52,3 +52,18 @@ test('a silent backend is reported', async () => {
   await release()
   expect(healthOf(node)).toEqual(RECOVERED)
 })
+
+test('an outage continues if writes recover while reads still fail', async () => {
+  const node = await open({}, new QuietServer(3))
+  const { bus, log, real } = node
+  for (const method of [log.append, log.read]) failAll(method, failure('fatal'))
+  follow(bus.subscribe({ lastEventId: 0 }))
+  void bus.publish(TICK)
+  await pass(5000)
+  log.append.mockImplementation(real.append)
+  await pass(11_000)
+  expect(healthOf(node)).toEqual(DOWN)
+  log.read.mockImplementation(real.read)
+  await pass(11_000)
+  expect(healthOf(node)).toEqual(RECOVERED)
+})

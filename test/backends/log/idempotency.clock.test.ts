@@ -1,7 +1,9 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
 import {
+  driverOf,
   follow,
+  holdReply,
   never,
   open,
   outcomeOf,
@@ -77,4 +79,18 @@ describe('a driver whose appendWithKeys returns nonsense', () => {
     await settle()
     expect(outcomes).toMatchObject([failed(code), stored(3)])
   })
+})
+
+test('a key is free if the log is replaced after the lookup, although the new log has the same ID', async () => {
+  const server = new QuietServer()
+  const appendWithKeys = vi.fn(driverOf(server).real.appendWithKeys)
+  const { bus } = await open({}, server, { appendWithKeys })
+  await bus.publish(TICK, { idempotencyKey: 'a' })
+  const release = holdReply(appendWithKeys)
+  const outcomes = start(bus, 'a')
+  await settle()
+  server.replace('other', 3)
+  await release()
+  await pass(1000)
+  expect(outcomes).toMatchObject([stored(4)])
 })

@@ -159,3 +159,16 @@ test('a log that is too large to load into memory opens with all its keys', () =
   file.close()
   expect(idsOn(file.open(), 'retry')).toEqual(range(1, 15))
 })
+
+test('a key that a larger ring finds twice holds until its newer event is gone', () => {
+  const file = TestFile.forTest()
+  const small = file.open({ ringSize: 2 })
+  expect([...'xabca'].map((key) => pay(small, key)?.id)).toEqual(range(1, 5))
+  file.close()
+  const large = file.open({ ringSize: 10 })
+  expect(large.earliestAvailableId).toBeLessThanOrEqual(2)
+  large.trim(2)
+  expect(pay(large, 'a')?.id).toBe(5)
+  large.trim(5)
+  expect(pay(large, 'a')?.id).toBe(6)
+})

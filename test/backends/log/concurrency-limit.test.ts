@@ -1,0 +1,23 @@
+/** Tested directly, since only the drivers that need a server use it. */
+
+import { expect, test } from 'vitest'
+import { ConcurrencyLimit } from '../../../src/backends/log/concurrency-limit.ts'
+
+test.each([
+  ['succeed', () => Promise.resolve()],
+  ['fail', () => Promise.reject(new Error('down'))],
+])('tasks that %s start in order within the limit, and free their slots', async (_, task) => {
+  const limit = new ConcurrencyLimit(2)
+  for (let burst = 0; burst < 2; burst++) {
+    const started: number[] = []
+    const results = [1, 2, 3, 4].map((n) =>
+      limit.run(() => {
+        started.push(n)
+        return task()
+      }),
+    )
+    expect(started).toEqual([1, 2])
+    await Promise.allSettled(results)
+    expect(started).toEqual([1, 2, 3, 4])
+  }
+})
