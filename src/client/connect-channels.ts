@@ -4,6 +4,7 @@ import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
 import { checkName, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
+import { plainOptions } from '../util/instance-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { readOptions } from '../util/read-options.ts'
 import { ChannelStream } from './channels/channel-stream.ts'
@@ -13,6 +14,7 @@ import {
   type ConnectBusOptions,
   checkBusStreamOptions,
   checkStreamOptions,
+  SSE_OPTIONS,
 } from './stream/options.ts'
 import { checkLastEventId, StreamRequests } from './stream/requests.ts'
 import {
@@ -93,7 +95,7 @@ export function connectChannels<Channels extends AnyEvents = Record<string, AnyE
   const checkRequests = () => void new StreamRequests(url, options)
   if (!isOnServer) checkRequests()
 
-  const hub = new Demultiplexer(url, { ...options, signal: undefined })
+  const hub = new Demultiplexer(url, { ...plainOptions(options, CONNECTION_OPTIONS), signal: undefined })
   let isClosed = false
   let forgetSignal = () => {}
   const close = () => {
@@ -114,7 +116,7 @@ export function connectChannels<Channels extends AnyEvents = Record<string, AnyE
       ([name]) => own[name as keyof ConnectBusOptions] === undefined,
     )
     return {
-      checked: checkStreamOptions({ ...own, ...Object.fromEntries(inherited) }),
+      checked: checkStreamOptions({ ...plainOptions(own, SSE_OPTIONS), ...Object.fromEntries(inherited) }),
       cursor: checkLastEventId(own.lastEventId),
       onEphemeral: checkBusStreamOptions(own).onEphemeral,
     }

@@ -161,13 +161,15 @@ export type EventOf<Events = AnyEvents> = string extends keyof Events
 /** An event or a control frame, as a subscriber reads it; narrows by `type`. */
 export type Frame<Events = AnyEvents> = EventOf<Events> | ControlFrame
 
-interface PublishEnvelope<Type extends string> {
+// biome-ignore lint/suspicious/noExplicitAny: with `unknown`, no interface or class would be assignable.
+type AnyProperties = Record<string, any>
+
+interface PublishEnvelope<Type extends string> extends AnyProperties {
   type: Type
   originatorClientId?: string | undefined
   system?: string | undefined
   path?: string | undefined
-  _meta?: Record<string, unknown> | undefined
-  [extra: string]: unknown
+  _meta?: AnyProperties | undefined
 }
 
 type PublishData<Data> = undefined extends Data

@@ -4,6 +4,7 @@ import { EPOCH_PATTERN } from '../protocol/cursor.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, option, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
+import { plainOptions } from '../util/instance-options.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { randomHex } from '../util/random.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
@@ -105,8 +106,13 @@ const LONGEST_AGE_MS = 1e13
 const ON_EVICTED = /^(end|resume|end-at-gap)$/
 
 /** For a bus whose epoch and ids are stored with its events: ignores options that say otherwise. Throws like `checkBusOptions`. */
-export function checkStoredBusOptions(options: object) {
-  return checkBusOptions({ ...options, epoch: undefined, startAfterId: undefined })
+export function checkStoredBusOptions(options: object, overrides?: EventBusOptions) {
+  return checkBusOptions({
+    ...plainOptions(options, BUS_RULES),
+    ...overrides,
+    epoch: undefined,
+    startAfterId: undefined,
+  })
 }
 
 /** Throws `TypeError` or `RangeError` naming the option. */

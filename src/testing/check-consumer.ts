@@ -2,8 +2,10 @@ import { type Arbitrary, constantFrom, integer, nat, record } from 'fast-check'
 import { EventBus } from '../core/bus.ts'
 import type { BusEvent, PublishInput } from '../core/event.ts'
 import { type SseStreamOptions, sseResponse } from '../server/web/index.ts'
+import { STREAM_RULES } from '../server/web/options.ts'
 import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
+import { optionOf, plainOptions } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
@@ -133,7 +135,11 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
   trial.defer(() => bus.close({ drain: false }))
   const given = subject.streamOptions?.(bus)
   if (isThenable(given)) throw invalidArgument('streamOptions must be synchronous, but it returned a promise')
-  const options: SseStreamOptions = { retryMs: 1, from: given?.snapshot ? undefined : 'earliest', ...given }
+  const options: SseStreamOptions = {
+    retryMs: 1,
+    from: given?.snapshot ? undefined : 'earliest',
+    ...plainOptions(given ?? {}, STREAM_RULES),
+  }
   const unpublished = [...events]
   const published: BusEvent[] = []
   const publish = (count: number) => {
@@ -180,7 +186,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
     trial.step(`request ${requests}${cursor ? ` with Last-Event-ID ${cursor}` : ''}: ${describeFault(fault)}`)
     return limitReads(await send(input, init), trial)
   }
-  const { respond } = subject
+  const respond = optionOf(subject, 'respond')
   const result = await subject.consume(
     respond
       ? withOtherRoutes(fetchStream, (request) => respond(request, [...published]), trial)

@@ -2,13 +2,14 @@ import { type Arbitrary, array, boolean, constant, pre, record } from 'fast-chec
 import type { EventBus } from '../core/bus.ts'
 import type { AnyEvents, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
+import { plainOptions } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
 import { EndpointSubject } from './endpoint-subject.ts'
 import type { RequestHandler } from './faulty-fetch.ts'
 import type { EndpointHandler } from './handlers.ts'
 import { checkExpectations, type StreamExpectations } from './invariants.ts'
-import { assertProperty, type CheckParameters, type Trial } from './property.ts'
+import { assertProperty, type CheckParameters, PARAMETER_RULES, type Trial } from './property.ts'
 import { type BusScenario, boundaryScenarios, busScenarios, checkArbitrary } from './scenarios.ts'
 import { STRICT_CHECKS } from './strict-checks.ts'
 
@@ -121,7 +122,7 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
         run: ({ events }, trial) => run({ ...contextOf(events, trial), isStrict: true }),
       },
       // The steps are fixed, so there is nothing to repeat or shrink.
-      { ...parameters, numRuns: 1, path: '', endOnFailure: true },
+      { ...plainOptions(parameters, PARAMETER_RULES), numRuns: 1, path: '', endOnFailure: true },
     )
   }
 }

@@ -10,6 +10,7 @@ import {
 } from 'fast-check'
 import { afterTurn } from '../util/after-turn.ts'
 import { createError, invalidArgument } from '../util/errors.ts'
+import { plainOptions } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
@@ -27,7 +28,7 @@ export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter
 const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout, Date: RealDate } = globalThis
 
 /** The others belong to fast-check, and differ between its versions. */
-const PARAMETER_RULES = {
+export const PARAMETER_RULES = {
   numRuns: { type: 'number' },
   seed: { type: 'number', min: -Infinity },
   timeout: { type: 'number' },
@@ -172,7 +173,12 @@ export async function assertProperty<Scenario>(
       slowestMs = Math.max(slowestMs, trial.slowestMs)
     }
   })
-  const settings = { ...parameters, seed, timeout: undefined, examples: examples.map((example) => [example]) }
+  const settings = {
+    ...plainOptions(parameters, PARAMETER_RULES),
+    seed,
+    timeout: undefined,
+    examples: examples.map((example) => [example]),
+  }
   // Not `check`, which fast-check 5 lacks.
   await assert(property, settings as unknown as Parameters<[Scenario]>).catch((error) => {
     if (failure) return

@@ -4,6 +4,7 @@
  */
 
 import { invalidArgument, outOfRange } from './errors.ts'
+import { optionOf } from './instance-options.ts'
 
 type Type = 'boolean' | 'function' | 'number' | 'object' | 'string'
 
@@ -102,7 +103,7 @@ export function option<
   min?: number,
   max?: number,
 ): Exclude<O[Name], undefined> | F {
-  const value = check('options', options, 'object')[name]
+  const value = optionOf(check('options', options, 'object'), name)
   return value === undefined
     ? (fallback as F)
     : (check(name, value, kind, min, max) as Exclude<O[Name], undefined>)

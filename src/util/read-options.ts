@@ -1,5 +1,6 @@
 import { check, checkSignal, type Kind } from './check.ts'
 import { outOfRange } from './errors.ts'
+import { optionOf } from './instance-options.ts'
 import { warnOfMisspelledOptions } from './misspelled-options.ts'
 
 interface Rule<Value> {
@@ -50,7 +51,7 @@ export function checkOptions<Options extends object, Rules extends AnyRules>(
   check('options', options, 'object')
   const checked: Record<string, unknown> = {}
   for (const name of Object.keys(rules)) {
-    checked[name] = readOption(name, (options as Record<string, unknown>)[name], rules[name] as Rule<unknown>)
+    checked[name] = readOption(name, optionOf(options, name as keyof Options), rules[name] as Rule<unknown>)
   }
   return checked as CheckedOptions<Options, Rules>
 }

@@ -57,7 +57,8 @@ export function checkLogOptions(options: LogBusOptions) {
   const { timeoutMs, maxEventBytes, checkIntervalMs, readOnly } = readOptions(options, LOG_RULES)
   const readsAll = readOnly && options.ringSize === undefined
   const { epoch, startAfterId, ...shared } = checkStoredBusOptions(
-    readsAll ? { ...options, ringSize: Infinity } : options,
+    options,
+    readsAll ? { ringSize: Infinity } : {},
   )
   return { ...shared, timeoutMs: timeoutMs || Infinity, maxEventBytes, checkIntervalMs, readOnly }
 }

@@ -34,10 +34,11 @@ export class StreamRequests {
    * would need a preflight, which the server may refuse. Throws `TypeError` or `RangeError` naming the option.
    */
   constructor(url: string | URL, options: SseOptions, isBus = false) {
-    const { fetch, method, body, credentials, lastEventId, cursorParam } = checkRequestOptions(options)
+    const { fetch, method, headers, body, credentials, lastEventId, cursorParam } =
+      checkRequestOptions(options)
     this.#fetch = fetch
     this.url = checkUrl(url, fetch)
-    this.#headers = checkRequestHeaders(options)
+    this.#headers = checkRequestHeaders({ headers, onRetry: options.onRetry })
     if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
     this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? BUS_CURSOR_PARAM : undefined)
     this.startCursor = checkLastEventId(lastEventId)

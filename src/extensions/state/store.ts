@@ -25,6 +25,7 @@ import { bindContext, captureContext } from '../../util/async-context.ts'
 import { callSafely } from '../../util/call-safely.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
+import { plainOptions } from '../../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { endedEarly } from './errors.ts'
@@ -227,7 +228,10 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
 
   #connect(): void {
     const options = this.#options
-    const streamOptions = { ...options, lastEventId: this.#lastEventId } as ConnectBusOptions
+    const streamOptions = {
+      ...plainOptions(options, BUS_STREAM_OPTIONS),
+      lastEventId: this.#lastEventId,
+    } as ConnectBusOptions
     const stream = openBusStream<never>(this.#url, streamOptions, (buffer, reports) => {
       this.#reader = new StateReader(buffer, reports, this)
       return this.#reader

@@ -9,6 +9,7 @@ import type { ReplayComplete } from '../../core/event.ts'
 import { resyncFor } from '../../core/replay.ts'
 import { EPHEMERAL_PARAM } from '../../protocol/stream-params.ts'
 import { hasCode } from '../../util/errors.ts'
+import { optionOf } from '../../util/instance-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import { type BytePump, type EndReason, sendsAway } from '../stream/byte-pump.ts'
 import { callUser } from './call-user.ts'
@@ -53,7 +54,7 @@ export function answerSse(
   const queueSize = maxQueuedParam === undefined ? null : request.query.get(maxQueuedParam)
   const isBad = queueSize !== null && !isQueueSize(queueSize)
   const hasNoBody = request.method === 'HEAD' || request.method === 'OPTIONS'
-  const isComplete = hasNothingFor(bus, client, options, settings)
+  const isComplete = hasNothingFor(bus, client, settings)
 
   const maxQueued = queueSize === null || isBad ? options.maxQueued : +queueSize
   const subscribeOptions = { ...subscribeOptionsOf(client, options), maxQueued }
@@ -70,7 +71,7 @@ export function answerSse(
     const text = frame ? new FrameEncoder(hooksOf(bus), settings, bytes).control(frame) : ''
     const body = bytes.encode(retry + text)
     const closed = { reason, frames: text ? 1 : 0, bytes: body.length, lastId: undefined }
-    callUser(bus, options.onClose, closed)
+    callUser(bus, settings.onClose, closed)
     const isSentAway = !isBad && sendsAway(reason)
     if (status === 200) return { status, headers, body, isSentAway }
     headers.delete('content-type')
@@ -97,16 +98,18 @@ export function answerSse(
 
 /** For a request whose client has left before it could be served. */
 export function reportGone(bus: BusLike, options: SseStreamOptions): void {
-  callUser(bus, options?.onClose, { reason: 'disconnected', frames: 0, bytes: 0, lastId: undefined })
+  const onClose = optionOf(options ?? {}, 'onClose')
+  callUser(bus, onClose, { reason: 'disconnected', frames: 0, bytes: 0, lastId: undefined })
 }
 
 /** A cursor, even an invalid one, takes the place of `from`. */
 export function subscribeOptionsOf(
   { cursor, invalid }: StreamClient,
-  { filter, warnings, label, from, maxQueued, maxQueuedBytes }: SseStreamOptions,
+  options: SseStreamOptions,
 ): SubscribeOptions {
+  const { warnings, label, from, maxQueued, maxQueuedBytes } = options
   const start = cursor || invalid !== undefined ? { lastEventId: cursor?.id, epoch: cursor?.epoch } : { from }
-  return { filter, warnings, label, maxQueued, maxQueuedBytes, ...start }
+  return { filter: optionOf(options, 'filter'), warnings, label, maxQueued, maxQueuedBytes, ...start }
 }
 
 export function streamAnswer(
@@ -159,7 +162,6 @@ function isQueueSize(text: string): boolean {
 export function hasNothingFor(
   bus: BusLike,
   { cursor, invalid }: StreamClient,
-  options: SseStreamOptions,
   settings: StreamSettings,
 ): boolean {
   if (!bus.ended || bus.closed) return false
@@ -167,13 +169,13 @@ export function hasNothingFor(
   // With cursor blocks, the client's cursor comes to the last event in any case. Without them, it may stay where it is, and an
   // `EventSource` would ask again for ever.
   const hasCursorBlocks = settings.cursor !== false && settings.cursorBlocks
-  return !hasCursorBlocks && invalid === undefined && getsNoEvent(bus, cursor, options)
+  return !hasCursorBlocks && invalid === undefined && getsNoEvent(bus, cursor, settings)
 }
 
 function getsNoEvent(
   bus: BusLike,
   cursor: Cursor | undefined,
-  { from, filter, snapshot }: SseStreamOptions,
+  { from, filter, snapshot }: StreamSettings,
 ): boolean {
   if (!cursor) return from === undefined && snapshot === undefined
   const { id, epoch = bus.epoch } = cursor

@@ -6,7 +6,7 @@ import { captureContext } from '../../util/async-context.ts'
 import { check, rejectOptions } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
-import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { checkOptions, type OptionRules, readOptions } from '../../util/read-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
 
 /** The bus of one channel for one client, and the options of `serveSse` that do not concern the connection. */
@@ -120,8 +120,8 @@ export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSet
   warnOfMisspelledOptions(source, SOURCE_RULES)
   if ((source as SseStreamOptions).format !== undefined)
     throw invalidArgument('a channel cannot have a format')
-  const { snapshot, view, filter, from, signal, label, onOpen, onClose } = source
-  const own = { snapshot, view, filter, from, signal, label, onOpen, onClose }
+  const { bus, warnings, maxQueued, maxQueuedBytes, ...settingRules } = SOURCE_RULES
+  const own = checkOptions(source, settingRules)
   const create = () => checkSettings({ retryMs: 0, heartbeatMs: 0, closeTimeoutMs, ...own })
   if (Object.values(own).some((value) => value !== undefined)) return create()
   if (plainSettings?.closeTimeoutMs !== closeTimeoutMs) plainSettings = create()

@@ -168,10 +168,10 @@ export class Channel implements Outlet, ResolutionHandler {
       const frame = errorFrame(why)
       if (frame) this.#write(bytes.encode(markerBlock('open') + controlBlock(frame)))
       this.#end(reason, reason === 'ended' ? 'complete' : 'end')
-      callUser(bus, source.onClose, { reason, frames: frame ? 1 : 0, bytes: 0, lastId: undefined })
+      callUser(bus, settings.onClose, { reason, frames: frame ? 1 : 0, bytes: 0, lastId: undefined })
     }
     try {
-      if (hasNothingFor(bus, client, source, settings)) endAtOnce('ended')
+      if (hasNothingFor(bus, client, settings)) endAtOnce('ended')
       else if (source.signal?.aborted) endAtOnce('aborted', source.signal.reason)
       else {
         const subscribeOptions = subscribeOptionsOf(client, source)

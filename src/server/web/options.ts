@@ -7,6 +7,7 @@ import { TEXT_MESSAGES } from '../../protocol/stream-params.ts'
 import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
+import { plainOptions } from '../../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
@@ -191,7 +192,7 @@ export interface SseStreamOptions<Events = AnyEvents>
 }
 
 /** The bus checks the options of `subscribe`. */
-const STREAM_RULES = {
+export const STREAM_RULES = {
   from: {},
   filter: {},
   label: {},
@@ -295,7 +296,7 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
   checkPattern('epoch', (options as { epoch?: string }).epoch, EPOCH_PATTERN)
   checkSnapshotOption(options)
   checkViewOption(options)
-  const { headers, retryMs, greeting, heartbeatEvent, ...rest } = options
+  const { headers, retryMs, greeting, heartbeatEvent, ...rest } = plainOptions(options, STREAM_RULES)
   const heartbeatMs = checked.heartbeatMs || Infinity
   const stallTimeoutMs = checked.stallTimeoutMs || Infinity
   // A limit that nobody asked for must not lose events.
