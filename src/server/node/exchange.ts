@@ -4,6 +4,7 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import type { Server, Socket } from 'node:net'
 import { afterTurn } from '../../util/after-turn.ts'
+import { resetOnDestroy, responseOn } from './private-fields.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
 const HTTP2_INTERNAL_ERROR = 2
@@ -36,7 +37,7 @@ export function isGone(req: NodeRequest, res: NodeResponse): boolean {
  * over at once, but sends one response at a time.
  */
 export function isPipelined(req: NodeRequest, res: NodeResponse): boolean {
-  const served = (req.socket as (Socket & { _httpMessage?: ServerResponse }) | undefined)?._httpMessage
+  const served = responseOn(req.socket)
   return res.socket === null && !!served && served !== res
 }
 
@@ -132,11 +133,10 @@ export function addedFlush(res: NodeResponse): (() => void) | undefined {
 export function tear(res: NodeResponse): void {
   const { req, socket, chunkedEncoding } = res as ServerResponse
   // In HTTP/1.0, which nginx speaks to servers by default, the body ends with the connection, so that is reset if it is plain TCP.
-  // Not by `resetAndDestroy`, which first ends a socket that is still writable.
   const endsWithConnection = req?.httpVersionMajor < 2 && !chunkedEncoding && !res.hasHeader('content-length')
   const isComplete = res.writableFinished || socket?.writableEnded
   if (endsWithConnection && !isComplete && socket?.remotePort && !('encrypted' in socket)) {
-    Object.assign(socket, { resetAndClosing: true })
+    resetOnDestroy(socket)
   }
   ;(res as Http2ServerResponse).stream?.close(HTTP2_INTERNAL_ERROR)
   res.destroy()

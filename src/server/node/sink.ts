@@ -1,6 +1,7 @@
 import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import { type NodeRequest, type NodeResponse, onDisconnect, tear } from './exchange.ts'
 import { flushBeforeDestroy, interceptResponse } from './intercept-response.ts'
+import { queuedBytesOf } from './private-fields.ts'
 import { ResponseWriter } from './response-writer.ts'
 
 /**
@@ -23,9 +24,7 @@ export class NodeSink extends ResponseWriter implements Sink {
   }
 
   unsentBytes(): number {
-    // A large write leaves piece by piece, which only the handle knows. Node's own idle timeout asks it, too.
-    const { _handle } = (this.res.socket ?? {}) as { _handle?: { writeQueueSize?: number } }
-    return this.res.writableLength + (_handle?.writeQueueSize ?? 0)
+    return this.res.writableLength + queuedBytesOf(this.res.socket)
   }
 
   finish(): void {
