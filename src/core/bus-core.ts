@@ -9,11 +9,13 @@
 import { ExtensionPoints } from './bus-hooks.ts'
 import type { CloseOptions } from './bus-like.ts'
 import type { BackendDiagnostic, Diagnostic, SubscriberStats } from './diagnostics.ts'
+import { type Draft, draftOf } from './draft.ts'
 import { ephemeralOf } from './ephemeral.ts'
 import { SubscriberLimitExceededError } from './errors.ts'
 import type { BusEvent, ControlFrame, EphemeralEvent } from './event.ts'
 import type { Filter, FilterIndex } from './filter-index.ts'
 import type { CheckedBusOptions } from './options.ts'
+import { idempotencyKeyOf } from './publish-options.ts'
 import type { EventRing } from './ring.ts'
 
 /** A subscription, as far as its bus needs it. */
@@ -24,6 +26,8 @@ interface Subscriber {
   offerEphemeral(event: EphemeralEvent): void
   close(options: CloseOptions): void
 }
+
+type Admitted = { readonly draft: Draft; readonly key: string | undefined }
 
 type CoreOptions = Pick<CheckedBusOptions, 'maxSubscribers' | 'maxAgeMs' | 'schemas' | 'onDiagnostic'>
 
@@ -56,6 +60,16 @@ export class BusCore extends ExtensionPoints {
     this.counts.refused++
     this.report({ type: 'subscriber_rejected', limit })
     throw new SubscriberLimitExceededError(limit)
+  }
+
+  /** Checks the arguments of `publish`. Returns undefined if they are rejected, or if the bus has ended meanwhile. */
+  admit(input: unknown, options: unknown, measured: boolean, hasEnded: () => boolean): Admitted | undefined {
+    const draft = draftOf(input, measured, this.#options.schemas)
+    const key = idempotencyKeyOf(options, input)
+    // Getters, schemas and `toJSON` have run.
+    if (hasEnded()) return undefined
+    if (draft.id === undefined) return this.reject(draft)
+    return typeof key === 'object' ? this.reject({ ...key, eventType: draft.type }) : { draft, key }
   }
 
   /** Counts and reports an input that is not an event. */

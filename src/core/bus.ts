@@ -3,7 +3,7 @@ import { BusCore } from './bus-core.ts'
 import { attachHooks } from './bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from './bus-like.ts'
 import type { BusStats } from './diagnostics.ts'
-import { draftOf, rejection } from './draft.ts'
+import { rejection } from './draft.ts'
 import { sizeOf } from './encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, Frame, PublishInput } from './event.ts'
 import {
@@ -13,7 +13,7 @@ import {
   checkSubscribeOptions,
   type EventBusOptions,
 } from './options.ts'
-import { idempotencyKeyOf, type PublishArgument } from './publish-options.ts'
+import type { PublishArgument } from './publish-options.ts'
 import { resyncFor, startCursor } from './replay.ts'
 import { EventRing } from './ring.ts'
 import type { SchemaOptions } from './schemas.ts'
@@ -134,13 +134,10 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
     options?: PublishArgument<Ignored>,
   ): EventOf<Events> | undefined {
     if (this.#ended) return undefined
-    const { measured, schemas } = this.#options
-    const draft = draftOf(input, measured || this.#ring.isWatched, schemas)
-    const key = idempotencyKeyOf(options, input)
-    // Getters and `toJSON` have run, and may have ended the bus.
-    if (this.#ended) return undefined
-    if (draft.id === undefined) return this.#core.reject(draft)
-    if (typeof key === 'object') return this.#core.reject({ ...key, eventType: draft.type })
+    const { measured } = this.#options
+    const { draft, key } =
+      this.#core.admit(input, options, measured || this.#ring.isWatched, () => this.#ended) ?? {}
+    if (!draft) return undefined
     const firstId = key && this.#ring.idOfKey(key)
     if (firstId) return this.#ring.slice(firstId - 1, firstId)[0] as EventOf<Events>
     draft.id = this.lastEventId + 1

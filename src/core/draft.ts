@@ -52,10 +52,9 @@ function readInput(input: unknown): Draft | Rejection {
       acceptedType = type
     }
     eventType = type
-    // The empty spread leaves room in the object for the stamp. Without that room, each event is two objects to the garbage
-    // collector.
+    // The empty spread leaves room in the object for the stamp. Without that room, each retained event takes 32 bytes more.
     const draft: Draft = { id: 0, v: EVENT_SCHEMA_VERSION, type, data, ...NO_KEYS }
-    copyExtraKeys(input as Draft, draft)
+    if (hasExtraKeys(input as Draft)) copyExtraKeys(input as Draft, draft)
     return draft
   } catch {
     // A getter threw.
@@ -71,19 +70,19 @@ export function rejection(reason: RejectionReason, eventType?: string): Rejectio
 /** Spread into an object, it adds no key. */
 const NO_KEYS: object | undefined = undefined
 
-/** Copies the keys after `data` that have a value. Key by key, since a list of pairs made publishing 1.5 times as slow. */
+function hasExtraKeys(input: Draft): boolean {
+  for (const key in input) if (key !== 'type' && key !== 'data') return true
+  return false
+}
+
+/** Copies the keys after `data` that have a value. */
 function copyExtraKeys(from: Draft, to: Draft): void {
-  // A loop that ends at once costs less than a list of the keys, and most inputs have no others.
-  for (const key in from) {
-    if (key === 'type' || key === 'data') continue
-    for (const extra of keysAfterData(from)) {
-      const value = from[extra]
-      if (value === undefined) continue
-      // Assigned, `__proto__` would set the prototype.
-      if (extra === '__proto__')
-        Object.defineProperty(to, extra, { value, enumerable: true, configurable: true, writable: true })
-      else to[extra] = value
-    }
-    return
+  for (const key of keysAfterData(from)) {
+    const value = from[key]
+    if (value === undefined) continue
+    // Assigned, `__proto__` would set the prototype.
+    if (key === '__proto__')
+      Object.defineProperty(to, key, { value, enumerable: true, configurable: true, writable: true })
+    else to[key] = value
   }
 }

@@ -24,13 +24,10 @@ export interface BoundedAsyncQueueOptions {
 /** Not a rule table: every `subscribe` creates a queue, and `readOptions` would make it half again as slow. */
 const QUEUE_OPTIONS: OptionNames<BoundedAsyncQueueOptions> = { maxSize: true, maxBytes: true }
 
-// These sentinels are objects, typed as symbols so that comparisons narrow. V8 compares an event with an object by pointer, but
-// with a symbol through a call, which is a twentieth of a replayed event.
-
 /** A run may give this instead of a value while it has none yet. Reads then wait until the subclass calls `wake`. */
-export const WAITING: unique symbol = {} as never
+export const WAITING: unique symbol = /* @__PURE__ */ Symbol('waiting')
 
-const NOTHING: unique symbol = {} as never
+const NOTHING: unique symbol = /* @__PURE__ */ Symbol('nothing')
 const MAX_BATCH = 256
 /** How many slots that were read may stand in front of the head before the rest moves up. */
 const SPARE_SLOTS = 64
@@ -262,14 +259,12 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     this.#serveReads()
   }
 
-  // These two are methods because V8 in Node 20 calls into its runtime for each read of a private getter.
-
   /** A read made now has to wait: others wait before it, or it comes out of a run's own code. */
   #mustWait(): boolean {
     return this.#isPulling || !!this.#firstRead
   }
 
-  /** The queue holds bare values only and nobody waits: the usual case, which saves a tenth of a delivery. */
+  /** The queue holds bare values only and nobody waits: the usual case, without which a delivery takes 1.1 times as long, and 1.6 in a batch. */
   #isPlain(): boolean {
     return this.#size > 0 && this.#entryCount === 0 && !this.#firstRead && !this.#closed
   }
@@ -388,8 +383,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
     } finally {
       this.#isPulling = pulled === WAITING
       if (isOver && this.#slots.length > 0) this.#dropHead(0, 1)
-      // `bind`, since a closure here would cost each call its context: 3 ns of the 60 that a replayed event takes.
-      if (this.#firstRead) runSoon(this.#serveReads.bind(this))
+      if (this.#firstRead) runSoon(() => this.#serveReads())
     }
     return this.#isPulling || this.#slots.length === 0 ? NOTHING : pulled
   }

@@ -8,7 +8,7 @@ import { BusCore } from '../../core/bus-core.ts'
 import { attachHooks } from '../../core/bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import type { BusStats } from '../../core/diagnostics.ts'
-import { draftOf, rejection } from '../../core/draft.ts'
+import { rejection } from '../../core/draft.ts'
 import {
   type AnyEvents,
   controlFrame,
@@ -20,7 +20,7 @@ import {
 } from '../../core/event.ts'
 import type { JsonEvents } from '../../core/json-view.ts'
 import { checkCloseOptions, checkSubscribeOptions } from '../../core/options.ts'
-import { idempotencyKeyOf, type PublishArgument } from '../../core/publish-options.ts'
+import type { PublishArgument } from '../../core/publish-options.ts'
 import { resyncFor, startCursor } from '../../core/replay.ts'
 import type { SchemaOptions } from '../../core/schemas.ts'
 import type { RetainedEvents } from '../../core/subscription.ts'
@@ -443,12 +443,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     if (this.readOnly) throw this.#refuseWrite('publish')
     if (this.#isEnding)
       return this.#forward('publish', input, options) as Promise<EventOf<Events> | undefined>
-    const draft = draftOf(input, true, this.#options.schemas)
-    const key = idempotencyKeyOf(options, input)
-    // Getters and `toJSON` have run, and may have ended the bus.
-    if (this.#isEnding) return undefined
-    if (draft.id === undefined) return this.#core.reject(draft)
-    if (typeof key === 'object') return this.#core.reject({ ...key, eventType: draft.type })
+    const { draft, key } = this.#core.admit(input, options, true, () => this.#isEnding) ?? {}
+    if (!draft) return undefined
     if (this.#tail.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
       return this.#core.reject(rejection('ids_exhausted', draft.type))
     }

@@ -9,13 +9,12 @@ import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
 import type { BusLike, CloseOptions } from '../../core/bus-like.ts'
 import type { BusStats } from '../../core/diagnostics.ts'
-import { draftOf, rejection } from '../../core/draft.ts'
+import { rejection } from '../../core/draft.ts'
 import { envelopeJson, sizeOf } from '../../core/encoding-cache.ts'
 import type { AnyEvents, BusEvent, EphemeralOf, EventMap, EventOf, PublishInput } from '../../core/event.ts'
 import { checkCloseOptions, type EventBusOptions } from '../../core/options.ts'
-import { idempotencyKeyOf, type PublishArgument } from '../../core/publish-options.ts'
+import type { PublishArgument } from '../../core/publish-options.ts'
 import type { EventRing } from '../../core/ring.ts'
-import type { CheckedSchemas } from '../../core/schemas.ts'
 import { checkTrim, type TrimOptions } from '../../core/trim.ts'
 import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
 import { Archive, ArchiveReplay } from './archive.ts'
@@ -48,7 +47,6 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   readonly #archive: Archive
   readonly #core: BusCore
   readonly #isMeasured: boolean
-  readonly #schemas: CheckedSchemas | undefined
   readonly #reader: LogReader
   readonly #ttlMs: number
   readonly #hasMaxAge: boolean
@@ -71,7 +69,6 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#ring = ring
     this.#core = core
     this.#isMeasured = bus.measured
-    this.#schemas = bus.schemas
     this.#ttlMs = ttlMs
     this.#hasMaxAge = maxAgeMs > 0
     core.Replay = ArchiveReplay
@@ -152,15 +149,13 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     options?: PublishArgument<Ignored>,
   ): EventOf<Events> | undefined {
     if (this.#isOver) return unlessPending(forwardWrite(this.#core, 'publish', input, options))
-    const draft = draftOf(input, true, this.#schemas)
-    const key = idempotencyKeyOf(options, input)
+    const { draft, key } = this.#core.admit(input, options, true, () => this.#isOver) ?? {}
+    if (!draft) return undefined
     // The events of this turn may evict the one that has the key.
-    const mayRepeat = typeof key === 'string' && this.#idOfKey(key) !== undefined
+    const mayRepeat = key !== undefined && this.#idOfKey(key) !== undefined
     if (mayRepeat) this.#file.queue.settle()
-    // Getters, `toJSON` and filters have run, and may have ended the bus.
+    // Filters have run, and may have ended the bus.
     if (this.#isOver) return undefined
-    if (draft.id === undefined) return this.#core.reject(draft)
-    if (typeof key === 'object') return this.#core.reject({ ...key, eventType: draft.type })
     if (key && !this.#log.pendingKeys)
       return this.#refuse(draft, olderCopy('idempotencyKey', `has opened ${this.#file.name}`))
     const firstId = mayRepeat && this.#idOfKey(key)

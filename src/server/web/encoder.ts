@@ -13,7 +13,7 @@ import {
 } from '../../core/event.ts'
 import { cursorText } from '../../protocol/cursor.ts'
 import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
-import { cursorBlock, frameBlock } from '../../wire/sse/block.ts'
+import { type BlockOptions, cursorBlock, frameBlock } from '../../wire/sse/block.ts'
 import { SLICE_BYTES } from '../stream/chunk.ts'
 import { checkFormattedId, hasIdLine, withIdOnLastBlock } from './format-ids.ts'
 import type { StreamSettings } from './options.ts'
@@ -59,14 +59,14 @@ export class FrameEncoder {
 
   /** Shares encodings with the streams that write the same bytes, until `close`. */
   open(epoch: string): void {
-    const { data, event, cursor, view, format } = this.#settings
+    const { cursor, view, format } = this.#settings
     this.close()
     this.#setEpoch(epoch)
-    const hasViewInIds = view !== undefined && cursor && !format
-    this.#shared = SharedEncodings.join(
-      [epoch, view !== undefined && this.#epochInId, format ? 'format' : data, event, cursor].join(),
-    )
-    if (hasViewInIds) this.#sharedByViews = SharedEncodings.join([epoch, 'views', data, event].join())
+    const join = (kind: string, options: BlockOptions) =>
+      SharedEncodings.join(JSON.stringify([epoch, kind, options]))
+    this.#shared = join(format ? 'format' : 'blocks', this.#blockOptions)
+    if (view !== undefined && cursor && !format)
+      this.#sharedByViews = join('views', { ...this.#blockOptions, epoch })
   }
 
   close(): void {
@@ -204,10 +204,14 @@ export class FrameEncoder {
   }
 
   #textOf(frame: Frame, cache: EncodingCache): string | undefined {
-    const { format, context, data, event, cursor } = this.#settings
-    return format
-      ? context(format, frame)
-      : frameBlock(frame, cache, { epoch: this.#epochInId, data, event, omitsId: !cursor })
+    const { format, context } = this.#settings
+    return format ? context(format, frame) : frameBlock(frame, cache, this.#blockOptions)
+  }
+
+  /** Everything that decides the text of a block, and so also which streams may share it. */
+  get #blockOptions(): BlockOptions {
+    const { data, event, cursor } = this.#settings
+    return { epoch: this.#epochInId, data, event, omitsId: !cursor }
   }
 
   #setEpoch(epoch: string): void {

@@ -5,7 +5,7 @@ import type { Frame } from '../../core/event.ts'
 import { CONTROL_TYPES } from '../../protocol/control-types.ts'
 import { cursorText } from '../../protocol/cursor.ts'
 
-interface BlockOptions {
+export interface BlockOptions {
   readonly epoch?: string | undefined
   readonly data: 'envelope' | 'payload' | 'text'
   readonly event: boolean
