@@ -54,7 +54,7 @@ function readInput(input: unknown): Draft | Rejection {
     eventType = type
     // The empty spread leaves room in the object for the stamp. Without that room, each retained event takes 32 bytes more.
     const draft: Draft = { id: 0, v: EVENT_SCHEMA_VERSION, type, data, ...NO_KEYS }
-    if (hasExtraKeys(input as Draft)) copyExtraKeys(input as Draft, draft)
+    if (mayHaveExtraKeys(input as Draft)) copyExtraKeys(input as Draft, draft)
     return draft
   } catch {
     // A getter threw.
@@ -70,9 +70,10 @@ export function rejection(reason: RejectionReason, eventType?: string): Rejectio
 /** Spread into an object, it adds no key. */
 const NO_KEYS: object | undefined = undefined
 
-function hasExtraKeys(input: Draft): boolean {
+function mayHaveExtraKeys(input: Draft): boolean {
   for (const key in input) if (key !== 'type' && key !== 'data') return true
-  return false
+  // A class may have getters, such as `path`.
+  return input.constructor !== Object
 }
 
 /** Copies the keys after `data` that have a value. */

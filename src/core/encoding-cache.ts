@@ -50,8 +50,7 @@ class Slot extends Adopt {
 
   static of(object: object): EncodingCache {
     if (!(#cache in object)) return {}
-    // With its usual keys, so that V8 allocates no spare ones.
-    object.#cache ??= { data: undefined, tail: undefined, bytes: undefined }
+    object.#cache ??= {}
     return object.#cache
   }
 }
@@ -96,10 +95,7 @@ export function cacheJson(event: Envelope): void {
 }
 
 function tailOf(frame: Envelope, cache: EncodingCache): string {
-  const { id, v, data } = frame
-  // Four keys at the most, and the leading four are there: nothing follows `data`. The common case, which saves 100 ns.
-  cache.tail ??=
-    id !== undefined && v && data !== undefined && Object.keys(frame).length < 5 ? '}' : tailJson(frame)
+  cache.tail ??= Object.keys(frame).every((key) => LEADING_KEYS.includes(key)) ? '}' : tailJson(frame)
   return cache.tail
 }
 
@@ -129,22 +125,18 @@ export function sizeOf(event: Envelope, cache: EncodingCache = cacheOf(event)): 
 
 const ENVELOPE_BYTES = '{"id":,"v":1,"type":,"data":'.length
 
-/** The type that was measured last, and the bytes of its JSON. Most publishers use few types. */
-let lastType = ''
-let lastTypeBytes = 2
-
 /** Adds up the pieces of `envelopeJson`. Joining them takes as long as serializing a small event. */
 function measure(event: Envelope, cache: EncodingCache): number {
   const { id, type } = event
   if (typeof id !== 'number') return utf8Length(envelopeJson(event, cache))
   const tail = tailOf(event, cache)
-  const bytes =
-    ENVELOPE_BYTES + (tail.length === 1 ? 1 : utf8Length(tail)) + utf8Length(payloadJson(event, cache))
-  if (type !== lastType) {
-    lastType = type
-    lastTypeBytes = utf8Length(JSON.stringify(type))
-  }
-  return bytes + lastTypeBytes + digitsOf(id)
+  return (
+    ENVELOPE_BYTES +
+    digitsOf(id) +
+    utf8Length(JSON.stringify(type)) +
+    utf8Length(payloadJson(event, cache)) +
+    utf8Length(tail)
+  )
 }
 
 function digitsOf(id: number): number {
@@ -193,7 +185,7 @@ export function keysAfterData(frame: object): string[] {
   const keys = Object.keys(frame)
   // Sorting by rank took three times as long: a quarter of a microsecond for one key.
   return [
-    ...NAMED_KEYS.filter((key) => keys.includes(key)),
+    ...NAMED_KEYS.filter((key) => key in frame),
     ...keys.filter((key) => !LEADING_KEYS.includes(key) && !NAMED_KEYS.includes(key)),
   ]
 }

@@ -24,21 +24,8 @@ export function check<T>(name: string, value: T, kind: Kind, min = 1, max = Infi
 }
 
 function isOfKind(value: unknown, kind: Kind): boolean {
-  if (value === null) return false
-  const type = typeof value
-  switch (kind) {
-    case 'string or number':
-      return type === 'string' || type === 'number'
-    case 'string or object':
-      return type === 'string' || type === 'object'
-    case 'function or object':
-      return type === 'function' || type === 'object'
-    // The caller has already converted a URL to its `href`.
-    case 'string or URL':
-      return type === 'string'
-    default:
-      return type === kind
-  }
+  // The caller has already converted a URL to its `href`.
+  return value !== null && kind.includes(typeof value)
 }
 
 function isIntegerInRange(value: number, min: number, max: number): boolean {

@@ -163,6 +163,16 @@ describe('publish', () => {
     const input = Object.assign(Object.create(null), { type: 'a', data: 1 })
     expect(new EventBus().publish(input)).toStrictEqual({ id: 1, v: 1, type: 'a', data: 1 })
   })
+
+  it('may be an instance of a class with getters', () => {
+    class Paid {
+      readonly type = 'paid'
+      get path() {
+        return 'ann'
+      }
+    }
+    expect(new EventBus().publish(new Paid())).toMatchObject({ type: 'paid', path: 'ann' })
+  })
 })
 
 describe('the JSON of an event', () => {

@@ -202,7 +202,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     checkCloseOptions(options)
     this.#isClosed = true
     this.#cancelSweep?.()
-    const closing = [...this.#active.values(), ...this.#released.takeAll()].map((named) =>
+    const closing = [...this.#active.values(), ...this.#released.values()].map((named) =>
       closeBus(named, options),
     )
     this.#active.clear()

@@ -26,11 +26,8 @@ export class WeakValues<Value extends object, Summary = void> {
     return Array.from(this.#entries.values(), ({ summary }) => summary)
   }
 
-  /** Empties the map, and returns the values that are still alive. */
-  takeAll(): Value[] {
-    const keys = [...this.#entries.keys()]
-    const values = keys.flatMap((key) => this.get(key) ?? [])
-    for (const key of keys) this.delete(key)
-    return values
+  /** The values that are still alive. */
+  values(): Value[] {
+    return [...this.#entries.keys()].flatMap((key) => this.get(key) ?? [])
   }
 }
