@@ -3,6 +3,7 @@
 import type { ExtensionPoints } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import { rejection } from '../core/draft.ts'
+import type { PublishInput } from '../core/event.ts'
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 
 export type Write = 'publish' | 'publishEphemeral' | 'end'
@@ -55,7 +56,9 @@ function apply(
 
 function copyOrKeep(args: unknown[]): unknown[] {
   try {
-    return args.map(copyPlain)
+    const [input, options] = args as [PublishInput, unknown]
+    const envelope = typeof input === 'object' ? { ...input, type: input.type, data: input.data } : input
+    return [envelope, options].map(copyPlain)
   } catch {
     // The successor reports a cycle, or a getter that throws.
     return args
@@ -66,7 +69,9 @@ function copyOrKeep(args: unknown[]): unknown[] {
 function copyPlain(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(copyPlain)
   if (!value || Object.getPrototypeOf(value) !== Object.prototype) return value
-  return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, copyPlain(member)]))
+  const members = Object.entries(value).map(([name, member]) => [name, copyPlain(member)])
+  // The first spread keeps symbol keys.
+  return { ...value, ...Object.fromEntries(members) }
 }
 
 /** If `close()` is the cause, clients would resume after a restart and never learn of the event. */

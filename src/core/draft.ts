@@ -54,7 +54,7 @@ function readInput(input: unknown): Draft | Rejection {
     eventType = type
     // The empty spread leaves room in the object for the stamp. Without that room, each retained event takes 32 bytes more.
     const draft: Draft = { id: 0, v: EVENT_SCHEMA_VERSION, type, data, ...NO_KEYS }
-    if (mayHaveExtraKeys(input as Draft)) copyExtraKeys(input as Draft, draft)
+    if (hasExtraKeys(input as Draft)) copyExtraKeys(input as Draft, draft)
     return draft
   } catch {
     // A getter threw.
@@ -70,10 +70,9 @@ export function rejection(reason: RejectionReason, eventType?: string): Rejectio
 /** Spread into an object, it adds no key. */
 const NO_KEYS: object | undefined = undefined
 
-function mayHaveExtraKeys(input: Draft): boolean {
+function hasExtraKeys(input: Draft): boolean {
   for (const key in input) if (key !== 'type' && key !== 'data') return true
-  // A class may have getters, such as `path`.
-  return input.constructor !== Object
+  return false
 }
 
 /** Copies the keys after `data` that have a value. */

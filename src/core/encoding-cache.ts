@@ -185,7 +185,7 @@ export function keysAfterData(frame: object): string[] {
   const keys = Object.keys(frame)
   // Sorting by rank took three times as long: a quarter of a microsecond for one key.
   return [
-    ...NAMED_KEYS.filter((key) => key in frame),
+    ...NAMED_KEYS.filter((key) => keys.includes(key)),
     ...keys.filter((key) => !LEADING_KEYS.includes(key) && !NAMED_KEYS.includes(key)),
   ]
 }

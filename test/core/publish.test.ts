@@ -164,14 +164,17 @@ describe('publish', () => {
     expect(new EventBus().publish(input)).toStrictEqual({ id: 1, v: 1, type: 'a', data: 1 })
   })
 
-  it('may be an instance of a class with getters', () => {
+  it('may be an instance of a class, whose other getters stay private', () => {
     class Paid {
       readonly type = 'paid'
+      get data() {
+        return 1
+      }
       get path() {
         return 'ann'
       }
     }
-    expect(new EventBus().publish(new Paid())).toMatchObject({ type: 'paid', path: 'ann' })
+    expect(new EventBus().publish(new Paid())).toStrictEqual({ id: 1, v: 1, type: 'paid', data: 1 })
   })
 })
 

@@ -63,7 +63,9 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
   test('keeps its order and its data while the room reopens', async () => {
     const { rooms, held, stored } = await idleJob()
     const second = Promise.resolve(rooms.get('job')).then(() => void held.publish({ type: 'second' }))
-    const input = { type: 'first' }
+    const input = new (class {
+      type = 'first'
+    })()
     void held.publish(input)
     input.type = 'reused'
     await second
