@@ -104,9 +104,9 @@ export class LogWriter {
   /** The end is published next, so the rest cannot wait for the event in flight. Readers skip the bytes that both have. */
   #flushLast(): void {
     const { pinnedFrom, written } = this.#run
-    if (this.#flushing && Math.max(pinnedFrom, this.#sent) < written)
-      this.#storePiece(pinnedFrom).catch(() => {})
-    else this.#flush()
+    this.#flush()
+    if (this.#sent >= written) return
+    for (let at = pinnedFrom; at < written; at += MAX_PIECE) this.#storePiece(at).catch(() => {})
   }
 
   async #storeAll(): Promise<void> {

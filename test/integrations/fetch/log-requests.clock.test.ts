@@ -99,6 +99,14 @@ describe('bytes', () => {
     expect(run.stored()).toEqual(['ab', ...end])
   })
 
+  test('of a chunk of several pieces are stored before a stop', async () => {
+    const { writer, call, stored } = await started()
+    call.write(`${'x'.repeat(3 * 65_536)}last`)
+    await vi.advanceTimersByTimeAsync(0)
+    await soon(writer(keyed(command('stop'))))
+    expect(stored()[stored().indexOf('run_stopped') - 1]).toBe('last')
+  })
+
   test('that arrive during a write are stored before a stop', async () => {
     const { writer, other, call, write } = await started()
     await write('a')
