@@ -29,6 +29,9 @@ function rooms(
   return Promise.all(range(1, count).map((n) => node(url, { timeoutMs: 0, ...options, pool, key: `${n}` })))
 }
 
+/** For tests that count commits. Concurrent transactions may collide on a lock, which sends a call alone. */
+const serialRooms = (url: string, count: number) => rooms(url, count, { pool: poolOf(url, { max: 1 }) })
+
 const sayInEach = (nodes: PostgresNode[], data?: string, idempotencyKey?: string) =>
   nodes.map(async ({ bus }) => (await bus.publish({ type: 'said', data }, { idempotencyKey }))?.id)
 
@@ -102,10 +105,12 @@ describeWithDatabases('the buses of a process', (databases) => {
 
   it('keep any text and their own idempotency keys in a shared commit', async () => {
     const url = await installed()
-    const nodes = await rooms(url, 4)
+    const nodes = await serialRooms(url, 4)
     const text = '\0\n"\\😀'
     await Promise.all(sayInEach(nodes.slice(2), `${text}\ud800`))
     await Promise.all(sayInEach(nodes.slice(3), text, text))
+    // A notification can confirm a publish while its query is pending, which would make the next one join a group.
+    await nodes[0]?.bus.catchUp()
     expect(await Promise.all(sayInEach(nodes, `${text}\ud800`, text))).toEqual([1, 1, 2, 2])
     expect(await Promise.all(sayInEach(await rooms(url, 4), '', text))).toEqual([1, 1, 2, 2])
     const [row] = await sql(url, "select body from resumable_bus.events where key = '2'")
@@ -117,7 +122,7 @@ describeWithDatabases('the buses of a process', (databases) => {
     ['row', "select from resumable_bus.logs where key = '3' for update"],
   ])('do not wait for a log whose %s is held', async (_, lock) => {
     const url = await installed()
-    const nodes = await rooms(url, 5)
+    const nodes = await serialRooms(url, 5)
     const blocker = await clientOf(url)
     await blocker.query(`begin; ${lock}`)
     const ids = sayInEach(nodes)
@@ -151,7 +156,7 @@ describeWithDatabases('the buses of a process', (databases) => {
       create constraint trigger fail after insert on resumable_bus.events initially ${timing}
       for each row when (new.key = '3') execute function fail()`,
     )
-    const ids = sayInEach(await rooms(url, 5)).map((id) => id.catch(({ code }) => code))
+    const ids = sayInEach(await serialRooms(url, 5)).map((id) => id.catch(({ code }) => code))
     expect([await Promise.all(ids), await commitSizes(url)]).toEqual([
       [1, 1, 'permission_denied', 1, 1],
       sizes,
