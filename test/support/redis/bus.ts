@@ -35,7 +35,9 @@ export async function node(url: string, options: Partial<RedisBusOptions> = {}):
   const { client = separateClient(url), key = KEY } = options
   // Connects first, so that a short timeout is not spent on that.
   const first = options.timeoutMs ? await createRedisBus({ client, key }) : undefined
-  const opened = await openNode((all) => createRedisBus({ ...all, client, key }), options)
+  const open = () => openNode((all) => createRedisBus({ ...all, client, key }), options)
+  // On a busy machine, even one request can outlast that timeout.
+  const opened = await (first ? open().catch(open).catch(open) : open())
   await first?.close()
   return opened
 }
