@@ -33,6 +33,11 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => after(ms, resolve, 'awaited'))
 }
 
+/** Like `sleep`, for background work: the process may end before. */
+export function pause(ms: number): Promise<void> {
+  return new Promise((resolve) => after(Math.ceil(ms), resolve))
+}
+
 /** Resolves with true when the promise resolves, or with false after `ms` milliseconds. Rejects if the promise does. */
 export async function settlesWithin(ms: number, promise: Promise<unknown>): Promise<boolean> {
   let cancel = () => {}

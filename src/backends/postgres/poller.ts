@@ -1,6 +1,6 @@
 /* Stands in for `LISTEN`. It asks about the keys of buses that have not paused, and sends nothing while there are none. */
 
-import { after, now } from '../../util/timer.ts'
+import { now, pause } from '../../util/timer.ts'
 import type { Query } from './connection.ts'
 import type { WatchersByKey } from './watchers.ts'
 
@@ -39,7 +39,7 @@ export class Poller {
       const startedAt = now()
       await this.#poll()
       const pauseMs = Math.max(SHORTEST_PAUSE_MS, PAUSE_FACTOR * (now() - startedAt))
-      await new Promise<void>((resolve) => after(Math.min(pauseMs, LONGEST_PAUSE_MS), resolve))
+      await pause(Math.min(pauseMs, LONGEST_PAUSE_MS))
     }
     this.#marks.clear()
     this.#isRunning = false

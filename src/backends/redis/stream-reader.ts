@@ -7,7 +7,7 @@
  * `XREAD` has no limit in bytes. It therefore only waits for one entry, once `read.lua` has read everything page by page.
  */
 
-import { after, now } from '../../util/timer.ts'
+import { now, pause } from '../../util/timer.ts'
 import type { Connection } from './connection.ts'
 import { isEvent, type PageReply, type StreamEntry, toLogEntry, wasAnnounced } from './entries.ts'
 import { replyCodeOf } from './errors.ts'
@@ -194,10 +194,6 @@ export class StreamReader {
     stream.hintedId = undefined
     stream.hint()
   }
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => after(Math.ceil(ms), resolve))
 }
 
 /** Resolves with whether it has paused, which lets entries pile up. */

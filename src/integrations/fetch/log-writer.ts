@@ -8,7 +8,7 @@
  */
 
 import { joinBytes } from '../../server/stream/join-bytes.ts'
-import { after, now, settlesWithin } from '../../util/timer.ts'
+import { after, now, pause, settlesWithin } from '../../util/timer.ts'
 import { toBase64 } from './base64.ts'
 import { Changes } from './changes.ts'
 import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd } from './run.ts'
@@ -123,7 +123,7 @@ export class LogWriter {
         // The backend may come back without its data.
         this.#rewind()
         if (run.end) this.#retriesLeft--
-        await new Promise<void>((resolve) => after(LOG_RETRY_MS, resolve))
+        await pause(LOG_RETRY_MS)
       }
     } while (this.#hasWork && this.#retriesLeft > 0 && !run.isClosed)
     release()

@@ -138,8 +138,8 @@ export class BytePump {
   #stallTimeoutMs: number
   readonly #limits: DurationLimits | undefined
   #sink: Sink | undefined
-  /** What ended the stream first. */
   #isSentAway = false
+  /** What ended the stream first. */
   #endReason: EndReason | undefined
   /** When the last chunk was written, or a heartbeat was due. */
   #lastWriteAt = 0

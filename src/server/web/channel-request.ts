@@ -3,6 +3,7 @@
 import { CHANNELS_PARAM, type ChannelEntry, MAX_CHANNEL_NAME_LENGTH } from '../../protocol/channels.ts'
 import type { ErrorCode } from '../../util/error-code.ts'
 import type { CodedError } from '../../util/errors.ts'
+import { readText } from '../stream/read-text.ts'
 import { headAnswer, type SseAnswer, streamAnswer } from './answer.ts'
 import { type ChannelResolver, checkEndpoint, type ServeChannelsOptions } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
@@ -57,24 +58,10 @@ async function readBody(
   body: ReadableStream<Uint8Array> | null | undefined,
   maxBytes: number,
 ): Promise<string | BadRequest> {
-  const decoder = new TextDecoder()
-  let text = ''
-  try {
-    const reader = body?.getReader()
-    for (let size = 0; reader; ) {
-      const { value } = await reader.read()
-      if (!value) break
-      size += value.length
-      if (size > maxBytes) {
-        reader.cancel().catch(() => {})
-        return new BadRequest(`the list of channels exceeds ${maxBytes} bytes`, 'request_too_large', 413)
-      }
-      text += decoder.decode(value, { stream: true })
-    }
-  } catch {
-    // The client has gone, or the body was read before.
-    text = ''
-  }
+  // The client may have gone, or the body was read before.
+  const text = await readText(body, maxBytes).catch(() => '')
+  if (text === undefined)
+    return new BadRequest(`the list of channels exceeds ${maxBytes} bytes`, 'request_too_large', 413)
   return text || new BadRequest('the body must list the channels, but it is empty or was already consumed')
 }
 

@@ -8,9 +8,9 @@ import {
   controlFrame,
   type EphemeralEvent,
   type Frame,
-  type StateResyncRequired,
   type StreamError,
 } from '../../core/event.ts'
+import { lostEventData } from '../../core/lost-event.ts'
 import { cursorText } from '../../protocol/cursor.ts'
 import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
 import { type BlockOptions, cursorBlock, frameBlock } from '../../wire/sse/block.ts'
@@ -187,7 +187,7 @@ export class FrameEncoder {
   /** The client is told that the event is lost, and its cursor moves past it. */
   #lost(event: BusEvent, epoch: string): EncodedFrame | null {
     const text =
-      this.control(controlFrame('state_resync_required', lostEventData(event, epoch))) +
+      this.control(controlFrame('state_resync_required', lostEventData(event.id, epoch))) +
       this.cursor(event.id, epoch)
     return text
       ? { bytes: this.#bytes.encode(text), lastId: hasIdLine(text) ? event.id : undefined, isLost: true }
@@ -224,11 +224,6 @@ export class FrameEncoder {
     else if (cursor !== 'id') this.#epochInId = epoch
     if (this.#shared) this.open(epoch)
   }
-}
-
-/** The data of a `state_resync_required` in place of an event that JSON cannot carry. The client's cursor moves past the event. */
-export function lostEventData({ id }: BusEvent, epoch: string): StateResyncRequired['data'] {
-  return { reason: 'not_serialisable', lastDeliveredId: id - 1, earliestAvailableId: id + 1, epoch }
 }
 
 /** A control frame in the default format. */

@@ -14,11 +14,11 @@ import { isDurable, reserveSlot } from '../../bus-internals/hooks.ts'
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
+import { lostEventData } from '../../core/lost-event.ts'
 import { snapshotTooOld } from '../../extensions/snapshot/snapshot.ts'
 import type { AsyncContext } from '../../util/async-context.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
-import { lostEventData } from './encoder.ts'
 import {
   type Freshness,
   isProjection,
@@ -139,7 +139,7 @@ export class SnapshotReader {
     this.#lost = { id: event.id, epoch }
     this.#freshness = 'current'
     this.#pause()
-    return resyncBeforeSnapshot(lostEventData(event, epoch))
+    return resyncBeforeSnapshot(lostEventData(event.id, epoch))
   }
 
   /** The stream ends with a `stream_error`. */

@@ -1,5 +1,6 @@
 /* Reads the bodies of HTTP requests, and creates responses. */
 
+import { readText } from '../../../server/stream/read-text.ts'
 import { isTooDeep } from '../../../util/json-depth.ts'
 import { tooDeepResponse } from '../depth-limit.ts'
 import { JSON_TYPE } from '../wire.ts'
@@ -32,28 +33,12 @@ export function unknownConnection(): Response {
 export async function readJson(request: Request, maxBytes: number): Promise<{ value: unknown } | Response> {
   const tooLarge = () => textResponse(413, 'Content Too Large')
   if (Number(request.headers.get('content-length')) > maxBytes) return tooLarge()
-  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined
-  // JSON must be valid UTF-8 (RFC 8259, § 8.1).
-  const decoder = new TextDecoder('utf-8', { fatal: true })
-  let text = ''
-  let size = 0
   try {
-    // Throws if `authorize` reads the body.
-    reader = request.body?.getReader()
-    while (reader) {
-      const { done, value } = await reader.read()
-      if (done) break
-      size += value.length
-      if (size > maxBytes) {
-        reader.cancel().catch(() => {})
-        return tooLarge()
-      }
-      text += decoder.decode(value, { stream: true })
-    }
-    if (isTooDeep(text)) return jsonResponse(400, tooDeepResponse(null))
-    return { value: JSON.parse(text + decoder.decode()) }
+    // JSON must be valid UTF-8 (RFC 8259, § 8.1). This also rejects if `authorize` has read the body.
+    const text = await readText(request.body, maxBytes, new TextDecoder('utf-8', { fatal: true }))
+    if (text === undefined) return tooLarge()
+    return isTooDeep(text) ? jsonResponse(400, tooDeepResponse(null)) : { value: JSON.parse(text) }
   } catch {
-    reader?.cancel().catch(() => {})
     return textResponse(400, 'Invalid JSON')
   }
 }
