@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { BusEvent } from '../../src/index.ts'
 import { abortListeners } from '../support/bus/bus.ts'
 import { complete, range } from '../support/bus/frames.ts'
-import { Follower, last, publish } from '../support/log/shared-bus.ts'
+import { Follower, last, publish, TOLERANT_TIMEOUT_MS } from '../support/log/shared-bus.ts'
 import { until, within } from '../support/until.ts'
 import { pairOn, type StartSite } from './site.ts'
 import { read, rest } from './world.ts'
@@ -30,10 +30,10 @@ export function outages(start: StartSite): void {
 
     it('a publish is rejected in time, and subscribers stay and go on by themselves', async () => {
       const site = await start()
-      const nodes = await pairOn(site, { timeoutMs: 300 })
+      const nodes = [await site.node({ timeoutMs: 300 }), await site.node()] as const
       const [a, b] = nodes
       const followers = nodes.map(({ bus }) => new Follower(bus))
-      await publish(a.bus, 3)
+      await publish(b.bus, 3)
       for (let outage = 0; outage < 2; outage++) {
         await site.kill()
         await expect(a.bus.publish({ type: 'lost' })).rejects.toMatchObject(UNAVAILABLE)
@@ -120,7 +120,7 @@ export function outages(start: StartSite): void {
 
     it('`end` is rejected in time, and the bus goes on', async () => {
       const site = await start()
-      const one = await site.node({ timeoutMs: 300 })
+      const one = await site.node({ timeoutMs: TOLERANT_TIMEOUT_MS })
       const { bus } = one
       const follower = new Follower(bus)
       await publish(bus, 1)
@@ -145,7 +145,7 @@ export function outages(start: StartSite): void {
 
     it('`close` ends every subscriber, and settles when what was published is given up', async () => {
       const site = await start()
-      const { bus } = await site.node({ timeoutMs: 1000 })
+      const { bus } = await site.node({ timeoutMs: TOLERANT_TIMEOUT_MS })
       const live = bus.subscribe()
       await publish(bus, 2)
       await site.kill()

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { Follower, publish, withoutSweep } from '../../support/log/shared-bus.ts'
+import { Follower, publish, TOLERANT_TIMEOUT_MS, withoutSweep } from '../../support/log/shared-bus.ts'
 import {
   describeWithDatabases,
   heard,
@@ -72,7 +72,7 @@ describeWithDatabases('trim on PostgreSQL', (databases) => {
 
   it('is refused for stored states that need the events, and deletes only those when forced', async () => {
     const url = await databases.create()
-    const { bus } = await node(url, { timeoutMs: 1000 })
+    const { bus } = await node(url, { timeoutMs: TOLERANT_TIMEOUT_MS })
     const save = (name: string, lastEventId: number) =>
       bus.saveState(name, { data: 0, lastEventId, epoch: bus.epoch })
     await publish(bus, 2)

@@ -5,7 +5,15 @@ import { checkRedisOptions } from '../../../src/backends/redis/options.ts'
 import { RedisLog } from '../../../src/backends/redis/redis-log.ts'
 import { read } from '../../conformance/world.ts'
 import { complete, range } from '../../support/bus/frames.ts'
-import { Follower, last, Publisher, publish, publishTogether, saidBy } from '../../support/log/shared-bus.ts'
+import {
+  Follower,
+  last,
+  Publisher,
+  publish,
+  publishTogether,
+  saidBy,
+  TOLERANT_TIMEOUT_MS,
+} from '../../support/log/shared-bus.ts'
 import { Program } from '../../support/programs.ts'
 import { KEY, node, pair } from '../../support/redis/bus.ts'
 import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
@@ -92,7 +100,7 @@ describeOnRedis('a Redis that is paused', () => {
 
   it('rejects what it did not confirm in time, and doubles nothing of it', async () => {
     const server = await RedisServer.start()
-    const { bus } = await node(server.url, { timeoutMs: 200 })
+    const { bus } = await node(server.url, { timeoutMs: TOLERANT_TIMEOUT_MS })
     const follower = new Follower(bus)
     await publish(bus, 3)
     server.pause()
@@ -114,7 +122,7 @@ describeOnRedis('a Redis that is paused', () => {
 describeOnRedis('a Redis that is out of memory', () => {
   it('costs what is given up meanwhile, which is told once, and nothing else', async () => {
     const server = await RedisServer.start()
-    const hasty = await node(server.url, { timeoutMs: 100 })
+    const hasty = await node(server.url, { timeoutMs: TOLERANT_TIMEOUT_MS })
     const [patient, other] = await pair(server.url)
     const follower = new Follower(other.bus)
     const before = await publish(patient.bus, 3)

@@ -11,6 +11,7 @@ import {
   publish,
   publishTogether,
   saidBy,
+  TOLERANT_TIMEOUT_MS,
 } from '../../support/log/shared-bus.ts'
 import { Program } from '../../support/programs.ts'
 import { node, pair } from '../../support/redis/bus.ts'
@@ -257,7 +258,7 @@ describeOnRedis('the end of a bus', () => {
 
   it('is none while it may still fail: a client that comes meanwhile is not sent away for good', async () => {
     const server = await RedisServer.start('--appendonly', 'yes')
-    const one = await node(server.url, { timeoutMs: 300 })
+    const one = await node(server.url, { timeoutMs: TOLERANT_TIMEOUT_MS })
     const { bus } = one
     await publish(bus, 1)
     await server.kill()

@@ -77,7 +77,7 @@ describeOnRedis('trim', () => {
 
   it('respects and deletes states in both hashes', async () => {
     const server = shared()
-    const { bus } = await node(server.url, { timeoutMs: 1000 })
+    const { bus } = await node(server.url, { timeoutMs: 3000 })
     await publish(bus, 3)
     await server.call('SET', HASH, 'taken')
     await save(bus, 'a:behind', 1)

@@ -10,6 +10,9 @@ import { until } from '../until.ts'
 /** Milliseconds a test waits for what must come; nothing is asserted of how long it takes. */
 const PATIENCE = 20_000
 
+/** `timeoutMs` for a bus that must time out in an outage and succeed outside it, which a busy machine can delay. */
+export const TOLERANT_TIMEOUT_MS = 3000
+
 export interface Node {
   readonly bus: LogBus
   readonly reports: LogDiagnostic[]

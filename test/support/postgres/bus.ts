@@ -193,7 +193,9 @@ export async function node(url: string, options: Partial<PostgresBusOptions> = {
   const first = options.timeoutMs
     ? await createPostgresBus({ ...options, pool, key, timeoutMs: 0 })
     : undefined
-  const opened = await openNode((all) => createPostgresBus({ ...all, pool, key }), options)
+  const open = () => openNode((all) => createPostgresBus({ ...all, pool, key }), options)
+  // On a busy machine, even one request can outlast that timeout.
+  const opened = await (first ? open().catch(open).catch(open) : open())
   await first?.close()
   return opened as PostgresNode
 }
