@@ -27,13 +27,14 @@ const OPERATORS = {
   '--': ['++'],
 }
 
-/** All changes to one file: `{ file, start, end, text, probe }`, where `text` replaces that range. */
+/** All changes to one file: `{ file, line, start, end, text, probe }`, where `text` replaces that range. */
 export function mutantsOf(file) {
   const source = readFileSync(join(ROOT, file), 'utf8')
   const tree = ts.createSourceFile(file, source, ts.ScriptTarget.ES2022, true)
   const mutants = []
+  const lineAt = (position) => tree.getLineAndCharacterOfPosition(position).line + 1
   const replace = (node, text, start = node.getStart(tree), end = node.end) =>
-    mutants.push({ file, start, end, text, probe: probeOf(node) })
+    mutants.push({ file, line: lineAt(start), start, end, text, probe: probeOf(node) })
   const force = (condition) => {
     replace(condition, 'true')
     replace(condition, 'false')
@@ -101,10 +102,9 @@ export function withProbes(code, mutants) {
 }
 
 /** Where a change is, and its line with the change in braces. */
-export function describe({ file, start, end, text }) {
+export function describe({ file, line, start, end, text }) {
   const source = readFileSync(join(ROOT, file), 'utf8')
   const before = source.slice(0, start)
-  const line = before.split('\n').length
   const column = start - before.lastIndexOf('\n')
   const lineStart = before.lastIndexOf('\n') + 1
   const lineEnd = source.indexOf('\n', end)

@@ -2,7 +2,11 @@
  * Changes the source in small ways, one at a time, and runs the tests that reach the change. A change that no test detects is
  * printed: either nothing depends on that code, or a test is missing.
  *
- *     npm run test:mutants -- [--count 300] [--seed 1] [--in core] [--only <file with lines of an earlier report>]
+ *     npm run test:mutants -- [--count 300] [--seed 1] [--in core] [--since <commit>] [--quick] [--only <file>]
+ *
+ *     --since   changes only lines that differ from that commit
+ *     --quick   runs only tests of `npm test`
+ *     --only    repeats the changes that an earlier report lists
  *
  * The same seed takes the same sample of the same source. No file is modified.
  */
@@ -11,6 +15,7 @@ import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { linesChangedSince } from './changed-lines.mjs'
 import { describe, mutantsOf, probeName, ROOT } from './mutations.mjs'
 
 const BUS_TESTS = [
@@ -37,10 +42,26 @@ const TESTS = {
     'test/extensions/registry/',
     'test/extensions/state/',
   ],
+  'backends/sqlite': ['test/backends/sqlite/', 'test/conformance/sqlite', 'test/extensions/registry/'],
+  'bus-internals': [...BUS_TESTS, 'test/backends/log/', 'test/backends/sqlite/'],
   client: ['test/client/', 'test/extensions/state/store'],
   'extensions/registry': BUS_TESTS,
+  'extensions/router': ['test/extensions/router/'],
   'extensions/snapshot': ['test/server/web/snapshot', 'test/extensions/state/'],
+  'extensions/state': ['test/extensions/state/'],
+  'integrations/acp': ['test/integrations/acp/'],
+  'integrations/fetch': ['test/integrations/fetch/'],
+  'integrations/mcp': ['test/integrations/mcp/'],
+  'server/node': ['test/server/node/', 'test/server/stream/'],
+  'server/session': ['test/server/session/'],
   'server/stream': ['test/server/stream/', 'test/server/web/', 'test/server/node/'],
+  'server/web': [
+    'test/server/web/',
+    'test/server/stream/',
+    'test/server/node/',
+    'test/util/instance-options',
+  ],
+  testing: ['test/testing/', 'test/util/instance-options'],
   protocol: ['test/core/', 'test/wire/sse/', 'test/wire/last-event-id/', 'test/client/'],
   util: [...BUS_TESTS, 'test/util/', 'test/wire/sse/', 'test/server/web/'],
   'wire/sse': ['test/wire/sse/', 'test/server/web/frames', 'test/server/web/encoding'],
@@ -112,18 +133,20 @@ async function detect(worker, mutant, allTests) {
   return undefined
 }
 
-async function tryFolder(worker, folder, { count, seed, only }) {
+async function tryFolder(worker, folder, { count, seed, since, quick, only }) {
   const filters = TESTS[folder]
   if (!filters) throw new Error(`--in must be one of ${Object.keys(TESTS).join(', ')}`)
+  const changed = since && linesChangedSince(since)
   const all = readdirSync(join(ROOT, 'src', folder), { recursive: true })
     .filter((name) => name.endsWith('.ts'))
     .flatMap((name) => mutantsOf(`src/${folder}/${name}`))
+    .filter(({ file, line }) => !changed || changed.has(`${file}:${line}`))
   const wanted = only && new Set(readFileSync(only, 'utf8').split('\n'))
   const mutants = wanted
     ? all.filter((one) => wanted.has(describe(one)))
     : sample(all, Number(count), Number(seed))
   if (mutants.length === 0) return
-  const tests = await worker.call({ filters, mutants })
+  const tests = await worker.call({ filters, mutants, quick })
   // The files of a folder come in the order of `filters`, its own first.
   const rank = ({ path }) => filters.findIndex((filter) => path.includes(filter))
   tests.sort((a, b) => rank(a) - rank(b))
@@ -149,6 +172,8 @@ const { values } = parseArgs({
     count: { type: 'string', default: '300' },
     seed: { type: 'string', default: '1' },
     in: { type: 'string', multiple: true, default: ['core', 'backends/log', 'client'] },
+    since: { type: 'string' },
+    quick: { type: 'boolean' },
     only: { type: 'string' },
   },
 })

@@ -4,8 +4,13 @@ import { join, relative } from 'node:path'
 import { createVitest } from 'vitest/node'
 import { ROOT, withProbes } from './mutations.mjs'
 
-/** Too slow for this: they measure memory. */
-const EXCLUDED = ['**/*{garbage,memory}{,.heavy}{,.clock}.test.ts', '**/node_modules/**']
+const EXCLUDED = [
+  // Too slow for this: they measure memory.
+  '**/*{garbage,memory}{,.heavy}{,.clock}.test.ts',
+  // They need a server.
+  '**/*{redis,postgres,fetch/processes}{,.clock}.test.ts',
+  '**/node_modules/**',
+]
 
 /** Tests that take longer than this, given their usual duration, hang. */
 const limitMs = (usualMs) => 4 * usualMs + 3000
@@ -73,14 +78,16 @@ async function runWith(nextChange, specifications, testTimeout) {
 }
 
 /** Runs the tests that match `filters` without a change, and returns each with the probes that it reaches. */
-async function survey({ filters, mutants }) {
+async function survey({ filters, mutants, quick }) {
   const apply = (code, file) =>
     withProbes(
       code,
       mutants.filter((mutant) => mutant.file === file),
     )
   const files = mutants.map(({ file }) => file)
-  const failure = await runWith({ files, apply }, await vitest.globTestSpecifications(filters), 60_000)
+  const matching = await vitest.globTestSpecifications(filters)
+  const specifications = matching.filter(({ moduleId }) => !quick || !moduleId.includes('.heavy.'))
+  const failure = await runWith({ files, apply }, specifications, 60_000)
   if (failure) throw new Error(`fails without a change: ${failure}`)
   return finished.flatMap((module) =>
     [...module.children.allTests('passed')].map((test) => ({
