@@ -104,16 +104,20 @@ export class Agents {
     this.#running.add(running)
   }
 
-  /** At a limit, closes one unused agent, the owner's own if possible, or else one that only the owner's absent clients use. False if there is none. */
+  /** At a limit, closes one of the owner's agents that is unused or gives way, or else an unused one of another. False if there is none. */
   #makeRoomFor(owner: string | undefined): boolean {
     const { maxAgents, maxAgentsPerOwner } = this.#host.settings.limits
     const all = [...this.#running]
     const own = owner === undefined ? [] : all.filter(({ offer }) => offer.owner === owner)
     const isOwnerFull = own.length >= maxAgentsPerOwner
     if (!isOwnerFull && all.length < maxAgents) return true
-    const unused = (isOwnerFull ? own : [...own, ...all]).find(({ agent }) => agent.isUnused)
     const abandoned = own.filter(({ agent }) => agent.givesWay)
-    const { agent } = unused ?? abandoned.find(({ agent }) => agent.requests.size === 0) ?? abandoned[0] ?? {}
+    const [{ agent } = {}] = [
+      ...own.filter(({ agent }) => agent.isUnused),
+      ...abandoned.filter(({ agent }) => agent.requests.size === 0),
+      ...abandoned,
+      ...all.filter(({ agent }) => !isOwnerFull && agent.isUnused),
+    ]
     for (const client of [...(agent?.clients ?? [])]) client.expire()
     agent?.closeBecause('evicted')
     return agent !== undefined

@@ -74,23 +74,24 @@ export class Displacement {
 
   #waitsForClient(session: LiveSession): boolean {
     const { requiresAction, background } = session.turns
-    const blocked: unknown[] = this.#requestsOf(session)
+    const requests = this.#requestsOf(session)
+    const blocked: unknown[] = requests
       .filter((request) => blocks(request, session))
       .map(({ message }) => sessionOf(message) ?? session.id)
-    return (
-      (requiresAction || blocked.length > 0) &&
-      background.every(({ sessionId }) => blocked.includes(sessionId))
-    )
+    const isWaiting = requests.length > 0 ? blocked.length > 0 : requiresAction
+    return isWaiting && background.every(({ sessionId }) => blocked.includes(sessionId))
   }
 
-  /** A request that names no session, as for a client's MCP server, belongs to a turn only if there is no other. */
+  /** Requests that name no session, as for a client's MCP server, belong to every turn if there are enough for one each. */
   #requestsOf(session: LiveSession): PendingRequest[] {
     const { agentRequests } = this.#host
-    const isAlone = this.#sessions().every((other) => other === session || !other.isWorking)
-    const belongs = ({ message }: PendingRequest) =>
-      sessionOf(message) ? sessionOf(message) === session.id : isAlone
-    const general = this.areAllAbsent ? agentRequests.about(undefined).filter(belongs) : []
-    return [...agentRequests.about(session.id), ...general]
+    const unanswerable = agentRequests
+      .about(undefined)
+      .filter(({ addressee }) => (addressee ? this.isAbsent(addressee) : this.areAllAbsent))
+    const unnamed = unanswerable.filter(({ message }) => !sessionOf(message))
+    const named = unanswerable.filter(({ message }) => sessionOf(message) === session.id)
+    const turns = this.#sessions().filter(({ isWorking }) => isWorking)
+    return [...agentRequests.about(session.id), ...named, ...(unnamed.length >= turns.length ? unnamed : [])]
   }
 }
 

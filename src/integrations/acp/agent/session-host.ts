@@ -9,8 +9,6 @@ export interface SessionHost {
   readonly forwarded: ForwardedRequests
   /** Makes the agent the only one with the session. */
   claim(sessionId: string): Claim | Promise<Claim>
-  /** Closing the session elsewhere was not enough. Stops those processes, or returns undefined if they may not stop. */
-  forceClaim(sessionId: string): Claim | Promise<Claim> | undefined
   /** To be called when a session was used until now. Without clients, its time to be released starts over. */
   markUsed(sessionId: string): void
 }

@@ -228,27 +228,21 @@ export class SessionOpener {
       if (this.#opening) session.deliverAgentRequests()
     })
     if (typeof claim === 'string') return this.#forward(opening, claim)
-    void this.#forwardAfter(opening, claim)
+    void claim.then(async (outcome) => {
+      if (this.#opening !== opening) request.fail('closed', SESSION_CLOSED)
+      else if (outcome === 'refused') this.#agentResponded(opening, inUseResponse())
+      else if (this.#host.agent.peer.state !== 'open' || !(await this.#forward(opening, outcome))) {
+        request.fail('agent_gone', AGENT_GONE)
+      }
+    })
     return Promise.resolve(true)
-  }
-
-  async #forwardAfter(opening: Opening, claim: Claim | Promise<Claim>): Promise<void> {
-    const { request } = opening
-    const outcome = await claim
-    if (this.#opening !== opening) request.fail('closed', SESSION_CLOSED)
-    else if (outcome === 'refused') this.#agentResponded(opening, inUseResponse())
-    else if (this.#host.agent.peer.state !== 'open' || !(await this.#forward(opening, outcome))) {
-      request.fail('agent_gone', AGENT_GONE)
-    }
   }
 
   #forward(opening: Opening, claim: Claim): Promise<boolean> {
     return this.#host.forwarded.send(opening.request, (received) => {
       const isLocked = claim === 'closed-elsewhere' && isUnspecific(received.error)
       const response = isLocked ? inUseResponse(received.error) : received
-      const forced = isLocked && this.#opening === opening && this.#host.forceClaim(this.#session.id)
-      if (forced) void this.#forwardAfter(opening, forced)
-      else if (this.#opening === opening) this.#agentResponded(opening, response)
+      if (this.#opening === opening) this.#agentResponded(opening, response)
       else opening.request.respond(response)
     })
   }

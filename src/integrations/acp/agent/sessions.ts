@@ -218,18 +218,8 @@ export class Sessions implements SessionHost {
       if (running.length === 0) return 'granted'
       return running.every((other) => other.#ended.get(sessionId) === 'closed')
         ? 'closed-elsewhere'
-        : (this.forceClaim(sessionId) ?? 'refused')
+        : 'refused'
     })
-  }
-
-  forceClaim(sessionId: string): Claim | Promise<Claim> | undefined {
-    const holders = this.#siblings().filter(
-      (other) => other.agent.peer.state === 'open' && other.#holds(sessionId),
-    )
-    const mayStop = (other: Sessions) => !other.#active(sessionId) && other.#canStopFor(sessionId)
-    if (holders.length === 0 || !holders.every(mayStop)) return undefined
-    for (const other of holders) other.#stopProcess()
-    return this.claim(sessionId)
   }
 
   /** Without an owner, other agents may belong to someone else. */
@@ -279,9 +269,7 @@ export class Sessions implements SessionHost {
     const { peer } = this.agent
     this.#moved.add(sessionId)
     this.end(sessionId, 'moved')
-    // Background jobs would end with the process, so closing the session gets the first try.
-    const sparesJobs = this.agent.supports('session/close') && this.all.some(({ turns }) => turns.mayHaveJobs)
-    if (peer.state === 'open' && !sparesJobs && this.#canStopFor(sessionId)) this.#stopProcess()
+    if (peer.state === 'open' && this.#canStopFor(sessionId)) this.#stopProcess()
     await (peer.state === 'open' ? this.#ended.get(sessionId) : peer.stopped)
   }
 

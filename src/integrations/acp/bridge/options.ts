@@ -15,8 +15,8 @@ export interface AcpLimits {
    */
   maxConnections?: number | undefined
   /**
-   * Maximum running agents across the bridge. At the limit, an agent without a connection or a running turn is closed,
-   * the same owner's if possible, or else one that only waits for that owner's disconnected clients. If there is none,
+   * Maximum running agents across the bridge. At the limit, one of the same owner's agents is closed if it is unused or only
+   * waits for disconnected clients, or else any agent without a connection or a running turn. If there is none,
    * `initialize` gets a 503, or WebSocket close code 1013.
    * Default: `maxConnections`.
    */

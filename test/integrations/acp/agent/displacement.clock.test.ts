@@ -114,6 +114,27 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     },
   )
 
+  test('two turns give way once each can be waiting for the MCP server of an absent client', async () => {
+    const { agents, prompt, vanish, openElsewhere } = await twoChats(setup)
+    const call = (id: number) =>
+      agents.processes[0]?.send({ id, method: 'mcp/message', params: { serverId: 'tools' } })
+    await prompt('s0')
+    await prompt('s1')
+    await vanish()
+    call(0)
+    expect(await openElsewhere('s0')).toBe('session_in_use')
+    call(1)
+    expect(await openElsewhere('s0')).toBe('opened')
+  })
+
+  test("at maxAgents, an absent editor gives way before another user's idle agent", async () => {
+    const { site, agents, vanish, arrive } = await twoChats(setup, { limits: { maxAgents: 2 } })
+    await (await site.connect({ query: '?bob' })).close()
+    await vanish()
+    expect(await arrive('?other')).toBe(200)
+    expect(agents.processes.map(({ signal }) => signal.aborted)).toEqual([true, false, false])
+  })
+
   test('work in another chat keeps the process running', async () => {
     const { prompt, vanish, openElsewhere, isStopped } = await twoChats(setup)
     await prompt('s1')
@@ -165,24 +186,40 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
   })
 })
 
-describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
-  test.each([false, true])(
-    "another chat's jobs end only if the process keeps a lock: %s",
-    async (keepsLocks) => {
-      const capabilities = { loadSession: true, sessionCapabilities: { close: {} } }
-      const { agents, prompt, update, vanish, openElsewhere, isStopped } = await twoChats(
-        setup,
-        {},
-        capabilities,
-      )
-      agents.keepsLocks = keepsLocks
-      await prompt('s1')
-      update('s1', { sessionUpdate: 'tool_call', toolCallId: 'b', title: 'Build' })
-      agents.turns.get('s1')?.()
+describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
+  test('a turn that requires action gives way, unless it writes output beside its request', async () => {
+    const [waiting, streaming] = [await twoChats(setup), await twoChats(setup)]
+    for (const { prompt, update, vanish } of [waiting, streaming]) {
+      await prompt('s0')
+      update('s0', { sessionUpdate: 'state_update', state: 'requires_action' })
       await vanish()
-      expect([await openElsewhere('s0'), isStopped()]).toEqual(['opened', keepsLocks])
-    },
-  )
+    }
+    streaming.agents.ask('s0')
+    await pass(1000)
+    streaming.update('s0', {
+      sessionUpdate: 'agent_message_chunk',
+      messageId: 'm',
+      content: textBlock('more'),
+    })
+    expect(await waiting.openElsewhere('s0')).toBe('opened')
+    expect(await streaming.openElsewhere('s0')).toBe('session_in_use')
+  })
+})
+
+describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
+  test('a move stops a process that has run a tool, since it may cache the closed session', async () => {
+    const capabilities = { loadSession: true, sessionCapabilities: { close: {} } }
+    const { agents, prompt, update, vanish, openElsewhere, isStopped } = await twoChats(
+      setup,
+      {},
+      capabilities,
+    )
+    await prompt('s1')
+    update('s1', { sessionUpdate: 'tool_call', toolCallId: 'b', title: 'Build' })
+    agents.turns.get('s1')?.()
+    await vanish()
+    expect([await openElsewhere('s0'), isStopped()]).toEqual(['opened', true])
+  })
 
   test('nobody gives way to a client that another limit refuses', async () => {
     const { site, editor, arrive } = await twoChats(setup, { limits: { maxConnections: 2, maxAgents: 1 } })

@@ -29,8 +29,6 @@ export class StoringAgents {
   /** How many loads and resumes have arrived. */
   openCount = 0
   needsLogin = false
-  /** The first process locks its sessions until it stops, as Codex does. */
-  keepsLocks = false
   readonly #version: Version
   #sessionCount = 0
 
@@ -98,8 +96,6 @@ export class StoringAgents {
         this.violations.push(`${sessionId} has a stale context`)
       for (const prompts of [stored, open.get(sessionId)]) prompts?.push(params.prompt[0].text)
       this.#startTurn(process, id, sessionId)
-    } else if (this.keepsLocks && !this.processes[0]?.signal.aborted) {
-      send({ id, error: { code: -32603, message: 'Internal error' } })
     } else {
       this.openCount++
       if (!open.has(sessionId)) open.set(sessionId, [...stored])
