@@ -14,12 +14,16 @@ async function setReadOnly({ url }: PostgresServer, value: 'on' | 'off'): Promis
 }
 
 describeOnPostgres('1,000 idle buses share their recovery work', () => {
-  it.each(['read-only', 'down'])('while PostgreSQL is %s', { timeout: 180_000 }, async (fault) => {
+  it.each([
+    ['read-only', 0],
+    ['read-only', 9000],
+    ['down', 9000],
+  ])('while PostgreSQL is %s, with a ttlMs of %i', { timeout: 180_000 }, async (fault, ttlMs) => {
     const server = await PostgresServer.start()
     await sql(server.url, POSTGRES_SCHEMA_SQL)
     const { pool, traffic } = recordingPool(server.url)
     await expectCheapOutage({
-      open: (options) => createPostgresBus({ pool, ...options }),
+      open: (options) => createPostgresBus({ pool, ttlMs, ...options }),
       work: () => traffic.statements.length + traffic.connections,
       fail: () => (fault === 'down' ? server.kill() : setReadOnly(server, 'on')),
       repair: () => (fault === 'down' ? server.up() : setReadOnly(server, 'off')),

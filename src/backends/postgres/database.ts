@@ -11,6 +11,7 @@ import { isReadOnly } from './errors.ts'
 import { GroupCommit } from './group-commit.ts'
 import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
+import { paced } from './paced-query.ts'
 import { copyOf, identityOf, type Pool } from './pool.ts'
 import { RequestPool } from './request-pool.ts'
 import { isSchemaMissing, outdatedFor } from './schema.ts'
@@ -37,6 +38,8 @@ export class Database {
   /** Leaves a connection free, so that a publish does not queue behind the replays of every room. */
   readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
   readonly calls: GroupCommit = new GroupCommit(this)
+  /** Like `query`, but fails at once during an outage. */
+  readonly renewalQuery: Query = paced((text, values) => this.query(text, values))
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener

@@ -208,8 +208,8 @@ export class PostgresLog implements Driver {
     const { key } = this.#options
     return this.#send<unknown>((database) =>
       this.#holder
-        ? database.calls.run(['renew_hold', key, this.#holder, isOpen], database.query)
-        : database.query('select resumable_bus.renew($1)', [key]),
+        ? database.calls.run(['renew_hold', key, this.#holder, isOpen], database.renewalQuery)
+        : database.renewalQuery('select resumable_bus.renew($1)', [key]),
     )
   }
 

@@ -1036,7 +1036,8 @@ begin
   end if;
   -- Also those of buses that have crashed.
   delete from holds where key = log_key and (holder = bus and not is_open or renewed_at + lifetime < clock_timestamp());
-  perform renew(log_key);
+  -- Unlike renew(), it deletes no other logs, which would delay its group. Its callers run cleanup() when that is due.
+  update logs set expires_at = clock_timestamp() + ttl where key = log_key;
 end $$;
 
 -- Runs the calls of several buses, each a JSON array of a function's name and arguments. Returns a row for each: its result, or

@@ -97,6 +97,21 @@ describeWithDatabases('the buses of a process', (databases) => {
     expect(await sql(url, "select from resumable_bus.holds where key like 'new%'")).toEqual([])
   })
 
+  it('leave expired logs to the cleanup, whose deletions would delay a group', async () => {
+    const url = await installed()
+    await sql(
+      url,
+      `create table deleted_by (query text);
+      create function note() returns trigger language plpgsql as 'begin insert into public.deleted_by values (current_query()); return null; end';
+      create trigger note after delete on resumable_bus.logs for each row execute function note()`,
+    )
+    const [expired, open] = await rooms(url, 2, { ttlMs: HOUR })
+    await expired?.bus.close()
+    await sql(url, "update resumable_bus.logs set expires_at = now() - interval '1 day' where key = '1'")
+    await open?.bus.close()
+    expect(await sql(url, "select query from deleted_by where query not like '%cleanup%'")).toEqual([])
+  })
+
   it('commit large appends separately', async () => {
     const url = await installed()
     await Promise.all(sayInEach(await rooms(url, 4), 'x'.repeat(32_768)))
