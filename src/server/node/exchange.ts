@@ -144,7 +144,8 @@ export function tear(res: NodeResponse): void {
 
 /** Makes a short response the last on its connection. To be called before its head is written. */
 export function disableKeepAlive(res: NodeResponse): void {
-  ;(res as ServerResponse).shouldKeepAlive = false
+  // A header, since the application's own `Connection: keep-alive` would override `shouldKeepAlive`.
+  if (res.req?.httpVersionMajor < 2 && !res.headersSent) res.setHeader('connection', 'close')
   ;(res as Http2ServerResponse).stream?.session?.close()
 }
 

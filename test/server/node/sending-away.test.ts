@@ -15,6 +15,8 @@ const POLL = { 'sse-poll': '0' }
 
 const routes: Record<string, (bus: EventBus, options: Options) => RequestListener> = {
   serveSse: (bus, options) => (req, res) => serveSse(bus, req, res, options),
+  'serveSse after a keep-alive header': (bus, options) => (req, res) =>
+    serveSse(bus, req, res.setHeader('connection', 'keep-alive'), options),
   sseResponse: (bus, options) => toNodeHandler((request) => sseResponse(bus, request, options)),
   serveChannels: (bus, options) => (req, res) => serveChannels(() => ({ bus, ...options }), req, res),
 }
