@@ -3,6 +3,7 @@
 import { utf8 } from '../core/encoding-cache.ts'
 import { check, wrongType } from '../util/check.ts'
 import { createError, outOfRange } from '../util/errors.ts'
+import { plainOptions } from '../util/instance-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 
@@ -111,7 +112,8 @@ class FaultyConnection {
     chunkBytes: number,
   ) {
     const { signal } = this.#disconnected
-    this.#request = new Request(input, { duplex: 'half', ...init, signal } as RequestInit)
+    const members = plainOptions(init ?? {}, Request.prototype)
+    this.#request = new Request(input, { duplex: 'half', ...members, signal } as RequestInit)
     inputs.set(this, input)
     this.#kind = fault?.kind
     this.#bytesLeft = fault?.afterBytes ?? Infinity

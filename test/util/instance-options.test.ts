@@ -3,7 +3,9 @@ import { createLogBus } from '../../src/backends/log/index.ts'
 import { connectBus, connectChannels, watchBus } from '../../src/client/index.ts'
 import { createStore } from '../../src/extensions/state/index.ts'
 import { BusRegistry, EventBus, readHistory } from '../../src/index.ts'
+import { resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { channelsResponse, sseResponse } from '../../src/server/web/index.ts'
+import { faultyFetch } from '../../src/testing/index.ts'
 import { minimalLog } from '../support/log/memory-log.ts'
 import { until } from '../support/until.ts'
 
@@ -128,3 +130,20 @@ it.each<[string, (given: typeof fetch) => object]>([
   await drain(connectBus(URL, options))
   expect(receivers).toEqual([undefined])
 })
+
+it.each([
+  [
+    'resumingFetch',
+    (respond) => resumingFetch({ fetch: async (url, init) => respond(new Request(url, init)) }),
+  ],
+  ['faultyFetch', (respond) => faultyFetch(respond)],
+] as [string, (respond: (request: Request) => Response) => typeof globalThis.fetch][])(
+  '%s keeps the members of a Request that is given as init',
+  async (_, create) => {
+    const send = create(({ method, credentials, redirect }) =>
+      Response.json({ method, credentials, redirect }),
+    )
+    const members = { method: 'POST', credentials: 'include', redirect: 'error' } as const
+    expect(await (await send(URL, new Request(URL, members))).json()).toEqual(members)
+  },
+)

@@ -4,6 +4,7 @@ import { throwIfAborted } from '../../../client/http/abort.ts'
 import { Exchange } from '../../../client/http/exchange.ts'
 import { isGatewayStatus } from '../../../client/http/refusal.ts'
 import { isRepeatable, plainHeaders } from '../../../client/stream/requests.ts'
+import { plainOptions } from '../../../util/instance-options.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { randomHex } from '../../../util/random.ts'
 import { KEY_HEADER, RUN_HEADER, type Verb } from '../wire.ts'
@@ -52,7 +53,7 @@ export class RunRequests {
     this.signal = init?.signal ?? request?.signal
     this.#settings = settings
     this.#input = input instanceof URL ? new URL(this.url) : input
-    this.#init = { ...init, method: this.method }
+    this.#init = { ...plainOptions(init ?? {}, Request.prototype), method: this.method }
     if (init?.body) this.#init.body = snapshotOf(init.body)
     this.#headers = new Headers(init?.headers ?? request?.headers)
     // The server ignores an empty key, so a retry or a stop would reach the handler.
