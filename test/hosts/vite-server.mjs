@@ -21,8 +21,10 @@ createServer((req, res) => {
   const { authorization, cookie } = req.headers
   const token = (authorization ?? cookie)?.split(/[ =]/)[1]
   const session = sessions.get(token)
-  if (!session || session.signal.aborted) return res.writeHead(401).end()
-  const { bus, snapshot } = users.get(token.split('-')[0])
+  const user = token?.split('-')[0]
+  const pageUser = new URL(req.url, 'http://localhost').searchParams.get('user') ?? user
+  if (!session || session.signal.aborted || pageUser !== user) return res.writeHead(401).end()
+  const { bus, snapshot } = users.get(user)
   const options = { heartbeatMs, signal: session.signal }
   const [, action, title] = req.url.split('/')
   if (action === 'start') {

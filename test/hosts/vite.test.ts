@@ -177,6 +177,17 @@ describeOnNode24('a single-page app under `vite dev`', () => {
       )
     })
 
+    test.each(['React', 'Vue', 'Svelte'])(
+      '%s logs out when another tab switches the account',
+      async (app) => {
+        const { page } = await openAsAnn(app)
+        await page.context().addCookies([{ name: 'token', value: 'ben-1', url: page.url() }])
+        await post('ann-1', '/expire')
+        await page.getByText('Log in').waitFor()
+        expect(await page.locator('p').count()).toBe(0)
+      },
+    )
+
     test('useLiveQuery follows the connection of a renewed token', async () => {
       const { logIn, expectJobs } = await openAsAnn('TanStack')
       await logIn('ann-2')
