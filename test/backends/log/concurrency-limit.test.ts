@@ -21,3 +21,11 @@ test.each([
     expect(started).toEqual([1, 2, 3, 4])
   }
 })
+
+test('rejectWaiting fails every task that has not started, and no other', async () => {
+  const limit = new ConcurrencyLimit(1)
+  const results = [1, 2, 3].map((n) => limit.run(async () => n))
+  const reason = new Error('closed')
+  limit.rejectWaiting(reason)
+  expect(await Promise.allSettled(results)).toMatchObject([{ value: 1 }, { reason }, { reason }])
+})

@@ -1,6 +1,20 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
+import type { LogBus } from '../../../src/backends/log/index.ts'
 import { complete, EPOCH, range } from '../../support/bus/frames.ts'
-import { follow, holdReply, open, QuietServer, readAll, settle, useFakeClock } from './scripted-log.ts'
+import { collect } from '../../support/garbage.ts'
+import {
+  failAll,
+  failure,
+  follow,
+  holdReply,
+  open,
+  pass,
+  QuietServer,
+  readAll,
+  settle,
+  TICK,
+  useFakeClock,
+} from './scripted-log.ts'
 
 useFakeClock()
 
@@ -58,4 +72,54 @@ test('the pages of a replaced log are not served', async () => {
   server.write(1100, { json: '{"v":1,"type":"new","data":null}' })
   await bus.catchUp()
   expect((await bus.subscribe({ lastEventId: 0 }).next()).value).toMatchObject({ id: 1, type: 'new' })
+})
+
+test('pages count toward the 32 MiB of the cache with the length of their JSON', async () => {
+  const server = new QuietServer()
+  server.write(3, { json: '{"v":1,"type":"tick","data":null}'.padEnd(11 * 2 ** 20) })
+  const { bus, log } = await open({}, server)
+  for (let n = 0; n < 2; n++)
+    expect(idsOf(await readAll(bus.subscribe({ lastEventId: 0 })))).toEqual([1, 2, 3])
+  expect(log.read).toHaveBeenCalledTimes(2)
+})
+
+/** Replays event 2, and leaves. */
+async function replayOne(bus: LogBus): Promise<WeakRef<object>> {
+  const replay = bus.subscribe({ lastEventId: 1 })
+  const event = new WeakRef((await replay.next()).value as object)
+  await replay.return()
+  return event
+}
+
+test('a page is freed by a trim, a new epoch, close, or 30 seconds without use', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })
+  const replayed = async () => {
+    const node = await open({}, new QuietServer(3))
+    return { ...node, event: await replayOne(node.bus) }
+  }
+  const unused = await replayed()
+  await pass(10_000)
+  const [kept, trimmed, replaced, closed] = await Promise.all([
+    replayed(),
+    replayed(),
+    replayed(),
+    replayed(),
+  ])
+  trimmed.server.trimTo(3)
+  replaced.server.replace('other')
+  await Promise.all([trimmed.bus.catchUp(), replaced.bus.catchUp(), closed.bus.close()])
+  await pass(21_000)
+  await collect()
+  const isAlive = [kept, unused, trimmed, replaced, closed].map(({ event }) => event.deref() !== undefined)
+  expect(isAlive).toEqual([true, false, false, false, false])
+})
+
+test('expired events leave memory, also while the log cannot be reached', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })
+  const { bus, log } = await open({ maxAgeMs: 5000 }, new QuietServer(3))
+  const events = [await replayOne(bus), new WeakRef((await bus.publish(TICK)) as object)]
+  failAll(log.sync, failure('rejected'))
+  await pass(6000)
+  await collect()
+  expect(events.map((event) => event.deref())).toEqual([undefined, undefined])
 })

@@ -38,6 +38,15 @@ test('stopping renews once more, and is final', async () => {
   expect([renewals.start(), renew.mock.calls.length, vi.getTimerCount()]).toEqual([false, 1, 0])
 })
 
+test('only the renewal at the stop is marked as the last', async () => {
+  const renew = vi.fn(async (_isLast: boolean) => {})
+  const renewals = new Renewals(3000, renew)
+  renewals.start()
+  await pass(1000)
+  await renewals.stop()
+  expect(renew.mock.calls).toEqual([[false], [true]])
+})
+
 test('stopping waits a second for a silent server', async () => {
   const renewals = new Renewals(3000, never)
   renewals.start()

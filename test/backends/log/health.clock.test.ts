@@ -1,12 +1,15 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { range } from '../../support/bus/frames.ts'
 import {
   failAll,
   failure,
   follow,
   holdReply,
   open,
+  outcomeOf,
   pass,
   QuietServer,
+  settle,
   TICK,
   useFakeClock,
 } from './scripted-log.ts'
@@ -66,4 +69,61 @@ test('an outage continues if writes recover while reads still fail', async () =>
   log.read.mockImplementation(real.read)
   await pass(11_000)
   expect(healthOf(node)).toEqual(RECOVERED)
+})
+
+test('an end that is refused is an outage, until the driver finds the log writable', async () => {
+  const checkWritable = vi.fn().mockRejectedValue(failure('fatal'))
+  const node = await open({}, new QuietServer(), { checkWritable })
+  node.log.end.mockRejectedValue(failure('fatal'))
+  await expect(node.bus.end()).rejects.toThrow('fatal')
+  await pass(15_000)
+  expect(healthOf(node)).toEqual(DOWN)
+  checkWritable.mockResolvedValue(undefined)
+  await pass(1000)
+  expect(healthOf(node)).toEqual(RECOVERED)
+})
+
+test.each(['sync', 'read', 'append'] as const)(
+  'nothing probes %s after recovery or close',
+  async (method) => {
+    const nodes = [await open({}, new QuietServer(3)), await open({}, new QuietServer(3))] as const
+    for (const { bus, log } of nodes) {
+      failAll(log[method], failure('fatal'))
+      if (method === 'append') void bus.publish(TICK)
+      else follow(bus.subscribe({ lastEventId: 0 }))
+    }
+    await pass(2000)
+    const [recovering, closing] = nodes
+    void closing.bus.close({ drain: false })
+    recovering.log[method].mockImplementation(recovering.real[method] as never)
+    await pass(11_000)
+    expect([healthOf(recovering), vi.getTimerCount()]).toEqual([RECOVERED, 0])
+  },
+)
+
+test.each(['sync', 'read'] as const)('buses whose %s keeps failing take turns to retry', async (method) => {
+  const nodes = await Promise.all(range(1, 10).map(() => open({}, new QuietServer(3))))
+  for (const { bus, log } of nodes) {
+    failAll(log[method], failure('rejected'))
+    follow(bus.subscribe({ lastEventId: 0 }))
+  }
+  await pass(7000)
+  for (const { log } of nodes) log[method].mockClear()
+  await pass(3000)
+  expect(nodes.flatMap(({ log }) => log[method].mock.calls).length).toBeLessThan(nodes.length)
+  for (const { log, real } of nodes) log[method].mockImplementation(real[method] as never)
+  await pass(2000)
+  expect(nodes.map(healthOf)).toEqual(nodes.map(() => RECOVERED))
+})
+
+test('at most 10,000 publishes wait for a backend that is down', async () => {
+  const { bus, server } = await open()
+  server.kill()
+  for (let n = 1; n < 10_000; n++) void bus.publish(TICK)
+  const outcomes = [outcomeOf(bus.publish(TICK)), outcomeOf(bus.publish(TICK))]
+  await settle()
+  expect(outcomes).toEqual([{}, { error: expect.objectContaining({ code: 'backend_unavailable' }) }])
+  server.up()
+  await bus.publish(TICK)
+  expect(outcomes[0]).toMatchObject({ value: { id: 10_000 } })
 })

@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
 import {
   driverOf,
+  failure,
   follow,
   holdReply,
   never,
@@ -29,6 +30,7 @@ describe('a driver without appendWithKeys', () => {
     const outcomes = start(bus, 'a')
     await settle()
     expect(outcomes).toMatchObject([REFUSED])
+    expect(reports).toMatchObject([{ type: 'event_rejected', reason: 'not_stored', ...REFUSED }])
     expect(bus.stats().backendAvailable).toBe(true)
     await pass(60_000)
     expect(reports.filter(({ type }) => type.startsWith('backend_'))).toEqual([])
@@ -81,10 +83,44 @@ describe('a driver whose appendWithKeys returns nonsense', () => {
   })
 })
 
-test('a key is free if the log is replaced after the lookup, although the new log has the same ID', async () => {
-  const server = new QuietServer()
+async function openWithKeys(server = new QuietServer()) {
   const appendWithKeys = vi.fn(driverOf(server).real.appendWithKeys)
-  const { bus } = await open({}, server, { appendWithKeys })
+  return { ...(await open({}, server, { appendWithKeys })), appendWithKeys }
+}
+
+test('a key is stored once, within a burst and after it', async () => {
+  const { bus, server } = await openWithKeys()
+  const frames = follow(bus.subscribe())
+  const outcomes = start(bus, 'a', 'a', 'b')
+  await settle()
+  outcomes.push(...start(bus, 'b', 'c', 'a'))
+  await settle()
+  expect(outcomes).toMatchObject([1, 1, 2, 2, 3, 1].map(stored))
+  expect([frames, server.data.lastId, bus.stats().published]).toEqual([[1, 2, 3], 3, 3])
+})
+
+test('a failed publish does not use up its key', async () => {
+  const { bus, appendWithKeys } = await openWithKeys()
+  const error = failure('fatal')
+  appendWithKeys.mockRejectedValueOnce(error)
+  await expect(bus.publish(TICK, { idempotencyKey: 'a' })).rejects.toBe(error)
+  expect(await bus.publish(TICK, { idempotencyKey: 'a' })).toMatchObject({ id: 1 })
+})
+
+test('a stored event ends an outage of writes, and a duplicate does not', async () => {
+  const { bus, appendWithKeys } = await openWithKeys()
+  const availability: unknown[] = []
+  for (const key of ['a', 'refused', 'a', 'b']) {
+    if (key === 'refused') appendWithKeys.mockRejectedValueOnce(failure('fatal'))
+    start(bus, key)
+    await settle()
+    availability.push(bus.stats().backendAvailable)
+  }
+  expect(availability).toEqual([true, false, false, true])
+})
+
+test('a key is free if the log is replaced after the lookup, although the new log has the same ID', async () => {
+  const { bus, server, appendWithKeys } = await openWithKeys()
   await bus.publish(TICK, { idempotencyKey: 'a' })
   const release = holdReply(appendWithKeys)
   const outcomes = start(bus, 'a')

@@ -293,6 +293,14 @@ describe('a gap in a replay', () => {
   })
 })
 
+test('a read-only bus serves all that is stored, unless it has a ringSize', async () => {
+  const server = new QuietServer(9000)
+  const { inspect } = server.log()
+  const earliestIdWith = async (options?: LogBusOptions) =>
+    (await open({ readOnly: true, ...options }, server, { inspect })).bus.earliestAvailableId
+  expect([await earliestIdWith(), await earliestIdWith({ ringSize: 10 })]).toEqual([1, 8991])
+})
+
 describe('the limits of the ring', () => {
   const BYTES = `"id":1,${TICK_JSON}`.length
   const LAST_TWO = [resync('ring_evicted', 0, 4), 4, 5, complete(2, 5)]
