@@ -1,4 +1,4 @@
-/** `maxAgeMs` in real time. A slow machine only makes events older, so nothing here relies on one being young. See also age.heavy.clock.test.ts. */
+/** `maxAgeMs` in real time. A slow machine only makes events older, so nothing here relies on one being young. See also age.clock.test.ts. */
 
 import { expect, it } from 'vitest'
 import { readHistory } from '../../src/index.ts'

@@ -60,6 +60,39 @@ describe('ttlMs', () => {
       expect(file.killed().keys()).toEqual(['stays'])
     },
   )
+
+  test('applies to a key that was open when its process was killed', async () => {
+    const file = TestFile.forTest()
+    file.open({ ttlMs })
+    const next = file.killed()
+    next.open({}, 'stays')
+    await pass(ttlMs)
+    expect(next.killed().keys()).toEqual(['stays'])
+  })
+
+  test('spares a key that was last opened, not closed, in a transaction', async () => {
+    const { file, database } = shared()
+    file.open({ database }, 'stays')
+    file.open({ database, ttlMs }).close()
+    database.exec('BEGIN')
+    file.open({ database, ttlMs }).close()
+    const bus = file.open({ database, ttlMs })
+    database.exec('COMMIT')
+    await pass(2 * ttlMs)
+    expect(file.killed().open().epoch).toBe(bus.epoch)
+  })
+
+  test('spares a key whose events wait for the file', async () => {
+    const { file, disk, database } = shared()
+    file.observed({ database }, 'stays')
+    const { bus } = file.observed({ database, ttlMs })
+    publishNotes(bus, 1)
+    disk.maxLength = 100
+    bus.publish({ type: 'note', data: 'note-2'.padEnd(200) })
+    bus.close()
+    await pass(2 * ttlMs)
+    expect(file.notes()).toEqual([1])
+  })
 })
 
 describe('maxAgeMs', () => {
@@ -139,6 +172,63 @@ describe.each(['COMMIT', 'ROLLBACK'])('in a transaction that ends with %s', (end
     await pass(0)
     expect(await framesOf(client)).toEqual([1, 2, DONE])
   })
+})
+
+test('no bus opens on events that a rollback could still undo', () => {
+  const { file, database } = shared()
+  const before = file.open({ database })
+  database.exec('BEGIN')
+  publishNotes(before, 1)
+  before.close()
+  expect(() => file.open({ database })).toThrow(expect.objectContaining({ code: 'file_in_use' }))
+  database.exec('COMMIT')
+  expect(file.open({ database }).lastEventId).toBe(1)
+  database.exec('BEGIN')
+  expect(file.open({ database }).lastEventId).toBe(1)
+  database.exec('COMMIT')
+})
+
+test('a file that may have lost events does not open in a transaction, which could undo its new epoch', () => {
+  const file = TestFile.forTest()
+  file.open()
+  const next = file.killed()
+  next.change("UPDATE resumable_bus_file SET boot = 'another'")
+  const { database } = new TestDatabase(next.path)
+  database.exec('BEGIN')
+  expect(() => next.open({ database })).toThrow(expect.objectContaining({ code: 'file_in_use' }))
+  database.close()
+})
+
+test('a file that is first opened in a transaction is locked, and gets its settings back', async () => {
+  const { file, database } = shared()
+  const settings = () =>
+    ['journal_mode', 'locking_mode'].map((name) => database.prepare(`PRAGMA ${name}`).all())
+  const before = settings()
+  file.open({ database }).close()
+  database.exec('BEGIN')
+  const bus = file.open({ database })
+  database.exec('COMMIT')
+  const other = new TestDatabase(file.path)
+  expect(() => other.database.exec('PRAGMA busy_timeout = 0; CREATE TABLE intruder (id)')).toThrow(/locked/)
+  other.close()
+  await publish(bus, 1)
+  bus.close()
+  expect(settings()).toEqual(before)
+})
+
+test('an event that is too large for SQLite is no outage, and a real outage leaves no timer after close', async () => {
+  const { file, disk, database } = shared()
+  const { bus } = file.observed({ database, maxAgeMs: 5000 })
+  await publish(bus, 1)
+  disk.maxLength = 100
+  bus.publish({ type: 'tick', data: 'x'.repeat(200) })
+  expect(bus.stats()).toMatchObject({ rejected: 1, backendAvailable: true })
+  disk.isFull = true
+  bus.publish({ type: 'tick' })
+  await pass(0)
+  expect(bus.stats()).toMatchObject({ rejected: 2, backendAvailable: false })
+  bus.close()
+  expect(vi.getTimerCount()).toBe(0)
 })
 
 test.each([

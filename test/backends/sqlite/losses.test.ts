@@ -89,3 +89,25 @@ describe('events that a client has seen, and that are gone, are announced by a n
     file.close()
   })
 })
+
+test.each([10, 200_000])(
+  'a log that lacks an event of %i characters is refused, and frees its file',
+  (length) => {
+    const file = TestFile.forTest()
+    const bus = file.open()
+    for (const type of ['first', 'lost', 'last']) {
+      bus.publish({ type, data: 'x'.repeat(length) })
+      void bus.lastEventId
+    }
+    file.close()
+    file.change(`DELETE FROM resumable_bus_events WHERE json LIKE '%"lost"%'`)
+    expect(() => file.open()).toThrow(
+      expect.objectContaining({
+        code: 'file_damaged',
+        cause: expect.objectContaining({ message: 'event 2 is missing' }),
+      }),
+    )
+    file.close()
+    expect(file.open({}, 'other').publish({ type: 'tick' })?.id).toBe(1)
+  },
+)

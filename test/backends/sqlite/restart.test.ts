@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { SqliteBus } from '../../../src/backends/sqlite/index.ts'
+import { createProjection } from '../../../src/extensions/state/index.ts'
 import { eventOfSize, publish } from '../../support/bus/bus.ts'
 import { complete, DONE } from '../../support/bus/frames.ts'
 import { framesOf } from '../../support/bus/reading.ts'
@@ -92,6 +93,20 @@ describe('a restart', () => {
     }
   })
 
+  test('refuses a stored state if the event after it is gone', async () => {
+    const file = TestFile.forTest()
+    const counting = { initial: 0, reduce: (n: number) => n + 1, storeAs: 'count' }
+    const bus = file.open({ ringSize: 1 })
+    const projection = createProjection(bus, counting)
+    await publish(bus, 1)
+    projection.close()
+    for (let n = 0; n < 2; n++) await publish(bus, 1)
+    file.close()
+    await expect(createProjection(file.open(), counting).ready).rejects.toMatchObject({
+      code: 'snapshot_too_old',
+    })
+  })
+
   test('keeps each key for itself', () => {
     const file = TestFile.forTest()
     const counts = { a: 3, b: 0, c: 5 }
@@ -117,6 +132,25 @@ describe('after the machine went down', () => {
     const after = next.open()
     expect(after.epoch).not.toBe(before.epoch)
     expect(publish(after, 1)).toEqual([4])
+  })
+
+  test('a state with a lost event is not continued, also after the log has grown past its ID', async () => {
+    const file = TestFile.forTest()
+    const before = file.open()
+    await publish(before, 1)
+    const next = file.killed()
+    next.change(OTHER_BOOT)
+    publish(next.open(), 3)
+    next.close()
+    const bus = next.open()
+    const continued = async (lastEventId: number) => {
+      const load = () => ({ data: 100, lastEventId, epoch: before.epoch })
+      const projection = createProjection(bus, { initial: 0, reduce: (n) => n + 1, load })
+      await projection.ready
+      return projection.value
+    }
+    // The second state has a lost event, so it is computed again.
+    expect([await continued(1), await continued(2)]).toEqual([103, 4])
   })
 
   test('a file that was closed before has them all, and its epoch', () => {

@@ -26,3 +26,15 @@ test('backendAvailable is false while events wait for the file', () => {
   bus.trim()
   expect(bus.stats()).toMatchObject({ backendAvailable: true, earliestAvailableId: 3, lastEventId: 2 })
 })
+
+test('backendAvailable is true again as soon as a refused write succeeds', () => {
+  const file = TestFile.forTest()
+  const { disk, database } = failing(new TestDatabase(file.path))
+  const { bus } = file.observed({ database })
+  const availability = [true, false].map((isFull) => {
+    disk.isFull = isFull
+    publishNotes(bus, 1)
+    return bus.stats().backendAvailable
+  })
+  expect(availability).toEqual([false, true])
+})

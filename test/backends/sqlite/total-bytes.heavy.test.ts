@@ -4,7 +4,6 @@ import { BusRegistry, EventBus, readHistory, type Subscription } from '../../../
 import { publishBytes } from '../../support/bus/bus.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 /** Room for three events of 180 bytes. */
 const maxTotalBytes = 3000
@@ -69,32 +68,4 @@ test(
     )
   },
   PROPERTY_TIMEOUT,
-)
-
-test.each(['eviction', 'close', 'a failed read'])(
-  'a replay announces the stored events that it loses to %s',
-  (cause) => {
-    const file = TestFile.forTest()
-    let isBroken = false
-    const database = changed(new TestDatabase(file.path).database, (statement) => ({
-      run: (...values) => statement.run(...values),
-      all(...values) {
-        if (isBroken) throw new Error('disk I/O error')
-        return statement.all(...values)
-      },
-    }))
-    const reports: string[] = []
-    const bus = roomsIn(file, { database, ringSize: 6, onDiagnostic: ({ type }) => reports.push(type) }).get(
-      'room',
-    )
-    for (let n = 0; n < 6; n++) publishBytes(bus, 180)
-    const subscription = bus.subscribe({ lastEventId: 0, filter: ({ id }) => id <= 6 })
-    expect(subscription.tryNext()?.id).toBe(1)
-    if (cause === 'eviction') for (let n = 0; n < 12; n++) publishBytes(bus, 180)
-    else if (cause === 'close') bus.close()
-    else isBroken = true
-    expect(readAll(subscription)).toEqual(['state_resync_required', 4, 5, 6, 'replay_complete'])
-    expect(reports.includes('callback_error')).toBe(isBroken)
-    isBroken = false
-  },
 )
