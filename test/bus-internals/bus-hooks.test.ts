@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
 import { hooksOf, reportOnce, reserveSlot } from '../../src/bus-internals/hooks.ts'
+import type { ExtensionPoints } from '../../src/core/bus-hooks.ts'
 import { type BusLike, EventBus, type EventBusOptions } from '../../src/index.ts'
 import { publish } from '../support/bus/bus.ts'
 
@@ -116,4 +117,22 @@ it('an error object is reported once to each bus, and any other value each time'
   for (const thrown of [error, error, null, null, 'text']) reportOnce(first, thrown)
   reportOnce(second, error)
   expect(onDiagnostic.mock.calls.map(([{ error }]) => error)).toEqual([error, null, null, 'text', error])
+})
+
+it('a passive listener gets each event, and neither counts as a reader nor hides one', () => {
+  const bus = new EventBus()
+  const hooks = hooksOf(bus) as ExtensionPoints
+  const seen: unknown[] = []
+  const removePassive = hooks.onEvent(({ id }) => seen.push(id), 'passive')
+  publish(bus, 2)
+  expect([seen, hooks.hasReaders]).toEqual([[1, 2], false])
+  const removeReader = hooks.onEvent(() => {})
+  expect(hooks.hasReaders).toBe(true)
+  removeReader()
+  expect(hooks.hasReaders).toBe(false)
+  removePassive()
+  removePassive()
+  expect(hooks.hasReaders).toBe(false)
+  hooks.onEvent(() => {})
+  expect(hooks.hasReaders).toBe(true)
 })

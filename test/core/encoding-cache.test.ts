@@ -97,6 +97,26 @@ describe('the JSON of an event', () => {
     },
   )
 
+  it.each([
+    ['long text with one wide character', `${'x'.repeat(5000)}…`, true],
+    ['long Latin-1 text', 'é'.repeat(5000), false],
+    ['long text of wide characters', '字'.repeat(5000), false],
+    ['short text', 'wait…', false],
+  ])('reaches a later client intact, and is kept once, in the smaller form: %s', async (_, text, isUtf8) => {
+    const bus = new EventBus()
+    const toJSON = vi.fn(() => text)
+    const event = bus.publish({ type: 'a', data: { toJSON } }) as BusEvent
+    const expected = { envelope: { ...event, data: text }, payload: text }
+    bus.end()
+    for (const data of ['envelope', 'payload'] as const) {
+      const response = sseResponse(bus, new Request('http://localhost/'), { from: 'earliest', data })
+      expect(await response.text()).toContain(`data: ${JSON.stringify(expected[data])}\n`)
+    }
+    expect(toJSON).toHaveBeenCalledOnce()
+    const { data, dataAsUtf8 } = cacheOf(event)
+    expect([data !== undefined, dataAsUtf8 !== undefined]).toEqual([!isUtf8, isUtf8])
+  })
+
   it("calls no toJSON that is a key of the publisher's own", () => {
     const event = { id: 1, v: 1, type: 'a', data: 1, toJSON: () => 'mine' }
     expect(JSON.parse(envelopeJson(event))).toEqual({ id: 1, v: 1, type: 'a', data: 1 })

@@ -85,3 +85,8 @@ describe('control frames', () => {
     expect(isControlFrame({ v: 1, type: 'tick', data: 1 } as never)).toBe(false)
   })
 })
+
+it('an extra key named __proto__ is part of the JSON of its event', () => {
+  const event = busWith(0).publish(JSON.parse('{"type":"a","data":1,"__proto__":2}'))
+  expect(JSON.stringify(event)).toBe('{"id":1,"v":1,"type":"a","data":1,"__proto__":2}')
+})

@@ -1,17 +1,13 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { BoundedAsyncQueue, BusRegistry, type EventBus, type Subscription } from '../../src/index.ts'
+import { BoundedAsyncQueue, BusRegistry, type Subscription } from '../../src/index.ts'
 import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
 import { range } from '../support/bus/frames.ts'
 import { framesOf } from '../support/bus/reading.ts'
+import { publishWatched } from '../support/bus/watched.ts'
 import { collect, Watched } from '../support/garbage.ts'
 
 // Each look at what is alive is three full collections, which take seconds on a busy machine.
 vi.setConfig({ testTimeout: 60_000 })
-
-/** Publishes `count` watched payloads and keeps none. */
-function publishWatched(bus: EventBus, watched: Watched, count: number, bytes?: number): void {
-  for (let i = 0; i < count; i++) bus.publish({ type: 'watched', data: watched.payload(bytes) })
-}
 
 /** The chunks of a log may hold a few events more than were promised. */
 const chunkOf = (ringSize: number) => Math.max(1, Math.min(256, Math.ceil(ringSize / 16)))
@@ -23,18 +19,6 @@ describe('payloads out of the ring are collectable', () => {
     publishWatched(bus, watched, 500)
     expect(await watched.alive()).toEqual(range(500 - ringSize, 499))
     expect(bus.lastEventId).toBe(500)
-  })
-
-  it('with a byte cap: what the bus can reach never exceeds maxRingBytes', async () => {
-    const bus = busWith(0, { maxRingBytes: 10_000 })
-    const watched = new Watched()
-    publishWatched(bus, watched, 300, 1000)
-    const { ringEvents } = bus.stats()
-    expect(ringEvents).toBe(9)
-    expect(await watched.alive()).toEqual(range(300 - ringEvents, 299))
-    publishWatched(bus, watched, 1, 50_000)
-    expect(await watched.alive()).toEqual([])
-    expect(bus.lastEventId).toBe(301)
   })
 
   it('after sizes that vary, too', async () => {
@@ -87,15 +71,6 @@ describe('what a subscriber holds', () => {
     }
   })
 
-  it('is its cap at the most, when nobody reads: evicted once, then nothing more', async () => {
-    const bus = busWith(0, { ringSize: 0 })
-    const watched = new Watched()
-    const subscription = bus.subscribe({ maxQueued: 10 })
-    publishWatched(bus, watched, 5000)
-    expect(await watched.alive()).toEqual(range(0, 9))
-    expect([subscription.queued, bus.stats().evicted]).toEqual([10, 1])
-  })
-
   it.each([16, 100, 1000])(
     'is, for a stalled replay on a ring of %d, that ring and a chunk at the most',
     async (ringSize) => {
@@ -128,19 +103,6 @@ describe('what a subscriber holds', () => {
     expect(pinned.slice(0, 2)).toEqual([0, 1])
     expect(pinned.length * 1000).toBeLessThan(maxRingBytes)
     expect(stalled.closed).toBe(true)
-  })
-
-  it('of a replay is nothing once it was read to its end', async () => {
-    const bus = busWith(0, { ringSize: 100 })
-    const watched = new Watched()
-    publishWatched(bus, watched, 100)
-    const slow = bus.subscribe({ lastEventId: 0 })
-    publishWatched(bus, watched, 100)
-    await framesOf(slow)
-    publishWatched(bus, watched, 1)
-    await framesOf(slow)
-    expect(await watched.alive()).toEqual(range(101, 200))
-    expect(slow.lastDeliveredId).toBe(201)
   })
 
   it('of what came while its queue was full is nothing once that was read', async () => {

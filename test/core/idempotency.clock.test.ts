@@ -1,7 +1,9 @@
 import { expect, it, onTestFinished } from 'vitest'
+import { KeyIndex } from '../../src/core/key-index.ts'
 import { BusRegistry, EventBus } from '../../src/index.ts'
 import { drained } from '../support/bus/reading.ts'
 import { useConsole } from '../support/console.ts'
+import { collect } from '../support/garbage.ts'
 
 const printed = useConsole()
 
@@ -18,6 +20,24 @@ it("a registry's maxTotalBytes removes the keys of the events that it evicts, an
   rooms.get('chat').publish({ type: 'said', data: 'x'.repeat(20_000) })
   expect(bus.earliestAvailableId).toBe(2)
   expect(['b', 'a', 'a'].map((key) => pay(bus, key)?.id)).toEqual([2, 3, 3])
+})
+
+it('every key is free again as soon as its event is evicted', () => {
+  const bus = new EventBus({ ringSize: 3 })
+  for (let id = 1; id <= 20; id++) expect(pay(bus, `key ${id % 4}`)?.id).toBe(id)
+})
+
+it('the keys of evicted events take no memory', async () => {
+  const keys = new KeyIndex()
+  await collect()
+  const before = process.memoryUsage().heapUsed
+  for (let id = 1; id <= 500_000; id++) {
+    keys.add('key', id)
+    keys.deleteBefore(id)
+  }
+  await collect()
+  expect(process.memoryUsage().heapUsed - before).toBeLessThan(1_500_000)
+  expect(keys.idOf('key')).toBe(500_000)
 })
 
 it('a nested publish finds the key of an event that is being delivered, or waits to be', async () => {

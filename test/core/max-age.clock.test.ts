@@ -6,6 +6,7 @@ import { BusRegistry, EventBus } from '../../src/index.ts'
 import { publish } from '../support/bus/bus.ts'
 import { Watched } from '../support/garbage.ts'
 import { runs } from '../support/runs.ts'
+import { until } from '../support/until.ts'
 
 const HOUR_MS = 3_600_000
 
@@ -54,8 +55,9 @@ describe('memory', () => {
 
   it('a bus that was dropped without close is not kept until its events expire', async () => {
     const watched = new Watched()
-    new EventBus({ maxAgeMs: HOUR_MS }).publish({ type: 'a', data: watched.payload() })
+    new EventBus({ maxAgeMs: 1e6 * HOUR_MS }).publish({ type: 'a', data: watched.payload() })
     expect(await watched.alive()).toEqual([])
+    await until(() => vi.advanceTimersByTime(60_000).getTimerCount() === 0, 'the end of its timer')
   })
 })
 

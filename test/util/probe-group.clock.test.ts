@@ -71,3 +71,12 @@ test('members that leave during a round are not probed, and the last one stops t
   members[0]?.leave()
   expect(vi.getTimerCount()).toBe(0)
 })
+
+test('those who stay in a group share its probes with those who join later', async () => {
+  const backend = {}
+  const first = join(3, fail, { backend })
+  first.members[0]?.leave()
+  const later = join(3, fail, { backend })
+  await passRounds(1)
+  expect([...first.probed, ...later.probed]).toHaveLength(2)
+})

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { Deadline } from '../../src/util/deadline.ts'
 import * as timer from '../../src/util/timer.ts'
 
 beforeEach(() => {
@@ -44,4 +45,15 @@ describe('after', () => {
     cancel()
     cancelAwaited()
   })
+})
+
+it('a deadline does not run early because another one is due', () => {
+  const [early, late] = [new Deadline(vi.fn()), new Deadline(vi.fn())]
+  early.set(Date.now() + 1000)
+  late.set(Date.now() + 5000)
+  vi.advanceTimersByTime(4000)
+  expect(early.task).toHaveBeenCalledOnce()
+  expect(late.task).not.toHaveBeenCalled()
+  vi.advanceTimersByTime(2000)
+  expect(late.task).toHaveBeenCalledOnce()
 })
