@@ -50,7 +50,7 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
   })
 
   test('reaches a reader that has returned', async () => {
-    const { rooms, held } = await idleJob()
+    const { create, rooms, held } = await idleJob()
     const seen: string[] = []
     const frames = (await rooms.get('job')).subscribe({ onEphemeral: ({ type }) => void seen.push(type) })
     held.publishEphemeral?.({ type: 'typing' })
@@ -58,6 +58,7 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
     await held.end()
     for await (const { type } of frames) seen.push(type)
     expect(seen).toEqual(['typing', 'result'])
+    expect(create).toHaveBeenCalledTimes(2)
   })
 
   test('keeps its order and its data while the room reopens', async () => {

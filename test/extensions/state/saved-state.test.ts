@@ -1,9 +1,10 @@
 import { rmSync } from 'node:fs'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
 import { nested } from '../../support/bus/nested.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
+import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 /** The state that a projection reaches from a saved one, or the code of its error. */
 async function restored(bus: EventBus, data: string, epoch: string): Promise<string> {
@@ -87,3 +88,28 @@ describe.each([{ storeAs: 'state' }, { load: () => null, save() {} }])(
     )
   },
 )
+
+it('a projection fails if the stored events cannot be read, and never serves the state without them', async () => {
+  const file = TestFile.forTest()
+  const writer = file.open()
+  // More than a bus keeps in memory when it opens.
+  for (let n = 0; n < 30; n++) writer.publish({ type: 'line', data: 'x'.repeat(100_000) })
+  file.close()
+  let isBroken = false
+  const disk = new TestDatabase(file.path)
+  onTestFinished(() => disk.close())
+  const database = changed(disk.database, (statement) => ({
+    all(...values) {
+      if (isBroken) throw new Error('disk I/O error')
+      return statement.all(...values)
+    },
+  }))
+  const { bus } = file.observed({ database })
+  function reduce(count: number): number {
+    isBroken = true
+    return count + 1
+  }
+  const projection = createProjection(bus, { initial: 0, reduce, storeAs: 'count' })
+  await expect(projection.ready).rejects.toMatchObject({ code: 'file_unavailable' })
+  bus.close()
+})
