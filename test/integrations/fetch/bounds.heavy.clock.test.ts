@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { type ResumableOptions, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { textReader } from '../../support/fetch/answers.ts'
+import { scripted, textReader } from '../../support/fetch/answers.ts'
+import { keyed } from '../../support/fetch/requests.ts'
 import { fetchWire } from '../../support/fetch/wire.ts'
 
 const URL = 'http://host/answer'
@@ -235,4 +236,11 @@ test.each([
 ])('and those of the client: %j', (options, kind, name) => {
   expect(() => resumingFetch(options as never)).toThrow(kind)
   expect(() => resumingFetch(options as never)).toThrow(name)
+})
+
+test('a name is not forgotten because others are asked for that were never given', async () => {
+  const wrapped = resumable(scripted().handler, { nameOf: () => 'chat' })
+  await wrapped(keyed())
+  for (let other = 0; other < 10_000; other++) await wrapped.replay(new Request(URL), `${other}`)
+  expect((await wrapped.replay(keyed(), 'chat')).status).toBe(200)
 })

@@ -152,3 +152,12 @@ test('a log in memory stays open for keepMs, since closing would erase it', asyn
   await vi.advanceTimersByTimeAsync(60_000)
   expect(registry.size).toBe(0)
 })
+
+test('a run that has left memory does not start again for a late retry', async () => {
+  const handler = vi.fn(() => new Response('text'))
+  const route = resumable(handler, { keepMs: 1000 })
+  expect(await outcome(route(keyed()))).toBe('200 text')
+  await vi.advanceTimersByTimeAsync(5000)
+  expect(await outcome(route(keyed()))).toBe('410 bytes_gone')
+  expect(handler).toHaveBeenCalledOnce()
+})

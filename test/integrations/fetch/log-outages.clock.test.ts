@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { type BusLike, EventBus, type PublishInput } from '../../../src/index.ts'
 import { type Resumable, resumable } from '../../../src/integrations/fetch/index.ts'
 import { scripted, textReader } from '../../support/fetch/answers.ts'
-import { keyed, outcome } from '../../support/fetch/requests.ts'
+import { command, keyed, outcome } from '../../support/fetch/requests.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())
@@ -196,4 +196,30 @@ test.each(['refuses', 'throws'])('on a slow log, a key is free once its handler 
   const route = resumable(handler, { open })
   await route(keyed({ authorization: 'old' })).catch(() => {})
   expect(await outcome(route(keyed({ authorization: 'new' })))).toBe('200 ok')
+})
+
+test('a stop ends a run for every process, although the process of the handler cannot write', async () => {
+  const log = backend()
+  const { handler } = scripted()
+  let isCutOff = false
+  async function openUntilCutOff(id: string) {
+    const bus = await log.open(id)
+    const publish = (input: PublishInput) => (isCutOff ? new Promise(() => {}) : bus.publish(input))
+    return { ...bus, publish } as BusLike
+  }
+  await resumable(handler, { open: openUntilCutOff })(keyed())
+  await vi.advanceTimersByTimeAsync(0)
+  isCutOff = true
+  const stopped = resumable(handler, { open: log.open })(keyed(command('stop')))
+  await vi.advanceTimersByTimeAsync(1000)
+  expect((await stopped).status).toBe(204)
+  expect(log.stored.filter(({ type }) => type === 'end')).toMatchObject([{ data: { how: 'run_stopped' } }])
+})
+
+test('a request that needs several logs gets 503 during an outage, and leaves no rejection unhandled', async () => {
+  const log = backend()
+  const route = resumable(scripted().handler, { open: log.open, ownerOf: () => 'ann', nameOf: () => 'chat' })
+  log.isDown = true
+  expect(await outcome(route(keyed()))).toBe('503 unavailable')
+  await vi.advanceTimersByTimeAsync(0)
 })

@@ -1,9 +1,13 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { BusRegistry } from '../../../src/index.ts'
+import { commonListOf } from '../../../src/integrations/fetch/access.ts'
+import { digest } from '../../../src/integrations/fetch/digest.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
+import { Names } from '../../../src/integrations/fetch/names.ts'
 import { type HandlerCall, scripted, textReader } from '../../support/fetch/answers.ts'
-import { command, keyed } from '../../support/fetch/requests.ts'
+import { command, keyed, outcome } from '../../support/fetch/requests.ts'
+import { collect } from '../../support/garbage.ts'
 import { MemoryServer } from '../../support/log/memory-log.ts'
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
@@ -165,5 +169,60 @@ describe('a start', () => {
     }
     await soon(resumable(handler, { open: openShared, ...NAMED })(keyed()))
     expect((await soon(route().replay(keyed(), 'chat'))).status).toBe(200)
+  })
+})
+
+test.each([
+  ['is joined by a retry of its owner', 'ann', 1],
+  ['is not found without an owner', undefined, 2],
+])('a run that an earlier release stores under its owner and key alone %s', async (_, owner, runs) => {
+  const { calls, handler, open } = backend()
+  const unscopedId = digest('run', digest('owner', owner ?? ''), 'k')
+  let scopedId: string | undefined
+  function openAsEarlierRelease(id: string) {
+    if (id === unscopedId) return open('unused')
+    if (id !== 'processes') scopedId ??= id
+    return open(id === scopedId ? unscopedId : id)
+  }
+  for (const openLog of [openAsEarlierRelease, open]) {
+    const route = resumable(handler, { open: openLog, ownerOf: () => owner })
+    expect((await soon(route(keyed(command('start'))))).status).toBe(200)
+  }
+  expect(calls).toHaveLength(runs)
+})
+
+describe('the list of a name', () => {
+  test('that fails to open refuses the start, and leaves no rejection unhandled meanwhile', async () => {
+    const { calls, handler, open } = backend()
+    const down = Object.assign(new Error('down'), { code: 'backend_unavailable' })
+    const openOthers = (id: string) => (id === commonListOf('chat') ? Promise.reject(down) : open(id))
+    const route = resumable(handler, { open: openOthers, ...NAMED })
+    expect(await soon(outcome(route(keyed())))).toBe('503 unavailable')
+    expect(calls).toEqual([])
+  })
+
+  test('is closed by the last of the requests that share its bus through a registry', async () => {
+    const { calls, handler, open, buses } = backend()
+    const registry = new BusRegistry({ create: open })
+    const route = resumable(handler, { open: (id) => registry.get(id), ...NAMED })
+    const responses = [await soon(route(keyed())), await soon(route.replay(keyed(), 'chat'))]
+    calls[0]?.end()
+    await soon(Promise.all(responses.map((response) => response.text())))
+    await vi.advanceTimersByTimeAsync(2000)
+    expect(buses.filter(({ closed }) => !closed)).toEqual([])
+  })
+
+  test('takes no memory once its runs are over', async () => {
+    const names = new Names(undefined)
+    await collect()
+    const before = process.memoryUsage().heapUsed
+    for (let n = 0; n < 100; n++) {
+      const listing = names.listingOn(Buffer.alloc(100_000, `${n} `).toString())
+      await listing.add({ id: 'id', owner: 'ann', token: 'token' })
+      listing.close()
+    }
+    await collect()
+    expect(process.memoryUsage().heapUsed - before).toBeLessThan(3_000_000)
+    expect(await names.get('chat')).toEqual([])
   })
 })

@@ -87,14 +87,6 @@ describe('a name', () => {
     expect((await client(URL)).status).toBe(204)
   })
 
-  test('is not forgotten because others are asked for that were never given', async () => {
-    const { handler } = scripted()
-    const wrapped = resumable(handler, { nameOf: () => 'chat' })
-    await wrapped(ask('ann'))
-    for (let other = 0; other < 10_000; other++) await wrapped.replay(new Request(URL), `${other}`)
-    expect((await wrapped.replay(ask('ann'), 'chat')).status).toBe(200)
-  })
-
   test('may be a number in the body, and is text in the URL that asks for it', async () => {
     const { calls, handler } = scripted()
     const wrapped = resumable(handler, { nameOf: async (request) => (await request.json()).id })
