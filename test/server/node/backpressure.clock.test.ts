@@ -1,6 +1,6 @@
 import { OutgoingMessage, type ServerResponse } from 'node:http'
 import { describe, expect, it } from 'vitest'
-import { serveSse } from '../../../src/server/node/index.ts'
+import { serveSse, toNodeHandler } from '../../../src/server/node/index.ts'
 import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
 import { spyOnWrites } from '../../support/http/server.ts'
 import { type CloseInfo, fakeClock, makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
@@ -248,4 +248,18 @@ describe('`res.flush`', () => {
     }
     expect(calls).toBe(0)
   })
+})
+
+it.each([
+  ['an event stream is cut off', 'text/event-stream', true],
+  ['another body waits', 'text/plain', false],
+])('if the client of a fetch handler does not take the end, %s', async (_, type, isCutOff) => {
+  const clock = fakeClock()
+  const { req, res, socket } = fakeExchange({ open: false, headers: { host: 'localhost' } })
+  const done = toNodeHandler(() => new Response(': end\n\n', { headers: { 'content-type': type } }))(req, res)
+  await until(() => res.writableEnded)
+  await clock.pass(60_000)
+  expect(socket.destroyed).toBe(isCutOff)
+  socket.open()
+  await done
 })

@@ -7,12 +7,12 @@ import {
   serveSse,
   toNodeHandler,
 } from '../../../src/server/node/index.ts'
-import { sseResponse, sseTransport } from '../../../src/server/web/index.ts'
+import { sseResponse } from '../../../src/server/web/index.ts'
 import { collect } from '../../support/garbage.ts'
 import { fakeExchange } from '../../support/http/fakes.ts'
 import { serve } from '../../support/http/server.ts'
 import { MemoryServer } from '../../support/log/memory-log.ts'
-import { settle, until } from '../../support/until.ts'
+import { until } from '../../support/until.ts'
 
 const data = 'x'.repeat(1_000_000)
 const SLICE = 256 * 1024
@@ -106,18 +106,5 @@ describe('a large frame', () => {
       if (chunk.length === SLICE) stop.abort({ code: 'gone', error: 'gone' })
     }
     expect(text.replace(data, 'X')).toMatch(/"X".*\n\nevent: stream_error\n/)
-  })
-
-  it('counts as sent by a transport only with its last slice', async () => {
-    const { transport, response } = sseTransport(new Request('http://localhost/'))
-    const reader = (response.body as ReadableStream<Uint8Array>).getReader()
-    let isSent = false
-    const sent = Promise.resolve(transport.send(data)).then(() => (isSent = true))
-    for (let size = 0; size < data.length; size += (await reader.read()).value?.length ?? Infinity) {
-      await settle()
-      expect(isSent).toBe(false)
-    }
-    await sent
-    await reader.cancel()
   })
 })

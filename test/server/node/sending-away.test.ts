@@ -1,17 +1,29 @@
-/** The heavy file of this name adds HTTP/2, transports and `resumable`. */
+/** The heavy file of this name adds the causes over HTTP/2, transports and `resumable`. */
 
-import type { RequestListener } from 'node:http'
+import { once } from 'node:events'
+import { createServer, type RequestListener, type Server } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
-import { type ChannelSource, serveChannels, serveSse, toNodeHandler } from '../../../src/server/node/index.ts'
+import {
+  type ChannelSource,
+  serveChannels,
+  serveSse,
+  sseTransport,
+  toNodeHandler,
+} from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { ended } from '../../support/http/client.ts'
+import { ended, heard } from '../../support/http/client.ts'
+import { handle } from '../../support/http/fetch-handler.ts'
 import { serve } from '../../support/http/server.ts'
+import { http2Open, makeBus, serveBus } from '../../support/http/surfaces.ts'
+import { within } from '../../support/until.ts'
 
 type Options = Omit<ChannelSource, 'bus'>
 
 const path = `/?channels=${encodeURIComponent('[["a"]]')}`
 const POLL = { 'sse-poll': '0' }
+const keepAlive = { headers: { Connection: 'keep-alive' } }
+const closeServer = (server: Server) => new Promise<void>((resolve) => server.close(() => resolve()))
 
 const routes: Record<string, (bus: EventBus, options: Options) => RequestListener> = {
   serveSse: (bus, options) => (req, res) => serveSse(bus, req, res, options),
@@ -47,5 +59,95 @@ describe.each(Object.entries(routes))('the connection of %s', (_, route) => {
 
   it('is kept after a successful poll', async () => {
     expect(await isKept(() => ({}), POLL)).toBe(true)
+  })
+})
+
+it.each([
+  [{ 'retry-after': '1' }, 'close'],
+  [{}, 'keep-alive'],
+])('a 503 of a fetch handler with the headers %j says `Connection: %s`', async (headers, expected) => {
+  const server = await handle(() => new Response(null, { status: 503, headers }))
+  expect((await server.open(keepAlive)).headers.get('connection')).toBe(expected)
+})
+
+describe('`bus.close()` and `server.close()`', () => {
+  it.each([
+    ['serveSse', (bus: EventBus) => serveBus(bus, {}, { http2: true })],
+    ['toNodeHandler', (bus: EventBus) => handle((request) => sseResponse(bus, request), { http2: true })],
+  ])('return over HTTP/2, though the client keeps its session (%s)', async (_name, start) => {
+    const bus = makeBus()
+    const server = await start(bus)
+    const client = await http2Open(server.port)
+    await heard(client, (t) => t.cursors.length > 0)
+    bus.close()
+    await ended(client)
+    await within(closeServer(server.server as unknown as Server), 'server.close()')
+  })
+})
+
+describe('the end of a stream', () => {
+  type Route = (bus: EventBus, signal: AbortSignal) => RequestListener
+  const routes: Record<string, Route> = {
+    serveSse: (bus, signal) => (req, res) => serveSse(bus, req, res, { signal }),
+    serveChannels: (bus, signal) => (req, res) => serveChannels(() => ({ bus }), req, res, { signal }),
+    sseTransport: (_, signal) => (req, res) => {
+      const transport = sseTransport(req, res)
+      signal.addEventListener('abort', () => transport.close())
+      return transport.closed
+    },
+    toNodeHandler: (bus, signal) => toNodeHandler((request) => sseResponse(bus, request, { signal })),
+  }
+
+  describe.each(Object.entries(routes))('of %s', (name, route) => {
+    it('is the last chunk, and closes the connection of a closed server, even if its client does not', async () => {
+      const stop = new AbortController()
+      const server = await serve(route(makeBus(), stop.signal), { keepAliveTimeout: 600_000 })
+      const client = await server.open({ ...keepAlive, path })
+      expect(client.headers.get('transfer-encoding')).toBe('chunked')
+      expect(client.headers.get('connection')).toBe('keep-alive')
+      client.socket.allowHalfOpen = true
+      const closed = closeServer(server.server as Server)
+      stop.abort()
+      await within(closed, 'server.close()')
+      await ended(client)
+    })
+
+    it('keeps the connection of a server that is handed its sockets', async () => {
+      const stop = new AbortController()
+      const bus = makeBus()
+      const worker = createServer(route(bus, stop.signal))
+      const primary = await serve(() => {})
+      primary.server
+        .removeAllListeners('connection')
+        .on('connection', (socket) => worker.emit('connection', socket))
+      const [[req], client] = await Promise.all([
+        once(worker, 'request'),
+        primary.open({ ...keepAlive, path }),
+      ])
+      if (name === 'sseTransport') stop.abort()
+      else bus.end()
+      await ended(client)
+      expect(req.socket.writable).toBe(true)
+    })
+
+    it('closes the HTTP/2 session of a closed server', async () => {
+      const stop = new AbortController()
+      const server = await serve(route(makeBus(), stop.signal), { http2: true })
+      const client = await http2Open(server.port, { path })
+      const closed = closeServer(server.server as Server)
+      stop.abort()
+      await within(closed, 'server.close()')
+      await ended(client)
+    })
+
+    it('does not look like a dropped connection to fetch, nor the other way round', async () => {
+      const stop = new AbortController()
+      const server = await serve(route(makeBus(), stop.signal))
+      const [dropped, complete] = [await fetch(server.url(path)), await fetch(server.url(path))]
+      ;(await server.exchange()).req.socket.destroy()
+      stop.abort()
+      await expect(dropped.text()).rejects.toThrow('terminated')
+      expect(await complete.text()).toContain('retry:')
+    })
   })
 })

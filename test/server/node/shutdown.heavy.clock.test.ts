@@ -1,17 +1,13 @@
-import { once } from 'node:events'
-import { createServer, type RequestListener, type Server } from 'node:http'
+import type { Server } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
-import { serveChannels, serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
-import { sseResponse } from '../../../src/server/web/index.ts'
+import { serveChannels, serveSse } from '../../../src/server/node/index.ts'
 import { ended, heard } from '../../support/http/client.ts'
 import { fakeExchange } from '../../support/http/fakes.ts'
-import { handle } from '../../support/http/fetch-handler.ts'
 import { serve } from '../../support/http/server.ts'
 import {
   type CloseInfo,
   fakeClock,
-  http2Open,
   jam,
   makeBus,
   publishNotes,
@@ -85,19 +81,6 @@ describe('`bus.close()` and `server.close()`', () => {
     bus.close()
     await clock.pass(505)
     await within(closed, 'server.close()')
-  })
-
-  it.each([
-    ['serveSse', (bus: EventBus) => serveBus(bus, {}, { http2: true })],
-    ['toNodeHandler', (bus: EventBus) => handle((request) => sseResponse(bus, request), { http2: true })],
-  ])('return over HTTP/2 as well, though the client keeps its session (%s)', async (_name, start) => {
-    const bus = makeBus()
-    const server = await start(bus)
-    const client = await http2Open(server.port)
-    await heard(client, (t) => t.cursors.length > 0)
-    bus.close()
-    await ended(client)
-    await within(closeServer(server.server as unknown as Server), 'server.close()')
   })
 })
 
@@ -207,73 +190,6 @@ describe('`bus.close()` ends the response of a client that has stopped reading, 
 })
 
 describe('the end of a stream', () => {
-  type Route = (bus: EventBus, signal: AbortSignal) => RequestListener
-  const routes: Record<string, Route> = {
-    serveSse: (bus, signal) => (req, res) => serveSse(bus, req, res, { signal }),
-    serveChannels: (bus, signal) => (req, res) => serveChannels(() => ({ bus }), req, res, { signal }),
-    sseTransport: (_, signal) => (req, res) => {
-      const transport = sseTransport(req, res)
-      signal.addEventListener('abort', () => transport.close())
-      return transport.closed
-    },
-    toNodeHandler: (bus, signal) => toNodeHandler((request) => sseResponse(bus, request, { signal })),
-  }
-
-  describe.each(Object.entries(routes))('of %s', (name, route) => {
-    const path = '/?channels=[["a"]]'
-
-    it('is the last chunk, and closes the connection of a closed server, even if its client does not', async () => {
-      const stop = new AbortController()
-      const server = await serve(route(makeBus(), stop.signal), { keepAliveTimeout: 600_000 })
-      const client = await server.open({ ...keepAlive, path })
-      expect(client.headers.get('transfer-encoding')).toBe('chunked')
-      expect(client.headers.get('connection')).toBe('keep-alive')
-      client.socket.allowHalfOpen = true
-      const closed = closeServer(server.server as Server)
-      stop.abort()
-      await within(closed, 'server.close()')
-      await ended(client)
-    })
-
-    it('keeps the connection of a server that is handed its sockets', async () => {
-      const stop = new AbortController()
-      const bus = makeBus()
-      const worker = createServer(route(bus, stop.signal))
-      const primary = await serve(() => {})
-      primary.server
-        .removeAllListeners('connection')
-        .on('connection', (socket) => worker.emit('connection', socket))
-      const [[req], client] = await Promise.all([
-        once(worker, 'request'),
-        primary.open({ ...keepAlive, path }),
-      ])
-      if (name === 'sseTransport') stop.abort()
-      else bus.end()
-      await ended(client)
-      expect(req.socket.writable).toBe(true)
-    })
-
-    it('closes the HTTP/2 session of a closed server', async () => {
-      const stop = new AbortController()
-      const server = await serve(route(makeBus(), stop.signal), { http2: true })
-      const client = await http2Open(server.port, { path })
-      const closed = closeServer(server.server as Server)
-      stop.abort()
-      await within(closed, 'server.close()')
-      await ended(client)
-    })
-
-    it('does not look like a dropped connection to fetch, nor the other way round', async () => {
-      const stop = new AbortController()
-      const server = await serve(route(makeBus(), stop.signal))
-      const [dropped, complete] = [await fetch(server.url(path)), await fetch(server.url(path))]
-      ;(await server.exchange()).req.socket.destroy()
-      stop.abort()
-      await expect(dropped.text()).rejects.toThrow('terminated')
-      expect(await complete.text()).toContain('retry:')
-    })
-  })
-
   it('comes without a timeout for a hundred clients', async () => {
     const bus = makeBus()
     const { server } = await serveWithoutTimeouts(bus)

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { sseTransport, type TransportStream } from '../../../src/server/node/index.ts'
+import { sseTransport as webTransport } from '../../../src/server/web/index.ts'
 import { ended } from '../../support/http/client.ts'
 import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
 import { serve, spyOnWrites } from '../../support/http/server.ts'
@@ -181,4 +182,18 @@ describe('a transport whose response is written to by middleware', () => {
     await until(() => socket.received.payloads.length === 2)
     expect(socket.received.payloads).toEqual(['outer', 'inner'])
   })
+})
+
+it('a large frame counts as sent by a web transport only with its last slice', async () => {
+  const data = 'x'.repeat(1_000_000)
+  const { transport, response } = webTransport(new Request('http://localhost/'))
+  const reader = (response.body as ReadableStream<Uint8Array>).getReader()
+  let isSent = false
+  const sent = Promise.resolve(transport.send(data)).then(() => (isSent = true))
+  for (let size = 0; size < data.length; size += (await reader.read()).value?.length ?? Infinity) {
+    await settle()
+    expect(isSent).toBe(false)
+  }
+  await sent
+  await reader.cancel()
 })

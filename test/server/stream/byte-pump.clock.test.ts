@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest'
+import { EventBus } from '../../../src/index.ts'
 import { BytePump, type EndReason, type Sink, type Source } from '../../../src/server/stream/byte-pump.ts'
+import { channelsResponse, type SseStreamOptions, sseResponse } from '../../../src/server/web/index.ts'
 import { fakeClock } from '../../support/http/surfaces.ts'
 
 /** A pump between a source that has what it is given and a sink that holds what its client does not take. */
@@ -83,4 +85,61 @@ describe('a client that never has everything', () => {
     expect(log.slice(-2)).toEqual(['abort', 'closed: stalled'])
     expect(clock.timers).toBe(0)
   })
+})
+
+it('a heartbeat comes once the stream has been idle for its interval, and never after the end', async () => {
+  const clock = fakeClock()
+  const { pump, log, give } = pumping({ heartbeatMs: 1000 })
+  await clock.pass(600)
+  give('an event')
+  await clock.pass(999)
+  expect(log).toEqual(['opening', 'an event'])
+  await clock.pass(1)
+  pump.finish('ended')
+  await clock.pass(5000)
+  expect(log.slice(2)).toEqual(['heartbeat', 'finishing', 'finish'])
+  pump.onClosed()
+})
+
+it('a client that takes something is not stuck when its limit is shortened', async () => {
+  const clock = fakeClock()
+  const { pump, log, give, take } = pumping()
+  give('x'.repeat(100))
+  pump.limitStall(1000)
+  take(10)
+  await clock.pass(1100)
+  expect(log).not.toContain('abort')
+  await clock.pass(400)
+  expect(log.at(-1)).toBe('closed: stalled')
+})
+
+const request = () => new Request('http://test/?channels=[["a"]]')
+
+describe.each([
+  ['sseResponse', async (bus: EventBus, options: SseStreamOptions) => sseResponse(bus, request(), options)],
+  [
+    'channelsResponse',
+    (bus: EventBus, options: SseStreamOptions) => channelsResponse(() => ({ bus }), request(), options),
+  ],
+])('`maxDurationMs` of %s', (_, respond) => {
+  it('fails the body of a client that does not read, at the limit', async () => {
+    const [clock, bus] = [fakeClock(), new EventBus()]
+    const response = await respond(bus, { maxDurationMs: 10_000, stallTimeoutMs: 0 })
+    await clock.pass(10_000)
+    expect([bus.subscriberCount, clock.timers]).toEqual([0, 0])
+    await expect(response.text()).rejects.toThrow()
+  })
+
+  it.each([
+    [{}, 0],
+    [{ maxDurationMs: 0 }, 1],
+  ])(
+    'with %j leaves %i subscribers after a minute on a host that hides disconnects',
+    async (options, count) => {
+      const [clock, bus] = [fakeClock(), new EventBus()]
+      void (await respond(bus, options)).body?.pipeTo(new WritableStream())
+      await clock.pass(60_000)
+      expect(bus.subscriberCount).toBe(count)
+    },
+  )
 })

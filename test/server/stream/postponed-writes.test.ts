@@ -60,3 +60,48 @@ describe('the slices of a large chunk', () => {
     expect(written).toEqual([...'abc'])
   })
 })
+
+describe('a stream that waits for its turn', () => {
+  it('holds no more than 256 KiB', () => {
+    const { writes, written } = open(() => true)
+    writes.isInLine = true
+    for (const letter of 'abcdefgh') {
+      writes.send(Buffer.alloc(100_000, letter))
+      expect(writes.heldBytes).toBeLessThanOrEqual(2 ** 18)
+    }
+    writes.onTurn()
+    expect([written.join(''), writes.heldBytes]).toEqual(['abcdefgh', 0])
+  })
+
+  it('writes what came while its sink was busy as soon as that is ready', () => {
+    const { writes, written } = open(() => false)
+    writes.isInLine = true
+    writes.send({ parts: [Buffer.from('a'), Buffer.from('b')], length: 2 })
+    writes.onTurn()
+    expect([written.join(''), writes.hasRoom]).toEqual(['ab', true])
+    writes.send(Buffer.from('c'))
+    writes.onTurn()
+    expect(written.join('')).toBe('ab')
+    writes.onSinkReady()
+    expect(written.join('')).toBe('abc')
+  })
+
+  it.each(['a flush', 'the limit'])('has backpressure once %s adds to a sink that is still busy', (cause) => {
+    const { writes } = open(() => false)
+    writes.isInLine = true
+    writes.send(Buffer.from('a'))
+    writes.onTurn()
+    writes.send(Buffer.from('b'))
+    if (cause === 'a flush') writes.flush()
+    else writes.send(large('c'))
+    expect(writes.hasRoom).toBe(false)
+  })
+
+  it('does not blame its client for a write that the limit forces', () => {
+    const { writes } = open(() => false)
+    writes.isInLine = true
+    writes.send(Buffer.from('a'))
+    writes.send(large('b'))
+    expect(writes.hasRoom).toBe(true)
+  })
+})

@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { createLogBus } from '../../../src/backends/log/index.ts'
 import { heard } from '../../support/http/client.ts'
 import {
   hearMarker,
@@ -11,6 +12,7 @@ import {
   web,
 } from '../../support/http/surfaces.ts'
 import { idsFrom } from '../../support/http/transcript.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
 
 type Format = NonNullable<SseOptions['format']>
 
@@ -161,4 +163,38 @@ describe.each([nodeHttp1, web])('an event for ten subscribers ($name)', ({ open 
       { data: { x: 1 } },
     ])
   })
+})
+
+it('an event that JSON cannot carry makes a client with snapshots take a new one', async () => {
+  const bus = makeBus()
+  const stream = await web.open(bus, { snapshot: () => ({ data: null, lastEventId: bus.lastEventId }) })
+  await heard(stream, (t) => t.cursor === 'e1:0')
+  publishNotes(bus, 1, 1n)
+  await heard(stream, (t) => t.cursor === 'e1:1')
+  expect(stream.transcript.control('state_resync_required')).toMatchObject([
+    { reason: 'not_serialisable', snapshot: true },
+  ])
+  expect(stream.transcript.blocks.filter(({ event }) => event === 'snapshot')).toHaveLength(2)
+})
+
+it('an event whose `_meta` JSON cannot carry is lost only for clients of envelopes', async () => {
+  const bus = makeBus()
+  const [envelopes, payloads] = [await web.open(bus), await web.open(bus, { data: 'payload' })]
+  bus.publish({ type: 'note', data: 'fine', _meta: { size: 1n } })
+  for (const stream of [envelopes, payloads]) await heard(stream, (t) => t.cursor === 'e1:1')
+  expect([envelopes.transcript.payloads, payloads.transcript.payloads]).toEqual([[], ['fine']])
+})
+
+it('the IDs of a stream have the new epoch once its log has lost its history', async () => {
+  const server = new MemoryServer({ delay: () => Promise.resolve() })
+  const bus = await createLogBus(server.log(), { onDiagnostic() {} })
+  onTestFinished(() => bus.close())
+  const stream = await web.open(bus)
+  const first = bus.epoch
+  await bus.publish({ type: 'note' })
+  server.stored = undefined
+  await bus.publish({ type: 'note' })
+  await heard(stream, (t) => t.ids.length === 2)
+  expect(bus.epoch).not.toBe(first)
+  expect(stream.transcript.blocks.flatMap(({ id }) => id ?? [])).toEqual([`${first}:1`, `${bus.epoch}:1`])
 })

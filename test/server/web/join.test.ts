@@ -27,7 +27,17 @@ describe('frames that leave together', () => {
     expect(textOf(join(c, d, a))).toBe('cda')
   })
 
+  it('are kept only for the latest lists', () => {
+    const first = join(a, d)
+    join(d, a)
+    expect(join(a, d)).toBe(first)
+    for (let n = 0; n < 100; n++) join(a, webBytes.encode('e'))
+    expect(join(a, d)).not.toBe(first)
+  })
+
   it('are not kept for later', async () => {
+    // Drops the lists of earlier tests.
+    await Promise.resolve()
     const first = join(a, b)
     await Promise.resolve()
     expect(join(a, b)).not.toBe(first)

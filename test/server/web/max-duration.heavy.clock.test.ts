@@ -38,25 +38,6 @@ describe.each([
     for (const text of texts) expect(await text).toMatch(/\n\n: handover done\n\n$/)
   })
 
-  test('fails the body of a client that does not read, at the limit', async () => {
-    const response = await respond({ maxDurationMs: 10_000, stallTimeoutMs: 0 })
-    await pass(10_000)
-    expect([bus.subscriberCount, vi.getTimerCount()]).toEqual([0, 0])
-    await expect(response.text()).rejects.toThrow()
-  })
-
-  test.each([
-    [{}, 0],
-    [{ maxDurationMs: 0 }, 1],
-  ])(
-    'with %j leaves %i subscribers after a minute on a host that hides disconnects',
-    async (options, count) => {
-      void (await respond(options)).body?.pipeTo(new WritableStream())
-      await pass(60_000)
-      expect(bus.subscriberCount).toBe(count)
-    },
-  )
-
   test('has no default on a host that pipes with a signal', async () => {
     void (await respond({})).body?.pipeTo(new WritableStream(), { signal: new AbortController().signal })
     await pass(120_000)

@@ -1,7 +1,9 @@
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { sseResponse } from '../../../src/server/web/index.ts'
 import { SharedEncodings } from '../../../src/server/web/shared-encodings.ts'
 import { heard } from '../../support/http/client.ts'
-import { makeBus, publishNotes, web } from '../../support/http/surfaces.ts'
+import { makeBus, publishNotes, type SseOptions, web, webRequest } from '../../support/http/surfaces.ts'
+import { settle } from '../../support/until.ts'
 
 it.each([10, 300_000])('each view gets its own ID for an event of %i bytes', async (size) => {
   const bus = makeBus()
@@ -20,15 +22,66 @@ it.each([10, 300_000])('each view gets its own ID for an event of %i bytes', asy
 // Tested directly, since only a garbage collection shows what streams have released.
 it('all groups of streams together share at most 32 MiB', () => {
   const encoding = { bytes: new Uint8Array(2 ** 16), lastId: undefined }
-  const entries = Array.from({ length: 600 }, (_, n) => ({
+  const entries = Array.from({ length: 2000 }, (_, n) => ({
     group: SharedEncodings.join(`group ${n % 2}`),
     event: {},
   }))
   onTestFinished(() => {
     for (const { group } of entries) group.leave({})
   })
-  for (const { group, event } of entries) group.set(event, encoding)
-  const shared = entries.filter(({ group, event }) => group.get(event))
-  expect(shared.length * encoding.bytes.length).toBeLessThanOrEqual(32 * 2 ** 20)
-  expect(shared).toContain(entries.at(-1))
+  let most = 0
+  for (const [n, { group, event }] of entries.entries()) {
+    group.set(event, encoding)
+    if (n % 100 === 0) most = Math.max(most, entries.filter(({ group, event }) => group.get(event)).length)
+  }
+  expect(most * encoding.bytes.length).toBeGreaterThan(16 * 2 ** 20)
+  expect(most * encoding.bytes.length).toBeLessThanOrEqual(32 * 2 ** 20)
+})
+
+it('streams that differ in any option get the bytes that each would get alone', async () => {
+  const snapshot = () => ({ data: 'state', lastEventId: 0 })
+  const variants: SseOptions[] = [
+    {},
+    { cursor: 'id' },
+    { cursor: false },
+    { event: false },
+    { data: 'payload' },
+    { data: 'text' },
+    { view: 'staff', snapshot },
+    { view: 'staff', snapshot, cursor: false },
+    { view: 'guest', snapshot, data: 'payload' },
+    { format: ({ id, type }) => `id: ${id ?? 0}\ndata: ${type}\n\n`, cursor: 'id' },
+  ]
+  async function read(all: SseOptions[]) {
+    const bus = makeBus()
+    const texts = all.map((options) => sseResponse(bus, webRequest(), options).text())
+    await settle()
+    publishNotes(bus, 1, 'small')
+    publishNotes(bus, 1, 'x'.repeat(270_000))
+    bus.end()
+    return (await Promise.all(texts)).map((text) => text.replace(/x{1000,}/, ({ length }) => `${length}`))
+  }
+  const alone = await Promise.all(variants.map((options) => read([options])))
+  expect(await read(variants)).toEqual(alone.flat())
+})
+
+it('a group of streams is forgotten with its last stream', () => {
+  const [group, event] = [SharedEncodings.join('group'), {}]
+  SharedEncodings.join('group').leave({})
+  group.set(event, { bytes: new Uint8Array(1), lastId: undefined })
+  expect(SharedEncodings.join('group')).toBe(group)
+  group.leave({})
+  group.leave({})
+  const next = SharedEncodings.join('group')
+  next.leave({})
+  expect([next === group, group.get(event)]).toEqual([false, undefined])
+})
+
+it('a stream leaves every group that it has joined', async () => {
+  const [join, leave] = [vi.spyOn(SharedEncodings, 'join'), vi.spyOn(SharedEncodings.prototype, 'leave')]
+  onTestFinished(() => void vi.restoreAllMocks())
+  const snapshot = () => ({ data: null, lastEventId: 0 })
+  await sseResponse(makeBus(), webRequest(), { view: 'staff', snapshot }).body?.cancel()
+  expect(join).toHaveBeenCalled()
+  expect(leave).toHaveBeenCalledTimes(join.mock.calls.length)
 })

@@ -64,6 +64,16 @@ describe('the frame of a bus', () => {
     )
   })
 
+  it('has the block of each form, whichever was asked for before', () => {
+    const event = new EventBus().publish({ type: 'chunk', data: 'text' }) as Frame
+    const forms = [{}, { epoch: 'abc' }, { event: false }, { data: 'payload', event: true }] as const
+    const expected = forms.map((form) => formatSseFrame({ ...event }, form))
+    for (const earlier of forms) {
+      const after = (form: typeof earlier) => [earlier, form].map((one) => formatSseFrame(event, one))[1]
+      expect(forms.map(after)).toEqual(expected)
+    }
+  })
+
   it('does not lend its JSON to a copy that differs', () => {
     const event = new EventBus().publish({ type: 'chunk', data: 1 }) as Frame
     formatSseFrame(event)

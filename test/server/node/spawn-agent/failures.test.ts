@@ -98,3 +98,10 @@ test.each<[unknown[], string]>([
     expect.objectContaining({ code: 'invalid_argument', message: expect.stringContaining(message) }),
   )
 })
+
+test('an abort stops an agent that ignores the end of its input', async () => {
+  const stop = new AbortController()
+  const pid = killAfterTest(await start(BUSY, { signal: stop.signal }).next())
+  stop.abort()
+  await until(() => !isRunning(pid))
+})
