@@ -8,9 +8,9 @@
  */
 
 import { joinBytes } from '../../server/stream/join-bytes.ts'
+import { Changes } from '../../util/changes.ts'
 import { after, now, pause, settlesWithin } from '../../util/timer.ts'
 import { toBase64 } from './base64.ts'
-import { Changes } from './changes.ts'
 import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd } from './run.ts'
 
 /** The most bytes in one event, so that no backend is given huge values. */

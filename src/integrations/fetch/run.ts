@@ -17,10 +17,10 @@
 
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
+import { Changes } from '../../util/changes.ts'
 import { after, settlesWithin } from '../../util/timer.ts'
 import { type Identity, mayAccess } from './access.ts'
 import { fromBase64 } from './base64.ts'
-import { Changes } from './changes.ts'
 import { RecentBytes } from './recent-bytes.ts'
 import { RunLog } from './run-log.ts'
 import type { RunErrorCode } from './wire.ts'

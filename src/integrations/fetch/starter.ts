@@ -2,11 +2,11 @@
 
 import { forwardable } from '../../server/stream/forwarding.ts'
 import { bindContext } from '../../util/async-context.ts'
+import { Changes } from '../../util/changes.ts'
 import { check } from '../../util/check.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { type Caller, commonListOf, isSameCall, mayAccess, newToken } from './access.ts'
-import { Changes } from './changes.ts'
 import { copyRequest } from './copy-request.ts'
 import type { Listing, Names } from './names.ts'
 import type { Limits, ResumableOptions } from './options.ts'

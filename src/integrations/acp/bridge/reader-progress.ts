@@ -5,6 +5,7 @@
  * client that has stalled or disconnected: the ring retains the latest messages for that one.
  */
 
+import { Changes } from '../../../util/changes.ts'
 import { Watchdog } from '../../../util/watchdog.ts'
 import type { BridgeSettings } from './options.ts'
 
@@ -33,8 +34,8 @@ export class ReaderProgress {
   #sentId = 0
   #sentBytes = 0
   #isStalled = false
-  #caughtUp: Wait | undefined
-  #nextChange: Wait | undefined
+  #caughtUp: Changes | undefined
+  readonly #changes = new Changes()
 
   constructor(settings: BridgeSettings, isAttached: () => boolean) {
     this.#settings = settings
@@ -58,29 +59,27 @@ export class ReaderProgress {
 
   /** Ends the waits that are over. To be called when the client attaches or detaches, and when the stream closes. */
   update(): void {
-    this.#nextChange?.resolve()
-    this.#nextChange = undefined
+    this.#changes.tell()
     if (!this.#caughtUp || this.#isBehind(LOW_WATER_MARK)) return
     this.#watchdog.stop()
-    this.#caughtUp.resolve()
+    this.#caughtUp.tell()
     this.#caughtUp = undefined
   }
 
   /** Resolves when the client has attached or read a message. Undefined if it is ready for more history. */
   whenReady(): Promise<void> | undefined {
     if (this.#isAttached() && this.#publishedId - this.#sentId < MAX_HISTORY_BACKLOG) return undefined
-    this.#nextChange ??= createWait()
-    return this.#nextChange.promise
+    return this.#changes.next()
   }
 
   /** Resolves when the client has read most of the ring, has stalled or has detached. Undefined if the agent need not wait. */
   whenCaughtUp(): Promise<void> | undefined {
     if (!this.#isBehind(HIGH_WATER_MARK)) return undefined
     if (!this.#caughtUp) {
-      this.#caughtUp = createWait()
+      this.#caughtUp = new Changes()
       this.#watchdog.expectProgress()
     }
-    return this.#caughtUp.promise
+    return this.#caughtUp.next()
   }
 
   /** Whether a reading client has more than this share of the ring ahead of it, in messages or in bytes. */
@@ -91,17 +90,4 @@ export class ReaderProgress {
     if (this.#publishedId - this.#sentId > share * Math.max(ringSize, 2)) return true
     return this.#publishedBytes - this.#sentBytes > share * limits.maxRingBytes
   }
-}
-
-interface Wait {
-  readonly promise: Promise<void>
-  readonly resolve: () => void
-}
-
-function createWait(): Wait {
-  let resolve = () => {}
-  const promise = new Promise<void>((settle) => {
-    resolve = settle
-  })
-  return { promise, resolve }
 }

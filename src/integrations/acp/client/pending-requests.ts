@@ -1,3 +1,4 @@
+import { Changes } from '../../../util/changes.ts'
 import { errorResponse, fieldsOf, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
 
@@ -18,8 +19,7 @@ export interface PendingRequest {
   /** The stream for its response was lost during the current attempt to send it. */
   lostStream?: boolean
   /** Set only if a later request waits for this one. */
-  whenSettled?: Promise<void>
-  onSettled?: () => void
+  settled?: Changes
 }
 
 /** The `data.code` of an error response that the client creates because no other response will arrive. */
@@ -74,10 +74,8 @@ export class PendingRequests {
       endsSession(earlier) || (endsSession(next) && ruleOf(earlier).effect === 'open')
     const blocker = session === undefined ? undefined : this.of(session).filter(blocks).at(-1)
     if (!blocker) return undefined
-    blocker.whenSettled ??= new Promise((resolve) => {
-      blocker.onSettled = resolve
-    })
-    return blocker.whenSettled
+    blocker.settled ??= new Changes()
+    return blocker.settled.next()
   }
 
   /** The request that a `$/cancel_request` names. */
@@ -90,7 +88,7 @@ export class PendingRequests {
     const key = keyOf(id)
     const request = this.#requests.get(key)
     this.#requests.delete(key)
-    request?.onSettled?.()
+    request?.settled?.tell()
     return request
   }
 

@@ -8,7 +8,7 @@
 import { RetryPolicy } from '../../../client/retry/retry-policy.ts'
 import { createError } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
-import { after, now } from '../../../util/timer.ts'
+import { now, settlesWithin } from '../../../util/timer.ts'
 import type { Settings } from './options.ts'
 import type { Reply } from './reply.ts'
 import type { RunRequests } from './requests.ts'
@@ -54,8 +54,9 @@ async function watch(
   settings: Settings,
   signal: AbortSignal,
 ): Promise<Reply | undefined> {
+  const aborted = new Promise<void>((resolve) => onAbort(signal, resolve))
   for (;;) {
-    await pause(settings.connectTimeoutMs, signal)
+    await settlesWithin(settings.connectTimeoutMs, aborted)
     await untilReachable(requests, settings, signal)
     if (signal.aborted) return undefined
     // While the handler is working, this request times out.
@@ -64,7 +65,7 @@ async function watch(
       reply.exchange.cut()
       continue
     }
-    await pause(HEAD_START_MS, signal)
+    await settlesWithin(HEAD_START_MS, aborted)
     if (reply.refusal !== 'run_unknown') return reply
     reply.exchange.cut()
     if (now() >= uploadDeadline) {
@@ -84,22 +85,4 @@ async function untilReachable(requests: RunRequests, settings: Settings, signal:
     if (reply.response || signal.aborted) return
     if (!(await retries.wait(reply, signal))) throw reply.error
   }
-}
-
-/** Ends early when the signal aborts. */
-function pause(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const stopTimer = after(
-      ms,
-      () => {
-        forgetSignal()
-        resolve()
-      },
-      'awaited',
-    )
-    const forgetSignal = onAbort(signal, () => {
-      stopTimer()
-      resolve()
-    })
-  })
 }
