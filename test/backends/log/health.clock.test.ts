@@ -110,7 +110,7 @@ test.each(['sync', 'read'] as const)('buses whose %s keeps failing take turns to
   await pass(7000)
   for (const { log } of nodes) log[method].mockClear()
   await pass(3000)
-  expect(nodes.flatMap(({ log }) => log[method].mock.calls).length).toBeLessThan(nodes.length)
+  expect(nodes.reduce((sum, { log }) => sum + log[method].mock.calls.length, 0)).toBeLessThan(nodes.length)
   for (const { log, real } of nodes) log[method].mockImplementation(real[method] as never)
   await pass(2000)
   expect(nodes.map(healthOf)).toEqual(nodes.map(() => RECOVERED))

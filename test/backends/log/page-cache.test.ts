@@ -65,3 +65,11 @@ test('a trim removes events from a page that a reader holds', async () => {
   cache.trim(3)
   expect(events).toEqual([])
 })
+
+test('a reader before a gap gets the cached page after it', async () => {
+  const event = { id: 5, v: 1, type: 'tick', data: null } as const
+  const cache = new PageCache(async (_, toId) => ({ events: toId < 5 ? [] : [event], length: 1 }))
+  onTestFinished(() => cache.close())
+  await cache.load(4, 5)
+  expect([await cache.load(0, 5), await cache.load(0, 3)]).toEqual([[event], []])
+})

@@ -15,7 +15,9 @@ beforeAll(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', '
 afterAll(() => void vi.useRealTimers())
 const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
 
-function spyOnConsole() {
+async function spyOnConsole() {
+  // An error is printed at most once a minute.
+  await pass(60_000)
   const spy = vi.spyOn(console, 'error').mockImplementation(() => {})
   onTestFinished(() => spy.mockRestore())
   return spy
@@ -295,7 +297,7 @@ describe('deletion is retried', () => {
   })
 
   test('after a failed write, which is printed', async () => {
-    const printed = spyOnConsole()
+    const printed = await spyOnConsole()
     const file = TestFile.forTest()
     const { disk, database } = failing(new TestDatabase(file.path))
     publishNotes(file.open({ database, maxAgeMs }), 1)
@@ -309,7 +311,7 @@ describe('deletion is retried', () => {
 })
 
 test('a damaged log does not keep the events of others', async () => {
-  const printed = spyOnConsole()
+  const printed = await spyOnConsole()
   const file = TestFile.forTest()
   publishNotes(file.open({ maxAgeMs }, 'damaged'), 1)
   publishNotes(file.open({ maxAgeMs }), 2)

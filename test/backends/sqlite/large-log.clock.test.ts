@@ -3,6 +3,7 @@
 import { expect, test, vi } from 'vitest'
 import { BusRegistry, EventBus, readHistory, type Subscription } from '../../../src/index.ts'
 import { publishBytes } from '../../support/bus/bus.ts'
+import { range } from '../../support/bus/frames.ts'
 import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 import { pass, useFakeClock } from '../log/scripted-log.ts'
@@ -19,9 +20,9 @@ function reopened(options: BusOptions = {}) {
   fill(file.open(options))
   file.close()
   const disk = { reads: 0, isBroken: false }
-  const database = changed(new TestDatabase(file.path).database, (statement) => ({
+  const database = changed(new TestDatabase(file.path).database, (statement, sql) => ({
     all(...values) {
-      if (disk.isBroken) throw new Error('disk I/O error')
+      if (disk.isBroken && sql.includes('_events')) throw new Error('disk I/O error')
       disk.reads++
       return statement.all(...values)
     },
@@ -90,6 +91,17 @@ test('only the newest megabyte is loaded, and rows that were read later are free
   }
 })
 
+test('a replay loses nothing to a read that fails only during a publish', () => {
+  const { bus, disk } = reopened()
+  const slow = bus.subscribe({ lastEventId: 0 })
+  expect(slow.tryNext()?.id).toBe(1)
+  disk.isBroken = true
+  bus.publish({ type: 'tick' })
+  expect(bus.lastEventId).toBe(151)
+  disk.isBroken = false
+  expect(readAll(slow)).toEqual([...range(2, 150), 'replay_complete', 151])
+})
+
 test('a bus that closes while its log is unreadable leaves no fault and no probe', async () => {
   const { file, database, bus, disk } = reopened()
   file.open({ database }, 'other')
@@ -103,16 +115,22 @@ test('a bus that closes while its log is unreadable leaves no fault and no probe
 
 test('a file that cannot be read is unavailable, and recovers without traffic', async () => {
   const { bus, disk, reports } = reopened()
-  const outages = () => reports.map(({ type }) => type).filter((type) => type.startsWith('backend_'))
-  disk.isBroken = true
-  for (let n = 0; n < 3; n++) readAll(bus.subscribe({ lastEventId: 0 }))
-  expect(bus.stats().backendAvailable).toBe(false)
-  await pass(0)
-  expect(outages()).toEqual(['backend_unavailable'])
-  disk.isBroken = false
-  await pass(1000)
-  expect(outages()).toEqual(['backend_unavailable', 'backend_available'])
-  expect(bus.stats().backendAvailable).toBe(true)
+  const outages = () =>
+    reports
+      .splice(0)
+      .map(({ type }) => type)
+      .filter((type) => type.startsWith('backend_'))
+  // The second outage affects a row that the first one has not cached.
+  for (const lastEventId of [0, 20]) {
+    disk.isBroken = true
+    for (let n = 0; n < 3; n++) readAll(bus.subscribe({ lastEventId }))
+    expect(bus.stats().backendAvailable).toBe(false)
+    await pass(0)
+    expect(outages()).toEqual(['backend_unavailable'])
+    disk.isBroken = false
+    await pass(1000)
+    expect([outages(), bus.stats().backendAvailable]).toEqual([['backend_available'], true])
+  }
 })
 
 test.each(['eviction', 'close', 'a failed read'])(

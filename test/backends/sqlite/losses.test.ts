@@ -1,6 +1,7 @@
 import { copyFileSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { describe, expect, test, vi } from 'vitest'
 import { TestFile } from '../../support/sqlite/bus.ts'
+import { TestDatabase } from '../../support/sqlite/database.ts'
 
 /** A file whose process was killed after 2,000 events; some are in the main file, and some in `-wal` alone. */
 async function killedFile(): Promise<{ file: TestFile; epoch: string; lastId: number }> {
@@ -91,7 +92,7 @@ describe('events that a client has seen, and that are gone, are announced by a n
 })
 
 test.each([10, 200_000])(
-  'a log that lacks an event of %i characters is refused, and frees its file',
+  'a log that lacks an event of %i characters is refused, and affects no other',
   (length) => {
     const file = TestFile.forTest()
     const bus = file.open()
@@ -101,13 +102,18 @@ test.each([10, 200_000])(
     }
     file.close()
     file.change(`DELETE FROM resumable_bus_events WHERE json LIKE '%"lost"%'`)
+    const other = file.open({}, 'other')
     expect(() => file.open()).toThrow(
       expect.objectContaining({
         code: 'file_damaged',
         cause: expect.objectContaining({ message: 'event 2 is missing' }),
       }),
     )
-    file.close()
-    expect(file.open({}, 'other').publish({ type: 'tick' })?.id).toBe(1)
+    expect(other.stats().backendAvailable).toBe(true)
+    other.close()
+    // The refused bus does not keep the file open.
+    const next = new TestDatabase(file.path)
+    file.open({ database: next.database }, 'other').close()
+    next.close()
   },
 )
