@@ -126,26 +126,6 @@ describe('a permission request', () => {
     expect((await agent.receives('p1')).result).toEqual(CHOSEN)
   })
 
-  it('is cancelled after `permissionTimeoutMs`, and both the agent and the client are notified', async () => {
-    const clock = fakeClock()
-    const { initialize, diagnostics } = scene({ permissionTimeoutMs: 5000 })
-    const { agent, newSession, get, post } = await initialize()
-    const { session, stream } = await newSession()
-    agent.requestPermission(session, 'p1')
-    await stream.until(({ messages }) => messages.length === 1)
-    await clock.pass(4999)
-    expect(agent.of('p1')).toEqual([])
-    await clock.pass(1)
-    expect((await agent.receives('p1')).result).toEqual(CANCELLED)
-    await stream.until(({ messages }) => messages.length === 2)
-    expect(stream.messages[1]).toMatchObject({ method: '$/cancel_request', params: { requestId: 'p1' } })
-    expect(diagnostics).toContainEqual(expect.objectContaining({ type: 'permission_timeout' }))
-    expect(await post({ id: 'p1', result: CHOSEN }, session)).toBe(202)
-    const again = await (await get(session, 0)).untilReplayed()
-    expect(again.logWithoutCursors).toEqual(['2 $/cancel_request', ': replay_complete'])
-    expect(agent.of('p1')).toHaveLength(1)
-  })
-
   it('is not cancelled if the response arrives in time', async () => {
     const clock = fakeClock()
     const { agent, newSession, post } = await scene({ permissionTimeoutMs: 5000 }).initialize()
@@ -159,29 +139,6 @@ describe('a permission request', () => {
 })
 
 describe('every request of the agent', () => {
-  it('is cancelled when its connection ends, even without a session', async () => {
-    const { agent, newSession, close } = await scene().initialize()
-    const { own } = await newSession()
-    agent.send({ id: 'q1', method: '_ask' })
-    await own.until(({ messages }) => messages.some(({ id }) => id === 'q1'))
-    await close()
-    expect((await agent.receives('q1')).error).toEqual({ code: -32800, message: 'Request cancelled' })
-  })
-
-  it('is cancelled when its session expires', async () => {
-    const clock = fakeClock()
-    const { agent, newSession } = await scene({ sessionGraceMs: 1000 }).initialize()
-    const { session, stream } = await newSession()
-    agent.requestPermission(session, 'p1')
-    agent.send({ id: 'f1', method: 'fs/read_text_file', params: { sessionId: session, path: '/x' } })
-    await stream.until(({ messages }) => messages.length === 2)
-    stream.disconnect()
-    await settle()
-    await clock.pass(1000)
-    expect((await agent.receives('p1')).result).toEqual(CANCELLED)
-    expect((await agent.receives('f1')).error).toEqual({ code: -32800, message: 'Request cancelled' })
-  })
-
   it('is cancelled when its client closes the session', async () => {
     const { agent, newSession, post } = await scene().initialize()
     const { session } = await newSession()

@@ -1,49 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import type { AcpLimits } from '../../../../src/integrations/acp/index.ts'
-import { scene } from '../../../support/acp/bridge.ts'
 import { isResponseTo, prompt } from '../../../support/acp/client.ts'
 import { deploy } from '../../../support/acp/deployment.ts'
 import { TRANSPORTS } from '../../../support/acp/wires.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { until } from '../../../support/until.ts'
-
-describe('the number of agents', () => {
-  function limited(limits: AcpLimits) {
-    const { initialize, agents } = scene({ limits, authorize: ({ headers }) => `${headers.get('user')}` })
-    return {
-      page: (user: string) => initialize({ user }),
-      editor: (user: string) => initialize({ user }, { clientCapabilities: { terminal: true } }),
-      closed: () => agents.map(({ closed }) => closed),
-    }
-  }
-
-  it("is bounded by closing an idle one, the owner's own first", async () => {
-    const { page, editor, closed } = limited({ maxConnections: 2 })
-    for (const user of ['bob', 'ada']) await (await page(user)).close()
-    await editor('ada')
-    expect(closed()).toEqual([false, true, false])
-    await page('eve')
-    expect(closed()).toEqual([true, true, false, false])
-  })
-
-  it("refuses an owner at their limit, and leaves others' agents alone", async () => {
-    const { page, editor, closed } = limited({ maxAgents: 2, maxAgentsPerOwner: 1 })
-    await (await page('bob')).close()
-    await editor('ada')
-    await expect(editor('ada')).rejects.toThrow('503')
-    expect(closed()).toEqual([false, false])
-  })
-
-  it('never costs a running turn, to which its owner can return', async () => {
-    const { page, closed } = limited({ maxAgents: 1 })
-    const ada = await page('ada')
-    await ada.post(prompt((await ada.newSession()).session))
-    await ada.close()
-    await expect(page('bob')).rejects.toThrow('503')
-    await page('ada')
-    expect(closed()).toEqual([false])
-  })
-})
 
 describe.each(TRANSPORTS)('over %s', (_, connect) => {
   it('a connection that needs one agent too many is refused', async () => {

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { fakeClock } from '../../../support/http/surfaces.ts'
+import { rawSocket } from '../bridge/raw-socket.ts'
 import { type DeploymentOptions, flush, pass, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
 import { textBlock } from '../support/model-agent.ts'
 import { deploy, openWith, passSeconds } from '../support/scenes.ts'
@@ -259,4 +260,23 @@ test.each(LIMITS)('at %s, a new client has ten seconds to open its first stream'
   expect([await arrive('?a'), await arrive('?b')]).toEqual([200, 503])
   await pass(10_000)
   expect(await arrive('?b')).toBe(200)
+})
+
+describe('at maxConnections', () => {
+  const setup = { version: 1, transport: 'WebSocket' } as const
+  const limits = { maxConnections: 1, maxAgents: 2 }
+
+  test("an absent client's connection ends for its owner's next one, and for no other user's", async () => {
+    const { site, vanish } = await twoChats(setup, { limits })
+    await vanish()
+    expect(await site.bridge.handleUpgrade(new Request('http://host/acp?bob'))).toMatchObject({ status: 503 })
+    await site.connect()
+    expect(site.bridge.stats().connections).toBe(1)
+  })
+
+  test('a socket that was accepted in case it resumes cannot open another connection', async () => {
+    const { site } = await twoChats(setup, { limits })
+    const { socket, read } = await rawSocket(site)
+    expect([read, socket.readyState > 1, site.bridge.stats().connections]).toEqual([[], true, 1])
+  })
 })

@@ -119,19 +119,6 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     expect(agent.received.filter(isOpen).length).toBeLessThanOrEqual(2)
   })
 
-  test('a replay that arrives after openTimeoutMs is not left in any view', async () => {
-    const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 0 })
-    agent.intercept = isOpen
-    const response = openWith(page, { cwd: '/other' })
-    await pass(1000)
-    expect(await response).toHaveProperty('result')
-    agent.intercept = () => false
-    agent.handle(agent.received.find(isOpen))
-    await flush()
-    expect(page.resyncReasons).toEqual([])
-    expect([page.text, (await site.join()).text]).toEqual(['[go]reply', '[go]reply'])
-  })
-
   test('a late replay that ends in an error is not left in any view', async () => {
     const { agent, page } = await afterTimeout()
     agent.intercept = () => false

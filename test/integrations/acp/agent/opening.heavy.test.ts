@@ -348,21 +348,6 @@ describe('a history that is still in transit', () => {
   })
 })
 
-describe('sessions that nobody uses', () => {
-  it('stay live up to 16. Those that were left first are loaded by the agent again', async () => {
-    const found = scene(BY_NAME)
-    const pages: Tab[] = []
-    while (pages.length < 17) pages.push(await Tab.withNewSession(found, ADA))
-    const agent = agentOf(found)
-    const [first, ...others] = pages as [Tab, ...Tab[]]
-    for (const page of [...others, first]) await page.connection.close()
-    for (const { session } of pages) await (await Tab.open(found, ADA)).load(session)
-    await agent.receives('session/load')
-    await settle()
-    expect(agent.of('session/load').map(({ params }) => params.sessionId)).toEqual([others[0]?.session])
-  })
-})
-
 describe('transcripts that exceed `maxTotalTranscriptBytes`', () => {
   /** A page in each of two sessions, and the first of these is too old to be kept. */
   async function crowded(createAgent = remembering) {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { Outcomes } from '../../../../src/integrations/acp/agent/outcomes.ts'
 import { flush } from '../support/deployment.ts'
 import { ModelAgent } from '../support/model-agent.ts'
 import { deploy } from '../support/scenes.ts'
@@ -26,5 +27,22 @@ describe.each([1, 2] as const)('version %i', (version) => {
     const { received } = await site.join({ query })
     expect(second.received).not.toEqual([])
     expect(received.flatMap(({ params }) => (params?.update ?? params)?.stopReason ?? [])).toEqual(expected)
+  })
+})
+
+describe('the retained outcomes', () => {
+  const REFUSAL = { stopReason: 'refusal' }
+
+  test('are bounded in number, and the oldest are dropped', () => {
+    const outcomes = new Outcomes(new Map(), 'ada', '/acp')
+    for (let n = 0; n < 2000; n++) outcomes.set(`s${n}`, REFUSAL)
+    expect([outcomes.get('s0'), outcomes.get('s1999')]).toEqual([undefined, REFUSAL])
+  })
+
+  test('omit an oversized one, and the one that it replaces', () => {
+    const outcomes = new Outcomes(new Map(), 'ada', '/acp')
+    outcomes.set('s', REFUSAL)
+    outcomes.set('s', { error: { message: 'x'.repeat(100_000) } })
+    expect(outcomes.get('s')).toBeUndefined()
   })
 })

@@ -1,9 +1,14 @@
 import { describe, expect, it } from 'vitest'
+import { scene } from '../../../support/acp/bridge.ts'
 import { isChunk, prompt } from '../../../support/acp/client.ts'
 import { deploy, isCall } from '../../../support/acp/deployment.ts'
 import { TRANSPORTS } from '../../../support/acp/wires.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
-import { until } from '../../../support/until.ts'
+import { settle, until } from '../../../support/until.ts'
+import { together } from './shared-agent.ts'
+
+const CANCELLED = { outcome: { outcome: 'cancelled' } }
+const CHOSEN = { outcome: { outcome: 'selected', optionId: 'yes' } }
 
 describe.each(TRANSPORTS)('over %s', (_, connect) => {
   it('nested subagents reach the clients of their top-level session, live and in its history', async () => {
@@ -153,5 +158,72 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
     const { request } = await page()
     for (let n = 0; n < 20; n++) await request('session/load', { sessionId: `unknown ${n}` })
     expect(await request('session/load', { sessionId: 's' })).toHaveProperty('result')
+  })
+})
+
+describe('an agent request', () => {
+  it('fails only when no other page could respond', async () => {
+    const { agent, first, second } = await together()
+    agent.requestPermission(first.session, 'q')
+    await until(() => second.pendingRequests.length === 1)
+    await second.respond('q')
+    await settle()
+    expect(agent.of('q')).toEqual([])
+    await first.connection.close()
+    expect((await agent.receives('q')).error).toMatchObject({ code: -32601 })
+  })
+
+  it('is canceled when another page deletes the session', async () => {
+    const { agent, first, second } = await together()
+    agent.requestPermission(first.session, 'q')
+    await until(() => first.pendingRequests.length === 1)
+    await second.send('session/delete')
+    agent.respond(await agent.receives('session/delete'))
+    await until(() => first.pendingRequests.length === 0)
+  })
+
+  it('is cancelled when its connection ends, even without a session', async () => {
+    const { agent, newSession, close } = await scene().initialize()
+    const { own } = await newSession()
+    agent.send({ id: 'q1', method: '_ask' })
+    await own.until(({ messages }) => messages.some(({ id }) => id === 'q1'))
+    await close()
+    expect((await agent.receives('q1')).error).toEqual({ code: -32800, message: 'Request cancelled' })
+  })
+
+  it('is cancelled when its session expires', async () => {
+    const clock = fakeClock()
+    const { agent, newSession } = await scene({ sessionGraceMs: 1000 }).initialize()
+    const { session, stream } = await newSession()
+    agent.requestPermission(session, 'p1')
+    agent.send({ id: 'f1', method: 'fs/read_text_file', params: { sessionId: session, path: '/x' } })
+    await stream.until(({ messages }) => messages.length === 2)
+    stream.disconnect()
+    await settle()
+    await clock.pass(1000)
+    expect((await agent.receives('p1')).result).toEqual(CANCELLED)
+    expect((await agent.receives('f1')).error).toEqual({ code: -32800, message: 'Request cancelled' })
+  })
+})
+
+describe('a permission request', () => {
+  it('is cancelled after `permissionTimeoutMs`, and both the agent and the client are notified', async () => {
+    const clock = fakeClock()
+    const { initialize, diagnostics } = scene({ permissionTimeoutMs: 5000 })
+    const { agent, newSession, get, post } = await initialize()
+    const { session, stream } = await newSession()
+    agent.requestPermission(session, 'p1')
+    await stream.until(({ messages }) => messages.length === 1)
+    await clock.pass(4999)
+    expect(agent.of('p1')).toEqual([])
+    await clock.pass(1)
+    expect((await agent.receives('p1')).result).toEqual(CANCELLED)
+    await stream.until(({ messages }) => messages.length === 2)
+    expect(stream.messages[1]).toMatchObject({ method: '$/cancel_request', params: { requestId: 'p1' } })
+    expect(diagnostics).toContainEqual(expect.objectContaining({ type: 'permission_timeout' }))
+    expect(await post({ id: 'p1', result: CHOSEN }, session)).toBe(202)
+    const again = await (await get(session, 0)).untilReplayed()
+    expect(again.logWithoutCursors).toEqual(['2 $/cancel_request', ': replay_complete'])
+    expect(agent.of('p1')).toHaveLength(1)
   })
 })

@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest'
+import type { AcpLimits } from '../../../../src/integrations/acp/index.ts'
 import { MockAgent } from '../../../support/acp/agent.ts'
 import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp/bridge.ts'
+import { prompt } from '../../../support/acp/client.ts'
 import { Tab } from '../../../support/acp/tab.ts'
 import { settle, until } from '../../../support/until.ts'
 
@@ -122,5 +124,58 @@ describe('what belongs to one owner', () => {
       [],
       1,
     ])
+  })
+})
+
+describe('the number of agents', () => {
+  function limited(limits: AcpLimits) {
+    const { initialize, agents } = scene({ limits, authorize: ({ headers }) => `${headers.get('user')}` })
+    return {
+      page: (user: string) => initialize({ user }),
+      editor: (user: string) => initialize({ user }, { clientCapabilities: { terminal: true } }),
+      closed: () => agents.map(({ closed }) => closed),
+    }
+  }
+
+  it("is bounded by closing an idle one, the owner's own first", async () => {
+    const { page, editor, closed } = limited({ maxConnections: 2 })
+    for (const user of ['bob', 'ada']) await (await page(user)).close()
+    await editor('ada')
+    expect(closed()).toEqual([false, true, false])
+    await page('eve')
+    expect(closed()).toEqual([true, true, false, false])
+  })
+
+  it("refuses an owner at their limit, and leaves others' agents alone", async () => {
+    const { page, editor, closed } = limited({ maxAgents: 2, maxAgentsPerOwner: 1 })
+    await (await page('bob')).close()
+    await editor('ada')
+    await expect(editor('ada')).rejects.toThrow('503')
+    expect(closed()).toEqual([false, false])
+  })
+
+  it('never costs a running turn, to which its owner can return', async () => {
+    const { page, closed } = limited({ maxAgents: 1 })
+    const ada = await page('ada')
+    await ada.post(prompt((await ada.newSession()).session))
+    await ada.close()
+    await expect(page('bob')).rejects.toThrow('503')
+    await page('ada')
+    expect(closed()).toEqual([false])
+  })
+})
+
+describe('sessions that nobody uses', () => {
+  it('stay live up to 16. Those that were left first are loaded by the agent again', async () => {
+    const found = scene(BY_NAME)
+    const pages: Tab[] = []
+    while (pages.length < 17) pages.push(await Tab.withNewSession(found, ADA))
+    const agent = agentOf(found)
+    const [first, ...others] = pages as [Tab, ...Tab[]]
+    for (const page of [...others, first]) await page.connection.close()
+    for (const { session } of pages) await (await Tab.open(found, ADA)).load(session)
+    await agent.receives('session/load')
+    await settle()
+    expect(agent.of('session/load').map(({ params }) => params.sessionId)).toEqual([others[0]?.session])
   })
 })

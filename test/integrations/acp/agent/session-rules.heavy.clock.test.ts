@@ -126,31 +126,6 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect([agent.calls('session/prompt').length, agent.isRunning]).toEqual([2, true])
   })
 
-  test('a rejected prompt does not keep its session from another agent', async () => {
-    const { site, agent } = deploy(setup)
-    const page = await site.connect()
-    agent.intercept = ({ id, method }) => {
-      if (method === 'session/prompt')
-        agent.send({ id, error: { code: -32002, message: 'Resource not found' } })
-      return method === 'session/prompt'
-    }
-    await page.prompt('go')
-    expect((await site.join({ clientCapabilities: { terminal: true } })).errors).toEqual([])
-  })
-
-  test('a page that joins while the agent closes the session opens it again', async () => {
-    const { site, agent, page } = await afterTurn(setup)
-    agent.intercept = ({ method }) => method === 'session/close'
-    void page.request('session/close', { sessionId: SESSION })
-    await flush()
-    const joined = await site.join()
-    agent.handle(agent.calls('session/close')[0])
-    await flush()
-    agent.say(' more')
-    await flush()
-    expect([joined.resyncReasons, joined.text]).toEqual([['session_closed'], '[go]reply more'])
-  })
-
   test('cancel, then a prompt of the same page, does not count as frozen', async () => {
     const { site, agent } = deploy(setup)
     const page = await site.create()
@@ -404,20 +379,6 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     )
     expect(subagents.map(({ state }) => state)).toEqual([{ state: 'running' }, undefined])
     expect(page.received.slice(seen).filter(({ params }) => params.sessionId === 'child')).toEqual([])
-  })
-
-  test('updates after the agent ends its replay reach the other pages before its response', async () => {
-    const { site, agent, page } = await afterTurn(setup, { limits: { maxTranscriptBytes: 10 } })
-    agent.intercept = isOpen
-    void (await site.connect()).open()
-    await flush()
-    agent.send({
-      method: 'session/update',
-      params: { sessionId: SESSION, update: { sessionUpdate: 'replay_complete' } },
-    })
-    agent.say(' live')
-    await flush()
-    expect(page.text).toBe('[go]reply live')
   })
 })
 

@@ -48,26 +48,6 @@ describe('an agent request', () => {
     },
   )
 
-  it('is canceled when another page deletes the session', async () => {
-    const { agent, first, second } = await together()
-    agent.requestPermission(first.session, 'q')
-    await until(() => first.pendingRequests.length === 1)
-    await second.send('session/delete')
-    agent.respond(await agent.receives('session/delete'))
-    await until(() => first.pendingRequests.length === 0)
-  })
-
-  it('fails only when no other page could respond', async () => {
-    const { agent, first, second } = await together()
-    agent.requestPermission(first.session, 'q')
-    await until(() => second.pendingRequests.length === 1)
-    await second.respond('q')
-    await settle()
-    expect(agent.of('q')).toEqual([])
-    await first.connection.close()
-    expect((await agent.receives('q')).error).toMatchObject({ code: -32601 })
-  })
-
   it('about a request goes to the page that sent it, under the ID that the page knows', async () => {
     const { agent, first, second } = await twoPages()
     const [one, two] = [await first.connection.get(), await second.connection.get()]

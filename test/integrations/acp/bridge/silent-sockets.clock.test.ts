@@ -4,9 +4,11 @@ import type { AddressInfo } from 'node:net'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import { toNodeUpgradeHandler } from '../../../../src/server/node/index.ts'
+import { INITIALIZE } from '../../../support/acp/bridge.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { deploy, openWith } from '../support/scenes.ts'
 import { StoringAgents } from '../support/storing-agents.ts'
+import { rawSocket } from './raw-socket.ts'
 
 const HEARTBEAT_MS = 8000
 
@@ -68,4 +70,19 @@ describe.each([
     client.resume()
     expect((await once(client, 'close'))[0]).toBe(1012)
   })
+})
+
+test('heartbeats do not accumulate in a socket that is not read', async () => {
+  const clock = fakeClock()
+  const params = { protocolVersion: 1, _meta: { 'resumable-bus': { resume: 1 } } }
+  const { site } = deploy({ version: 1, transport: 'WebSocket' })
+  const { socket, read } = await rawSocket(site, JSON.stringify({ ...INITIALIZE, params }))
+  await clock.pass(0)
+  read.length = 0
+  socket.bufferedAmount = 1
+  await clock.pass(3 * HEARTBEAT_MS)
+  expect(read).toEqual([])
+  socket.bufferedAmount = 0
+  await clock.pass(HEARTBEAT_MS)
+  expect(read).toHaveLength(1)
 })

@@ -11,12 +11,16 @@ import {
   texts,
   type User,
 } from '../../../support/acp/client.ts'
+import { deploy, isCall } from '../../../support/acp/deployment.ts'
 import { type Network, overWebSocket, TRANSPORTS } from '../../../support/acp/wires.ts'
 import { fakeBrowser } from '../../../support/client/fake-browser.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { settle, until } from '../../../support/until.ts'
+import { deployVersion, isOwn, isResync, TRANSPORTS_AND_VERSIONS } from './versioned-deployment.ts'
 
-const isOwn = (type: string) => (message: Message) => message.method === `_resumable_bus/${type}`
+const CANCEL = { method: 'session/cancel', params: { sessionId: 's' } }
+const LONG_GRACE = { sessionGraceMs: 60_000, connectionGraceMs: 60_000 }
+const isCancellation = ({ method }: Message) => method === '$/cancel_request'
 const isPermission = ({ method }: Message) => method === 'session/request_permission'
 
 /** Agents that store their sessions: `session/load` replays a history of two words. */
@@ -538,5 +542,104 @@ describe('a page that loads its session whenever something is missing', () => {
       sessionId: session,
       reason,
     })
+  })
+})
+
+describe.each(TRANSPORTS_AND_VERSIONS)('over $transport in version $version', ({ connect, version }) => {
+  describe.each(['agent', 'bridge'])('after a restart of the %s', (restarted) => {
+    /** Both agents have sent an identical request with the ID 0. */
+    async function twoDialogs() {
+      const clock = fakeClock()
+      const { page, agent, behavior, restart } = deployVersion(connect, version, { authorize: () => true })
+      const user = await page()
+      await user.create()
+      agent().requestPermission('s', 0)
+      const old = await user.receives(isPermission)
+      behavior.onOpen = (_, next) => {
+        next.requestPermission('s', 0)
+        return false
+      }
+      await user.outage(clock, () => restarted === 'bridge' && restart())
+      await user.receives(isResync)
+      await user.receives(isPermission, 2)
+      return { user, agent: agent(), old, current: user.received.filter(isPermission)[1] }
+    }
+
+    it.each(['before', 'after'])('a response to the old dialog %s the new one is dropped', async (order) => {
+      const { user, agent, old, current } = await twoDialogs()
+      const responses = [
+        { id: old.id, result: 'old' },
+        { id: current.id, result: 'new' },
+      ]
+      for (const response of order === 'before' ? responses : responses.reverse()) await user.send(response)
+      expect((await agent.receives(0)).result).toBe('new')
+    })
+
+    it('each dialog is canceled under its own ID', async () => {
+      const { user, agent, old, current } = await twoDialogs()
+      agent.send({ method: '$/cancel_request', params: { requestId: 0 } })
+      await user.receives(isCancellation, 2)
+      expect(user.received.filter(isCancellation).map(({ params }) => params.requestId)).toEqual([
+        old.id,
+        current.id,
+      ])
+    })
+  })
+
+  it('a client resumes when the bridge is at its limits', async () => {
+    const clock = fakeClock()
+    const limits = { maxConnections: 1, maxAgents: 1, maxSessions: 1, maxPendingRequests: 1 }
+    const { page, agent } = deployVersion(connect, version, { ...LONG_GRACE, limits })
+    const user = await page()
+    await user.create()
+    await user.send(prompt('s'))
+    await user.briefOutage(clock, () => agent().chunk('s', 'missed'))
+    await user.receives(({ params }) => params?.update?.content?.text === 'missed')
+    expect(user.received.filter(isResync)).toEqual([])
+  })
+
+  describe.each(['before', 'after'])('cancels written %s a disconnect is noticed', (when) => {
+    it.each([false, true])('stop only the turn that the user saw (newer turn: %s)', async (hasNewerTurn) => {
+      const clock = fakeClock()
+      const { page, agent } = deployVersion(connect, version, LONG_GRACE)
+      const [user, other] = [await page(), await page()]
+      await user.create()
+      await other.load()
+      await user.send(prompt('s'))
+      const first = await agent().receives('session/prompt')
+      const cancelTwice = () => {
+        void user.send(CANCEL)
+        void user.send(CANCEL)
+      }
+      user.loseMessages()
+      if (when === 'before') cancelTwice()
+      await user.briefOutage(clock, async () => {
+        if (hasNewerTurn) {
+          agent().respond(first, { stopReason: 'end_turn' })
+          await other.send(prompt('s'))
+          await agent().receives('session/prompt', 2)
+        }
+        if (when === 'after') cancelTwice()
+        await settle()
+      })
+      if (hasNewerTurn) {
+        await user.receives(isOwn('cancel_dropped'), 2)
+        expect(agent().of('session/cancel')).toEqual([])
+        await clock.pass(100)
+        await user.send(CANCEL)
+      }
+      expect((await agent().receives('session/cancel')).params).toEqual(CANCEL.params)
+    })
+  })
+})
+
+describe.each(TRANSPORTS)('over %s, after a restart', (_, connect) => {
+  it('a request about no session is cancelled', async () => {
+    const { page, agent, restart } = deploy(connect)
+    const user = await page()
+    agent().send({ id: 'q', method: 'elicitation/create', params: {} })
+    await user.receives(isCall('elicitation/create'))
+    await restart()
+    expect((await user.receives(isCall('$/cancel_request'))).params).toEqual({ requestId: 'q' })
   })
 })

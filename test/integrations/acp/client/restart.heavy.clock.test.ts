@@ -98,15 +98,6 @@ describe.each(TRANSPORTS)('over %s, after a restart', (_, connect) => {
     expect(user.outcome()).toMatchObject({ code: 'connection_lost', cause: { code: -32602 } })
     expect(agent().of('session/load')).toEqual([])
   })
-
-  it('a request about no session is cancelled', async () => {
-    const { page, agent, restart } = deploy(connect)
-    const user = await page()
-    agent().send({ id: 'q', method: 'elicitation/create', params: {} })
-    await user.receives(isCall('elicitation/create'))
-    await restart()
-    expect((await user.receives(isCall('$/cancel_request'))).params).toEqual({ requestId: 'q' })
-  })
 })
 
 it.each(TRANSPORTS)(
