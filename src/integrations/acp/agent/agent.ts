@@ -67,7 +67,7 @@ export class Agent implements AgentScope {
   #started: Promise<Initialized> | undefined
   #initializeResult: Fields | undefined
   #initializeRequest: Message = {}
-  /** From `stopProcess` until a new process is ready. */
+  /** From `stopProcess` until a new process has been sent the messages that waited for it. */
   #stop: { restarted?: Promise<void>; backlog: number } | undefined
   #acceptsClients = true
   /** Defined while a shared agent has no connected client. */
@@ -178,6 +178,8 @@ export class Agent implements AgentScope {
       stop.backlog++
       stop.restarted ??= this.#restart()
       await stop.restarted
+      // Any sooner, and a new message could overtake those that have waited.
+      if (--stop.backlog === 0 && this.#stop === stop) this.#stop = undefined
       if (!this.#clients.has(client)) return false
     }
     return !this.isGone && this.#router.receiveFromClient(client, message, sessionId)
@@ -277,8 +279,7 @@ export class Agent implements AgentScope {
     const stopTimer = after(settings.openTimeoutMs, () => this.closeBecause('frozen'))
     const response = await this.#startPeer().catch((): Message => ({}))
     stopTimer()
-    if ('result' in response && this.version === version) this.#stop = undefined
-    else this.close()
+    if (!('result' in response) || this.version !== version) this.close()
   }
 
   async #start(message: Message): Promise<Initialized> {
