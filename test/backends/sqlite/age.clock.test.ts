@@ -59,7 +59,8 @@ test('ages survive a kill, and opening the file cleans every log', async () => {
   const next = killed.open({ maxAgeMs })
   await pass(4999)
   expect((await readHistory(next)).events).toMatchObject([{ id: 2 }])
-  await pass(1)
+  // No timer runs, so the bus must know the age itself.
+  vi.setSystemTime(Date.now() + 1)
   expect(await readHistory(next)).toMatchObject({ events: [], truncated: true, lastEventId: 2 })
 })
 

@@ -202,7 +202,7 @@ test('a file that may have lost events does not open in a transaction, which cou
 test('a file that is first opened in a transaction is locked, and gets its settings back', async () => {
   const { file, database } = shared()
   const settings = () =>
-    ['journal_mode', 'locking_mode'].map((name) => database.prepare(`PRAGMA ${name}`).all())
+    ['journal_mode', 'locking_mode'].map((name) => database.prepare(`PRAGMA main.${name}`).all())
   const before = settings()
   file.open({ database }).close()
   database.exec('BEGIN')

@@ -85,7 +85,7 @@ test('only the newest megabyte is loaded, and rows that were read later are free
     return disk.reads
   }
   expect(readsAfter(70)).toBe(0)
-  for (let n = 0; n < 2; n++) {
+  for (let n = 0; n < 3; n++) {
     expect(readsAfter(40)).toBeGreaterThan(0)
     await pass(10_000)
   }

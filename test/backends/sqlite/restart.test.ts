@@ -170,6 +170,16 @@ describe('after the machine went down', () => {
   })
 })
 
+test('ttlMs goes on where a container counts its uptime anew, on a machine that was not restarted', () => {
+  const file = TestFile.forTest()
+  publish(file.open({ ttlMs: 1 }, 'goes'), 2)
+  file.close()
+  const week = 7 * 24 * 60 * 60 * 1000
+  file.change(`UPDATE resumable_bus_file SET age_ms = ${week}, uptime_ms = ${week}`)
+  file.change(`UPDATE resumable_bus_logs SET expires_at = ${week}`)
+  expect(file.open({}, 'goes').lastEventId).toBe(0)
+})
+
 test('an event is in the file before any subscriber is asked about it', async () => {
   const file = TestFile.forTest()
   const bus = file.open()
