@@ -74,6 +74,14 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
     expect(await stored()).toEqual(['started', 'first', 'second'])
   })
 
+  test('closes only after the write that it has passed on', async () => {
+    const { held } = await idleJob()
+    const settled: string[] = []
+    void Promise.resolve(held.publish({ type: 'result' })).then(() => settled.push('publish'))
+    await held.close()
+    expect(settled).toEqual(['publish'])
+  })
+
   test.each<[string, (job: Awaited<ReturnType<typeof idleJob>>) => unknown]>([
     ['its own close', ({ held }) => held.close()],
     ['the close of the current bus', async ({ rooms }) => (await rooms.get('job')).close()],

@@ -3,7 +3,7 @@
 import { throwIfAborted } from '../../../client/http/abort.ts'
 import { isGatewayStatus } from '../../../client/http/refusal.ts'
 import { RetryPolicy } from '../../../client/retry/retry-policy.ts'
-import { after } from '../../../util/timer.ts'
+import { settlesWithin } from '../../../util/timer.ts'
 import { RUN_HEADER } from '../wire.ts'
 import { sendWatched } from './header-watchdog.ts'
 import type { Settings } from './options.ts'
@@ -91,21 +91,11 @@ async function isTruncated(response: Response): Promise<boolean> {
     // Not every `fetch` can clone its responses. Chromium's can.
   }
   if (!reader) return false
-  const cancel = (): void => void reader.cancel().catch(() => {})
-  let isStillOpen = false
-  const stopTimer = after(
-    TRUNCATION_CHECK_MS,
-    () => {
-      isStillOpen = true
-      cancel()
-    },
-    'awaited',
-  )
-  const hasEnded = await reader.read().then(
+  const isEmpty = reader.read().then(
     ({ done }) => done,
     () => false,
   )
-  stopTimer()
-  cancel()
-  return hasEnded && !isStillOpen
+  const isInTime = await settlesWithin(TRUNCATION_CHECK_MS, isEmpty)
+  reader.cancel().catch(() => {})
+  return isInTime && isEmpty
 }
