@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
-import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { Follower, last, publish, TOLERANT_TIMEOUT_MS } from '../../support/log/shared-bus.ts'
 import { KEY, node, pair } from '../../support/redis/bus.ts'
 import { retainedIds, storedIds, urlOfUser } from '../../support/redis/history.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
@@ -77,7 +77,7 @@ describeOnRedis('trim', () => {
 
   it('respects and deletes states in both hashes', async () => {
     const server = shared()
-    const { bus } = await node(server.url, { timeoutMs: 3000 })
+    const { bus } = await node(server.url, { timeoutMs: TOLERANT_TIMEOUT_MS })
     await publish(bus, 3)
     await server.call('SET', HASH, 'taken')
     await save(bus, 'a:behind', 1)

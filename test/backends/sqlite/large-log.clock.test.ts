@@ -1,11 +1,12 @@
 /** Logs whose oldest events are only in the file. */
 
 import { expect, test, vi } from 'vitest'
-import { BusRegistry, EventBus, readHistory, type Subscription } from '../../../src/index.ts'
+import { BusRegistry, EventBus, readHistory } from '../../../src/index.ts'
 import { publishBytes } from '../../support/bus/bus.ts'
 import { range } from '../../support/bus/frames.ts'
 import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
+import { readAll } from '../../support/sqlite/read-all.ts'
 import { pass, useFakeClock } from '../log/scripted-log.ts'
 
 useFakeClock()
@@ -28,14 +29,6 @@ function reopened(options: BusOptions = {}) {
     },
   }))
   return { file, database, disk, ...file.observed({ ...options, database }) }
-}
-
-function readAll(subscription: Subscription): (number | string)[] {
-  const frames: (number | string)[] = []
-  for (let frame = subscription.tryNext(); frame; frame = subscription.tryNext())
-    frames.push(frame.id ?? frame.type)
-  void subscription.return()
-  return frames
 }
 
 test.each<[string, (bus: EventBus) => void]>([

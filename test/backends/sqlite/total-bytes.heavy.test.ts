@@ -1,23 +1,16 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { BusRegistry, EventBus, readHistory, type Subscription } from '../../../src/index.ts'
+import { BusRegistry, EventBus, readHistory } from '../../../src/index.ts'
 import { publishBytes } from '../../support/bus/bus.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
+import { readAll } from '../../support/sqlite/read-all.ts'
 
 /** Room for three events of 180 bytes. */
 const maxTotalBytes = 3000
 
 function roomsIn(file: TestFile, options: BusOptions = {}) {
   return new BusRegistry({ maxTotalBytes, idleMs: 0, create: (name) => file.open(options, name) })
-}
-
-function readAll(subscription: Subscription): (number | string)[] {
-  const frames: (number | string)[] = []
-  for (let frame = subscription.tryNext(); frame; frame = subscription.tryNext())
-    frames.push(frame.id ?? frame.type)
-  void subscription.return()
-  return frames
 }
 
 test(

@@ -37,6 +37,12 @@ export async function openNode(
   }
 }
 
+/** For a bus with a short `timeoutMs`: on a busy machine, even the request that opens it can take longer. */
+export function openNodeWithRetries(...args: Parameters<typeof openNode>): Promise<Node> {
+  const open = () => openNode(...args)
+  return open().catch(open).catch(open)
+}
+
 export const last = (events: readonly BusEvent[]) => events.at(-1) as BusEvent
 
 /** Publishes one after the other, and returns the events. */

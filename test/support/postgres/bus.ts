@@ -9,7 +9,7 @@ import {
   type PostgresBusOptions,
 } from '../../../src/backends/postgres/index.ts'
 import { readHistory } from '../../../src/index.ts'
-import { type Follower, type Node, openNode } from '../log/shared-bus.ts'
+import { type Follower, type Node, openNode, openNodeWithRetries } from '../log/shared-bus.ts'
 import { describeOnPostgres, PostgresServer } from './server.ts'
 
 export const KEY = 'room'
@@ -193,9 +193,8 @@ export async function node(url: string, options: Partial<PostgresBusOptions> = {
   const first = options.timeoutMs
     ? await createPostgresBus({ ...options, pool, key, timeoutMs: 0 })
     : undefined
-  const open = () => openNode((all) => createPostgresBus({ ...all, pool, key }), options)
-  // On a busy machine, even one request can outlast that timeout.
-  const opened = await (first ? open().catch(open).catch(open) : open())
+  const open = first ? openNodeWithRetries : openNode
+  const opened = await open((all) => createPostgresBus({ ...all, pool, key }), options)
   await first?.close()
   return opened as PostgresNode
 }

@@ -3,7 +3,7 @@
 import { Redis, type RedisOptions } from 'ioredis'
 import { createClient } from 'redis'
 import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../../src/backends/redis/index.ts'
-import { type Node, openNode } from '../log/shared-bus.ts'
+import { type Node, openNode, openNodeWithRetries } from '../log/shared-bus.ts'
 import { meddled, operationOf } from './client.ts'
 import type { RedisServer } from './server.ts'
 
@@ -35,9 +35,8 @@ export async function node(url: string, options: Partial<RedisBusOptions> = {}):
   const { client = separateClient(url), key = KEY } = options
   // Connects first, so that a short timeout is not spent on that.
   const first = options.timeoutMs ? await createRedisBus({ client, key }) : undefined
-  const open = () => openNode((all) => createRedisBus({ ...all, client, key }), options)
-  // On a busy machine, even one request can outlast that timeout.
-  const opened = await (first ? open().catch(open).catch(open) : open())
+  const open = first ? openNodeWithRetries : openNode
+  const opened = await open((all) => createRedisBus({ ...all, client, key }), options)
   await first?.close()
   return opened
 }
