@@ -40,9 +40,12 @@ export type EndReason =
   | 'limit'
   | 'error'
 
-/** Whether the client will retry, and may fare better on another server. */
+/**
+ * Whether the client's retry may fare better on another server. Healthy servers also abort signals and close buses, and closing a
+ * socket can fail the next request on it. So those send away only a request that finds the signal aborted or the bus closed.
+ */
 export function sendsAway(reason: EndReason): boolean {
-  return reason === 'error' || reason === 'aborted' || reason === 'closed' || reason === 'limit'
+  return reason === 'error' || reason === 'limit'
 }
 
 /** Takes the chunks: a response, or the body of one. */
@@ -244,8 +247,7 @@ export class BytePump {
     this.#writes.discard()
     this.#cancelTimer?.()
     this.#cancelDuration?.()
-    // Healthy servers close buses too, and closing a socket can fail the next request on it. If the bus stays closed, the retry is sent away.
-    if (this.#isSentAway || (sendsAway(this.#endReason) && this.#endReason !== 'closed')) this.sendAway()
+    if (this.#isSentAway || sendsAway(this.#endReason)) this.sendAway()
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }

@@ -11,7 +11,7 @@ import { EPHEMERAL_PARAM } from '../../protocol/stream-params.ts'
 import { hasCode } from '../../util/errors.ts'
 import { optionOf } from '../../util/instance-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
-import { type BytePump, type EndReason, sendsAway } from '../stream/byte-pump.ts'
+import type { BytePump, EndReason } from '../stream/byte-pump.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
 import { EventStream } from './event-stream.ts'
@@ -72,7 +72,7 @@ export function answerSse(
     const body = bytes.encode(retry + text)
     const closed = { reason, frames: text ? 1 : 0, bytes: body.length, lastId: undefined }
     callUser(bus, settings.onClose, closed)
-    const isSentAway = !isBad && sendsAway(reason)
+    const isSentAway = reason === 'aborted' || reason === 'limit'
     if (status === 200) return { status, headers, body, isSentAway }
     headers.delete('content-type')
     return { status, headers, isSentAway }

@@ -164,6 +164,7 @@ export class Channel implements Outlet, ResolutionHandler {
     // The spread comes last, so that all clients share a hidden class: see `checkSettings`.
     const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
     this.#isFiltered = source.filter !== undefined
+    if (bus.closed || source.signal?.aborted) this.#host.pump.sendAway()
     const endAtOnce = (reason: EndReason, why?: unknown) => {
       const frame = errorFrame(why)
       if (frame) this.#write(bytes.encode(markerBlock('open') + controlBlock(frame)))

@@ -90,7 +90,9 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   }
 
   onOpened(): void {
-    this.#forgetSignal = onAbort(this.endpoint.settings.signal, () => this.pump.finish('aborted'))
+    const { signal } = this.endpoint.settings
+    if (signal?.aborted) this.pump.sendAway()
+    this.#forgetSignal = onAbort(signal, () => this.pump.finish('aborted'))
     for (const channel of this.#channels) {
       if (!channel.isFinishing) channel.resolve()
     }

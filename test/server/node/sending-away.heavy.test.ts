@@ -70,13 +70,13 @@ const routes: Record<string, Route> = {
 }
 
 const failing = (): Source => ({ bus: quietBus(), snapshot: () => Promise.reject(new Error('down')) })
+function abortedWhileRunning(): Source {
+  const stop = new AbortController()
+  return { bus: quietBus(), signal: stop.signal, onOpen: () => queueMicrotask(() => stop.abort()) }
+}
 const causes: Record<string, () => Source> = {
   'a failure': failing,
   'an earlier abort': () => ({ bus: quietBus(), signal: AbortSignal.abort() }),
-  'an abort'() {
-    const stop = new AbortController()
-    return { bus: quietBus(), signal: stop.signal, onOpen: () => stop.abort() }
-  },
   'a request for a closed bus'() {
     const bus = quietBus()
     bus.close()
@@ -97,6 +97,11 @@ describe.each([
     it.each(Object.entries(causes))('is closed after %s, for streams and polls', async (_, source) => {
       expect(await isKept(route(source()))).toBe(false)
       expect(await isKept(route(source()), POLL)).toBe(false)
+    })
+
+    it('is kept after an abort of the running stream or poll', async () => {
+      expect(await isKept(route(abortedWhileRunning()))).toBe(true)
+      expect(await isKept(route(abortedWhileRunning()), POLL)).toBe(true)
     })
 
     it('is kept after a successful poll', async () => {
@@ -143,17 +148,14 @@ describe.each([
   })
 })
 
-it.each(['serveSse', 'sseResponse'])(
-  '%s keeps the socket of a stream whose room is deleted',
-  async (name) => {
-    const bus = quietBus()
-    const route = routes[name] as Route
-    const isKept = keepsSocket(route({ bus }))
-    await until(() => bus.subscriberCount === 1)
-    bus.close()
-    expect(await isKept).toBe(true)
-  },
-)
+it.each(Object.keys(routes))('%s keeps the socket of a stream whose room is deleted', async (name) => {
+  const bus = quietBus()
+  const route = routes[name] as Route
+  const isKept = keepsSocket(route({ bus }))
+  await until(() => bus.subscriberCount > 0)
+  bus.close()
+  expect(await isKept).toBe(true)
+})
 
 it.each(Object.entries(channelRoutes))(
   '%s sends GOAWAY when one channel fails, and the others continue',

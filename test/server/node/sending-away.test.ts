@@ -31,13 +31,25 @@ const routes: Record<string, (bus: EventBus, options: Options) => RequestListene
     serveSse(bus, req, res.setHeader('connection', 'keep-alive'), options),
   sseResponse: (bus, options) => toNodeHandler((request) => sseResponse(bus, request, options)),
   serveChannels: (bus, options) => (req, res) => serveChannels(() => ({ bus, ...options }), req, res),
+  'serveChannels with its own signal':
+    (bus, { signal, ...options }) =>
+    (req, res) =>
+      serveChannels(() => ({ bus, ...options }), req, res, { signal }),
 }
 
 const causes: Record<string, (bus: EventBus) => Options | undefined> = {
   'a failure': () => ({ snapshot: () => Promise.reject(new Error('down')) }),
-  'an abort': () => ({ signal: AbortSignal.abort() }),
+  'an earlier abort': () => ({ signal: AbortSignal.abort() }),
   'a request for a closed bus': (bus) => void bus.close(),
   'the subscriber limit': (bus) => void bus.subscribe(),
+}
+
+const healthyEnds: typeof causes = {
+  'an abort of the running stream'() {
+    const stop = new AbortController()
+    return { signal: stop.signal, onOpen: () => stop.abort() }
+  },
+  'its bus closes': (bus) => ({ onOpen: () => bus.close() }),
 }
 
 describe.each(Object.entries(routes))('the connection of %s', (_, route) => {
@@ -54,6 +66,13 @@ describe.each(Object.entries(routes))('the connection of %s', (_, route) => {
     'is closed after %s, so that the retry can reach another server',
     async (_, cause) => {
       expect([await isKept(cause), await isKept(cause, POLL)]).toEqual([false, false])
+    },
+  )
+
+  it.each(Object.entries(healthyEnds))(
+    'is kept after %s, since the server may be healthy',
+    async (_, end) => {
+      expect([await isKept(end), await isKept(end, POLL)]).toEqual([true, true])
     },
   )
 
@@ -98,7 +117,7 @@ describe('the end of a stream', () => {
     toNodeHandler: (bus, signal) => toNodeHandler((request) => sseResponse(bus, request, { signal })),
   }
 
-  describe.each(Object.entries(routes))('of %s', (name, route) => {
+  describe.each(Object.entries(routes))('of %s', (_, route) => {
     it('is the last chunk, and closes the connection of a closed server, even if its client does not', async () => {
       const stop = new AbortController()
       const server = await serve(route(makeBus(), stop.signal), { keepAliveTimeout: 600_000 })
@@ -114,8 +133,7 @@ describe('the end of a stream', () => {
 
     it('keeps the connection of a server that is handed its sockets', async () => {
       const stop = new AbortController()
-      const bus = makeBus()
-      const worker = createServer(route(bus, stop.signal))
+      const worker = createServer(route(makeBus(), stop.signal))
       const primary = await serve(() => {})
       primary.server
         .removeAllListeners('connection')
@@ -124,8 +142,7 @@ describe('the end of a stream', () => {
         once(worker, 'request'),
         primary.open({ ...keepAlive, path }),
       ])
-      if (name === 'sseTransport') stop.abort()
-      else bus.end()
+      stop.abort()
       await ended(client)
       expect(req.socket.writable).toBe(true)
     })
