@@ -143,6 +143,9 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
    *
    * With `{ idempotencyKey }`, a retry returns the first event and delivers nothing, also after a restart, for as long as that event is
    * retained.
+   *
+   * If a registry closed this bus for idleness, the event goes to the current bus of its name. While an async `create` reopens that one,
+   * the result is undefined although the event follows, so retry only with an `idempotencyKey`.
    */
   override publish<Ignored = never>(
     input: PublishInput<Inputs>,
