@@ -27,9 +27,9 @@ import { asyncDispose, dispose } from '../../util/dispose.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { now } from '../../util/timer.ts'
+import { WeakValues } from '../../util/weak-values.ts'
 import { HistoryBudget } from './history-budget.ts'
 import { type BusRegistryStats, StatsCollector } from './stats.ts'
-import { WeakValues } from './weak-values.ts'
 
 /** How a `BusRegistry` creates buses, when it releases them, and how many it allows. */
 export interface BusRegistryOptions<Made> {

@@ -8,6 +8,7 @@ import { cursorBlock } from '../../wire/sse/block.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 import type { Bytes } from './encoder.ts'
+import { type LargeText, shareIfLarge } from './large-texts.ts'
 import { checkServerOptions, commentBlock, HEARTBEAT, type SseStreamOptions } from './options.ts'
 
 /** Options for `sseTransport`. With `maxDurationMs`, the session's `graceMs` must allow for a reconnect. */
@@ -45,6 +46,8 @@ const FINAL_REASONS = ['gone', 'session_taken_over']
 /** Text that waits to be sent. */
 interface QueuedText {
   text: string
+  /** Set if the text is large, in which case nothing may be added to it. */
+  readonly large: LargeText | undefined
   readonly onAccepted: () => void
   readonly onRefused: (error: unknown) => void
 }
@@ -141,7 +144,8 @@ class TextSource implements Source {
       const text = textOf()
       // `toJSON` of a message is user code, and may have closed the transport.
       if (this.endReason) throw transportClosedError()
-      this.queue.push({ text, onAccepted, onRefused })
+      const large = shareIfLarge(text)
+      this.queue.push({ text: large?.text ?? text, large, onAccepted, onRefused })
     })
   }
 
@@ -151,7 +155,11 @@ class TextSource implements Source {
 
   next(): Uint8Array | EndReason | undefined {
     this.#sending = this.queue.shift()
-    return this.#sending ? this.#encode(this.#sending.text) : this.endReason
+    if (!this.#sending) return this.endReason
+    const { text, large } = this.#sending
+    if (!large) return this.#encode(text)
+    large.bytes ??= this.#encode(text)
+    return large.bytes
   }
 
   onAccepted(): void {

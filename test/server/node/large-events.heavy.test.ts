@@ -5,8 +5,10 @@ import {
   type SseStreamOptions,
   serveChannels,
   serveSse,
+  sseTransport,
   toNodeHandler,
 } from '../../../src/server/node/index.ts'
+import { ResumableSession } from '../../../src/server/session/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { collect } from '../../support/garbage.ts'
 import { fakeExchange } from '../../support/http/fakes.ts'
@@ -55,6 +57,11 @@ const routes: Record<string, Route> = {
   channels(bus, { req, res }, user) {
     req.url = '/?channels=[["a"],["b"]]'
     return serveChannels(() => ({ bus, ...viewOf(user) }), req, res)
+  },
+  sessions(bus, { req, res }, id) {
+    const session = new ResumableSession({ id, bus, translate: (frame) => ({ ...frame }) })
+    onTestFinished(() => session.close())
+    session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: 0 })
   },
 }
 

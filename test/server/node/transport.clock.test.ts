@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { sseTransport, type TransportStream } from '../../../src/server/node/index.ts'
 import { sseTransport as webTransport } from '../../../src/server/web/index.ts'
 import { ended } from '../../support/http/client.ts'
@@ -29,6 +29,19 @@ describe('a transport on a Node response', () => {
     expect(socket.received.ids).toEqual([1])
     transport.close()
     await within(transport.closed, '`closed`')
+  })
+
+  it('holds a large message once for all slow clients, and apart from one that differs only at its end', () => {
+    const held = ['a', 'a', 'b'].map((end) => {
+      const { req, res } = fakeExchange()
+      const transport = sseTransport(req, res, { retryMs: 0, heartbeatMs: 0, stallTimeoutMs: 0 })
+      const write = vi.spyOn(res, 'write').mockReturnValue(false)
+      void transport.send('x'.repeat(300_000) + end, 1)
+      return write.mock.calls[0]?.[0].buffer
+    })
+    const [first, equal, other] = held
+    expect([equal === first, other === first]).toEqual([true, false])
+    expect(Buffer.from(other).toString().slice(-5)).toBe('xb"\n\n')
   })
 
   it('rejects the sends that wait when the client goes', async () => {

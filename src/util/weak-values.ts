@@ -1,4 +1,4 @@
-import { createFinalizer, type Weak, weakly } from '../../util/weak.ts'
+import { createFinalizer, type Weak, weakly } from './weak.ts'
 
 /** A map that does not keep its values alive. Each has a summary, which can be read without delaying its collection. */
 export class WeakValues<Value extends object, Summary = void> {
