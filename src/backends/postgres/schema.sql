@@ -799,7 +799,8 @@ begin
   select * into log from logs where key = log_key;
   if not found
     or log.epoch <> current_epoch(log.epoch)
-    or log.expires_at < clock_timestamp() + log.ttl / 2
+    -- In a read-only database, a renewal would only keep an open bus from reading.
+    or log.expires_at < clock_timestamp() + log.ttl / 2 and (log.epoch <> seen_epoch or current_setting('transaction_read_only') = 'off')
     or exists (select from queued where key = log_key)
     or log.epoch = seen_epoch and has_lost(log, seen_id, seen_dedup_key)
     or log.epoch <> seen_epoch and (log.max_entries, log.max_bytes, log.ttl) is distinct from (entry_limit, byte_limit, lifetime)
@@ -871,7 +872,9 @@ begin
       select from logs
       where key = log_key
         and (age_limit is distinct from (select max_age from age_limits where key = log_key)
-          or age_limit is not null and first_id <= last_id and (oldest_time(logs) + age_limit > statement_timestamp()) is not true))
+          or age_limit is not null and first_id <= last_id and (oldest_time(logs) + age_limit > statement_timestamp()) is not true
+            -- Otherwise inspect() hides the expired events, and cleanup() deletes them later.
+            and current_setting('transaction_read_only') = 'off'))
     then
       perform refuse_readers();
       log := lock_log(log_key);

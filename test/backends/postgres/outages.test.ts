@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { range } from '../../support/bus/frames.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -10,7 +11,9 @@ import {
   sql,
   storedIds,
 } from '../../support/postgres/bus.ts'
-import { until } from '../../support/until.ts'
+import { refuseWrites, setReadOnly } from '../../support/postgres/faults.ts'
+import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
+import { until, untilAsync } from '../../support/until.ts'
 
 /** Leaves the tables as if nobody could reach them for a day. */
 const A_DAY_PASSES = `update resumable_bus.logs set expires_at = expires_at - interval '1 day';
@@ -63,6 +66,20 @@ describeWithDatabases('an outage', (databases) => {
     })
   })
 
+  it('of some logs drops no renewal of the others', async () => {
+    const url = await databases.create()
+    const pool = poolOf(url)
+    const open = async (key: string) => (await node(url, { pool, key, ttlMs: HOUR })).bus
+    const damaged = await Promise.all(range(1, 5).map((n) => open(`damaged ${n}`)))
+    const [healthy] = await Promise.all([open('healthy'), open('stays open')])
+    await refuseWrites(url, 'data_corrupted', 'damaged%')
+    // Closing renews a log for the last time, and releases its hold.
+    await Promise.all([...damaged, healthy].map((bus) => bus.close()))
+    const isReleased = async () =>
+      (await sql(url, "select from resumable_bus.holds where key = 'healthy'")).length === 0
+    await untilAsync(isReleased, 'the renewal')
+  })
+
   it('of writes alone lasts until they work again, which the bus finds out without storing anything', async () => {
     const url = await databases.create()
     const { pool, traffic } = recordingPool(url)
@@ -79,5 +96,19 @@ describeWithDatabases('an outage', (databases) => {
       [],
       0,
     ])
+  })
+})
+
+describeOnPostgres('a read-only database', () => {
+  it('is still read when a renewal is due, and hides the events that it cannot delete', async () => {
+    const server = await PostgresServer.start()
+    const { bus } = await node(server.url, { ttlMs: HOUR, maxAgeMs: HOUR, timeoutMs: 3000 })
+    await bus.publish({ type: 'expired' })
+    const admin = await clientOf(server.url)
+    await setReadOnly(server, 'on')
+    await admin.query(`begin read write; ${A_DAY_PASSES};
+      update resumable_bus.marks set stored_at = stored_at - interval '1 day'; commit`)
+    await bus.catchUp()
+    expect([bus.earliestAvailableId, bus.stats().backendAvailable]).toEqual([2, true])
   })
 })
