@@ -6,8 +6,8 @@
 import { WeakValues } from '../../util/weak-values.ts'
 import { SLICE_BYTES } from '../stream/chunk.ts'
 
-/** Covers the ID line, which tells events of the same length apart. */
-const HEAD_LENGTH = 128
+/** Texts of the same length usually differ near an end: in their ID line, or in what `translate` has added. */
+const END_LENGTH = 128
 
 export interface LargeText {
   readonly text: string
@@ -22,7 +22,7 @@ const held = /* @__PURE__ */ new WeakValues<LargeText>()
 export function shareIfLarge(text: string): LargeText | undefined {
   if (text.length <= SLICE_BYTES || typeof WeakRef !== 'function') return undefined
   // Serialized, since a slice would keep the whole text alive.
-  const key = JSON.stringify([text.length, text.slice(0, HEAD_LENGTH)])
+  const key = JSON.stringify([text.length, text.slice(0, END_LENGTH), text.slice(-END_LENGTH)])
   const known = held.get(key)
   if (known?.text === text) return known
   const large = { text }

@@ -31,17 +31,19 @@ describe('a transport on a Node response', () => {
     await within(transport.closed, '`closed`')
   })
 
-  it('holds a large message once for all slow clients, and apart from one that differs only at its end', () => {
-    const held = ['a', 'a', 'b'].map((end) => {
+  it('holds each large message once for all slow clients, however similar the messages are', () => {
+    const half = 'x'.repeat(150_000)
+    const messages = ['a-a', 'a-b', 'b-a', 'a-a', 'a-b', 'b-a', 'a+a'].map(([start, middle, end]) =>
+      [start, middle, end].join(half),
+    )
+    const held = messages.map((message) => {
       const { req, res } = fakeExchange()
       const transport = sseTransport(req, res, { retryMs: 0, heartbeatMs: 0, stallTimeoutMs: 0 })
       const write = vi.spyOn(res, 'write').mockReturnValue(false)
-      void transport.send('x'.repeat(300_000) + end, 1)
+      void transport.send(message, 1)
       return write.mock.calls[0]?.[0].buffer
     })
-    const [first, equal, other] = held
-    expect([equal === first, other === first]).toEqual([true, false])
-    expect(Buffer.from(other).toString().slice(-5)).toBe('xb"\n\n')
+    expect(held.map((buffer) => held.indexOf(buffer))).toEqual([0, 1, 2, 0, 1, 2, 6])
   })
 
   it('rejects the sends that wait when the client goes', async () => {
