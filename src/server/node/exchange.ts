@@ -142,11 +142,13 @@ export function tear(res: NodeResponse): void {
   res.destroy()
 }
 
-/** Makes a short response the last on its connection. To be called before its head is written. */
+/** Makes a response the last on its connection. Called before the head is written, it also tells the client not to reuse the socket. */
 export function disableKeepAlive(res: NodeResponse): void {
+  const { httpVersionMajor, socket } = res.req ?? {}
+  if (!(httpVersionMajor < 2)) (res as Http2ServerResponse).stream?.session?.close()
+  else if (res.headersSent) res.once('finish', () => socket?.destroySoon?.())
   // A header, since the application's own `Connection: keep-alive` would override `shouldKeepAlive`.
-  if (res.req?.httpVersionMajor < 2 && !res.headersSent) res.setHeader('connection', 'close')
-  ;(res as Http2ServerResponse).stream?.session?.close()
+  else res.setHeader('connection', 'close')
 }
 
 export function isEventStream(headers: Headers): boolean {

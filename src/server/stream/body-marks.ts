@@ -4,7 +4,7 @@
 export const ENDED_BY_SHUTDOWN: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.endedByShutdown')
 
 /** The client should not reuse its connection: see `BytePump.sendAway`. */
-const SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.sentAway')
+export const SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.sentAway')
 const ON_SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.onSentAway')
 
 /** The body yields to the event loop during a replay, so its reader need not. That would hold back live events too. */

@@ -48,6 +48,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     this.bytes = bytes
     this.isPoll = pollMs !== undefined
     this.pump = createPump(this, endpoint.settings, pollMs, bytes)
+    if (endpoint.settings.signal?.aborted) this.pump.sendAway()
     this.#channels = entries.map((entry, position) => new Channel(this, position, entry))
     this.#openCount = entries.length
   }
@@ -90,9 +91,7 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
   }
 
   onOpened(): void {
-    const { signal } = this.endpoint.settings
-    if (signal?.aborted) this.pump.sendAway()
-    this.#forgetSignal = onAbort(signal, () => this.pump.finish('aborted'))
+    this.#forgetSignal = onAbort(this.endpoint.settings.signal, () => this.pump.finish('aborted'))
     for (const channel of this.#channels) {
       if (!channel.isFinishing) channel.resolve()
     }

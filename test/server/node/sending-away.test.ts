@@ -29,6 +29,10 @@ const routes: Record<string, (bus: EventBus, options: Options) => RequestListene
   serveSse: (bus, options) => (req, res) => serveSse(bus, req, res, options),
   'serveSse after a keep-alive header': (bus, options) => (req, res) =>
     serveSse(bus, req, res.setHeader('connection', 'keep-alive'), options),
+  'serveSse after the head': (bus, options) => (req, res) => {
+    res.writeHead(200, { 'content-type': 'text/event-stream' })
+    return serveSse(bus, req, res, options)
+  },
   sseResponse: (bus, options) => toNodeHandler((request) => sseResponse(bus, request, options)),
   serveChannels: (bus, options) => (req, res) => serveChannels(() => ({ bus, ...options }), req, res),
   'serveChannels with its own signal':
@@ -79,6 +83,18 @@ describe.each(Object.entries(routes))('the connection of %s', (_, route) => {
   it('is kept after a successful poll', async () => {
     expect(await isKept(() => ({}), POLL)).toBe(true)
   })
+})
+
+it.each([
+  ['serveSse', 'an earlier abort'],
+  ['serveSse', 'a request for a closed bus'],
+  ['sseResponse', 'an earlier abort'],
+  ['sseResponse', 'a request for a closed bus'],
+  ['serveChannels with its own signal', 'an earlier abort'],
+])('%s says `Connection: close` after %s, so that no request races the close', async (route, cause) => {
+  const bus = new EventBus()
+  const server = await serve(routes[route]?.(bus, causes[cause]?.(bus) ?? {}) as RequestListener)
+  expect((await server.open({ ...keepAlive, path })).headers.get('connection')).toBe('close')
 })
 
 it.each([
