@@ -11,7 +11,7 @@ import { isReadOnly } from './errors.ts'
 import { GroupCommit } from './group-commit.ts'
 import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
-import { PacedQueries } from './paced-queries.ts'
+import { paced } from './paced-query.ts'
 import { copyOf, identityOf, type Pool } from './pool.ts'
 import { RequestPool } from './request-pool.ts'
 import { isSchemaMissing, outdatedFor } from './schema.ts'
@@ -38,7 +38,8 @@ export class Database {
   /** Leaves a connection free, so that a publish does not queue behind the replays of every room. */
   readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
   readonly calls: GroupCommit = new GroupCommit(this)
-  readonly renewals: PacedQueries = new PacedQueries((text, values) => this.query(text, values))
+  /** Like `query`, but fails at once during an outage. */
+  readonly renewalQuery: Query = paced((text, values) => this.query(text, values))
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener
@@ -91,7 +92,6 @@ export class Database {
     if (!this.#listener.isEmpty) return
     databases.delete(this.#identity)
     this.#cleanup?.stop()
-    this.renewals.close()
     const deadline = now() + CLOSE_MS
     await settlesWithin(CLOSE_MS, this.#outbox.idle)
     const graceMs = Math.max(0, Math.ceil(deadline - now()))

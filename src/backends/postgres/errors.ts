@@ -65,6 +65,14 @@ export function isReadOnly(error: unknown): boolean {
   return sqlStateOf(error) === '25006'
 }
 
+/**
+ * Whether the cause is the connection, a read-only session or a lack of resources (53). System (58) and internal (XX) errors may come
+ * from a damaged page, which affects only the logs on it.
+ */
+export function concernsAllLogs(error: unknown): boolean {
+  return isReadOnly(error) || /^(08|53|57P|$)/.test(sqlStateOf(error))
+}
+
 /** Empty for errors that the server did not send, such as `EPIPE`. */
 export function sqlStateOf(error: unknown): string {
   const { code, severity } = (error ?? {}) as { code?: unknown; severity?: unknown }

@@ -14,7 +14,6 @@ import type {
   LogPosition,
   LogState,
 } from '../log/shared-log.ts'
-import type { Query } from './connection.ts'
 import { Database } from './database.ts'
 import { classify } from './errors.ts'
 import type { CallName } from './group-commit.ts'
@@ -40,14 +39,12 @@ export class PostgresLog implements Driver {
   #ownBatchKey = ''
   /** Names this bus in the table `holds`. Set by `sync`, with `ttlMs` and a schema that has that table. */
   #holder: string | undefined
-  /** The periodic renewal that has not settled. In an outage, it may wait for many periods. */
-  #renewal: Promise<unknown> | undefined
   #isIdle = true
   #isClosed = false
 
   constructor(options: CheckedPostgresOptions) {
     this.#options = options
-    this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renewInTurn(isLast))
+    this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(!isLast))
   }
 
   watch(follower: LogFollower): void {
@@ -109,7 +106,7 @@ export class PostgresLog implements Driver {
     else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
       this.#holder ??= freshEpoch()
       // The next renewal tries again.
-      await this.#renew(true, (database) => database.query).catch(() => {})
+      await this.#renew(true).catch(() => {})
     }
     return bounds
   }
@@ -206,22 +203,13 @@ export class PostgresLog implements Driver {
     return this.#call(name, epoch, dedupKey, afterId, events.length, events.join('\n'), ...rest)
   }
 
-  #renewInTurn(isLast: boolean): Promise<unknown> {
-    const renew = () => this.#renew(!isLast, (database) => database.renewals.query)
-    if (isLast) return renew()
-    this.#renewal ??= renew().finally(() => {
-      this.#renewal = undefined
-    })
-    return this.#renewal
-  }
-
   /** Not a `request`: a renewal needs no listening connection. */
-  #renew(isOpen: boolean, queryOf: (database: Database) => Query): Promise<unknown> {
+  #renew(isOpen: boolean): Promise<unknown> {
     const { key } = this.#options
     return this.#send<unknown>((database) =>
       this.#holder
-        ? database.calls.run(['renew_hold', key, this.#holder, isOpen], queryOf(database))
-        : queryOf(database)('select resumable_bus.renew($1)', [key]),
+        ? database.calls.run(['renew_hold', key, this.#holder, isOpen], database.renewalQuery)
+        : database.renewalQuery('select resumable_bus.renew($1)', [key]),
     )
   }
 

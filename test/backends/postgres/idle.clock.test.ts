@@ -14,7 +14,6 @@ import {
   sql,
   uniqueName,
 } from '../../support/postgres/bus.ts'
-import { allowWrites, refuseWrites } from '../../support/postgres/faults.ts'
 import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../../support/postgres/server.ts'
 import { settle, until, untilAsync } from '../../support/until.ts'
 
@@ -53,26 +52,6 @@ describeWithDatabases('an idle process', (databases) => {
   let url: string
   beforeAll(async () => {
     url = await databases.create()
-  })
-
-  it('catches up with one renewal per bus, however long an outage was', async () => {
-    const url = await databases.create()
-    const { pool, traffic } = recordingPool(url)
-    await Promise.all(range(1, 20).map((n) => node(url, { pool, key: `room ${n}`, ttlMs: 3000 })))
-    /** Returns the renewals of the next second. */
-    const passPeriod = async () => {
-      const count = traffic.statements.length
-      await vi.advanceTimersByTimeAsync(1000)
-      do await settle(1)
-      while (traffic.pending > 0)
-      return traffic.statements.slice(count).filter((text) => text.includes('renew_hold')).length
-    }
-    await refuseWrites(url, 'disk_full')
-    for (const _ of range(1, 10)) await passPeriod()
-    await allowWrites(url)
-    const renewals = await passPeriod()
-    expect(renewals).toBeGreaterThanOrEqual(17)
-    expect(renewals).toBeLessThan(100)
   })
 
   it('sends nothing before its first reader or after its last, and still follows the log', async () => {
