@@ -22,7 +22,7 @@ export async function expectCheapOutage(site: CrowdedSite): Promise<void> {
   const open = (n: number) => site.open({ key: `room:${n}`, timeoutMs: 3000, onDiagnostic() {} })
   while (buses.length < 1000)
     buses.push(...(await Promise.all(range(buses.length + 1, buses.length + 20).map(open))))
-  const availableCount = () => buses.filter((bus) => bus.stats().backendAvailable).length
+  const isAvailable = (bus: LogBus) => bus.stats().backendAvailable
 
   await site.fail()
   await Promise.allSettled(buses.map((bus) => bus.publish({ type: 'lost' })))
@@ -32,8 +32,9 @@ export async function expectCheapOutage(site: CrowdedSite): Promise<void> {
     return (await site.work()) - before <= MAX_WORK_PER_WINDOW
   }
   await untilAsync(isQuiet, 'the requests to subside', 90_000)
-  expect(availableCount()).toBe(0)
+  expect(buses.filter(isAvailable).length).toBe(0)
 
   await site.repair()
-  await until(() => availableCount() === 1000, 'every bus to recover', 60_000)
+  // Counting all of them in every turn of the event loop would slow the recovery down.
+  await until(() => buses.every(isAvailable), 'every bus to recover', 60_000)
 }
