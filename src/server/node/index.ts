@@ -245,8 +245,7 @@ function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded: 
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
   // A client that retries on this connection would keep a closed server open.
-  const isServerClosed = !stream && serverOf(req)?.listening === false
-  if (isSentAway || stream?.isSentAway || isServerClosed) disableKeepAlive(res)
+  if (isSentAway || (!stream && serverOf(req)?.listening === false)) disableKeepAlive(res)
   writeHead(res, status, headers)
   if (!stream) {
     res.end(body as Uint8Array)

@@ -9,7 +9,7 @@ import { onAbort } from '../../util/on-abort.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
-import { ENDED_BY_SHUTDOWN, onSentAway, SELF_PACED, SENT_AWAY } from '../stream/body-marks.ts'
+import { ENDED_BY_SHUTDOWN, LAST_ON_CONNECTION, onSentAway, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { atEndOfTick } from './end-of-tick.ts'
@@ -140,7 +140,8 @@ async function sendResponse(
   const reader = body?.getReader()
   if (statusText && req.httpVersionMajor < 2) res.statusMessage = statusText
   // The retry should be able to reach another server.
-  if ((status === 503 && headers.has('retry-after')) || (body && SENT_AWAY in body)) disableKeepAlive(res)
+  if ((status === 503 && headers.has('retry-after')) || (body && LAST_ON_CONNECTION in body))
+    disableKeepAlive(res)
   writeHead(res, status, req.httpVersionMajor < 2 ? headers : withoutHopByHop(headers))
   if (!body || !reader || req.method === 'HEAD') {
     await reader?.cancel()

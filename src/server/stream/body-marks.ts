@@ -3,8 +3,11 @@
 /** The body ended because its bus was closed. */
 export const ENDED_BY_SHUTDOWN: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.endedByShutdown')
 
+/** The response is short, and should say that its connection closes: see `SseAnswer.isSentAway`. */
+export const LAST_ON_CONNECTION: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.lastOnConnection')
+
 /** The client should not reuse its connection: see `BytePump.sendAway`. */
-export const SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.sentAway')
+const SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.sentAway')
 const ON_SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.onSentAway')
 
 /** The body yields to the event loop during a replay, so its reader need not. That would hold back live events too. */

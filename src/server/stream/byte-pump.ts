@@ -168,11 +168,6 @@ export class BytePump {
     return this.#phase === 'finishing' || this.#phase === 'closed'
   }
 
-  /** See `sendAway`. */
-  get isSentAway(): boolean {
-    return this.#isSentAway
-  }
-
   /** False under backpressure. */
   get hasRoom(): boolean {
     return this.#writes.hasRoom

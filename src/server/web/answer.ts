@@ -25,7 +25,7 @@ export interface SseAnswer {
   readonly stream?: BytePump
   /** The whole body, if there is a reason to tell instead of a stream. */
   readonly body?: Uint8Array | undefined
-  /** For a response without a stream: see `BytePump.sendAway`. */
+  /** Like `BytePump.sendAway`, for a response that ends right away, and so can announce it in its head. */
   readonly isSentAway?: boolean
 }
 
@@ -83,8 +83,7 @@ export function answerSse(
   try {
     const plan = { bus, subscribeOptions, client, settings, bytes, onError: settings.onError }
     const { pump } = new EventStream(plan, (stream) => createPump(stream, settings, pollMs, bytes))
-    if (bus.closed) pump.sendAway()
-    return streamAnswer(request, headers, pump, pollMs)
+    return { ...streamAnswer(request, headers, pump, pollMs), isSentAway: bus.closed }
   } catch (error) {
     if (!hasCode(error, LIMIT.code)) throw error
     // After about 15 s: later than those who lost a connection, and not all at once.

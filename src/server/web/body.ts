@@ -33,7 +33,7 @@ export function responseBody(
   const source = new BodySource(pump, signal)
   source.body = new ReadableStream(source, { highWaterMark: 0 })
   markBody(source.body, SELF_PACED)
-  if (pump.isSentAway) markSentAway(source.body)
+  if (source.isSentAway) markSentAway(source.body)
   return source.body
 }
 
@@ -53,6 +53,8 @@ export function watchForUnobservedPipe(body: ReadableStream<Uint8Array>, pump: B
 class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   /** Set once it is constructed. */
   body: ReadableStream<Uint8Array> | undefined
+  /** May be set before there is a body to mark. */
+  isSentAway = false
   readonly #pump: BytePump
   readonly #signal: AbortSignal | undefined
   #controller!: ReadableStreamDefaultController<Uint8Array>
@@ -129,6 +131,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   }
 
   sendAway(): void {
+    this.isSentAway = true
     if (this.body) markSentAway(this.body)
   }
 

@@ -48,7 +48,11 @@ export function answerChannels(
     const entries = list instanceof BadRequest ? list : parseEntries(list, endpoint.maxChannels)
     if (entries instanceof BadRequest) return refuse(entries)
     const { pollMs } = request
-    return streamAnswer(request, headers, new Multiplexer(endpoint, entries, pollMs, bytes).pump, pollMs)
+    const { pump } = new Multiplexer(endpoint, entries, pollMs, bytes)
+    return {
+      ...streamAnswer(request, headers, pump, pollMs),
+      isSentAway: endpoint.settings.signal?.aborted === true,
+    }
   }
   if (request.method !== 'POST') return respond(request.query.get(CHANNELS_PARAM))
   return readBody(openBody(), Math.max(endpoint.maxChannels * BODY_BYTES_PER_CHANNEL, 2 ** 20)).then(respond)

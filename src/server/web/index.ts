@@ -8,7 +8,7 @@
 import type { AnyEvents } from '../../core/event.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
 import { check, wrongType } from '../../util/check.ts'
-import { markSentAway } from '../stream/body-marks.ts'
+import { LAST_ON_CONNECTION, markBody } from '../stream/body-marks.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
 import { responseBody, watchForUnobservedPipe, webBytes } from './body.ts'
@@ -115,14 +115,12 @@ export function sseTransport(
 }
 
 function responseOf(answer: SseAnswer, request: Request): Response {
-  if (!answer.stream) {
-    const response = new Response(answer.body as BodyInit | undefined, answer)
-    if (answer.isSentAway && response.body) markSentAway(response.body)
-    return response
-  }
-  const body = responseBody(answer.stream, request)
-  if (body) watchForUnobservedPipe(body, answer.stream)
-  return new Response(body, answer)
+  const { stream, isSentAway } = answer
+  const body = stream && responseBody(stream, request)
+  if (body) watchForUnobservedPipe(body, stream)
+  const response = new Response(body ?? (answer.body as BodyInit | undefined), answer)
+  if (isSentAway && response.body) markBody(response.body, LAST_ON_CONNECTION)
+  return response
 }
 
 /** Throws `TypeError` for what is no request. */

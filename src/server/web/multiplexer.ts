@@ -48,7 +48,6 @@ export class Multiplexer implements Source, PollProgress, ChannelHost {
     this.bytes = bytes
     this.isPoll = pollMs !== undefined
     this.pump = createPump(this, endpoint.settings, pollMs, bytes)
-    if (endpoint.settings.signal?.aborted) this.pump.sendAway()
     this.#channels = entries.map((entry, position) => new Channel(this, position, entry))
     this.#openCount = entries.length
   }

@@ -11,7 +11,7 @@ import {
   sseTransport,
   toNodeHandler,
 } from '../../../src/server/node/index.ts'
-import { sseResponse } from '../../../src/server/web/index.ts'
+import { channelsResponse, sseResponse } from '../../../src/server/web/index.ts'
 import { ended, heard } from '../../support/http/client.ts'
 import { handle } from '../../support/http/fetch-handler.ts'
 import { serve } from '../../support/http/server.ts'
@@ -97,8 +97,22 @@ it.each([
   expect((await server.open({ ...keepAlive, path })).headers.get('connection')).toBe('close')
 })
 
+it('does not say `Connection: close` while other channels continue, or fetch would miss a truncation', async () => {
+  const [open, closed] = [new EventBus(), new EventBus()]
+  closed.close()
+  const server = await handle((request) =>
+    channelsResponse((name) => ({ bus: name === 'a' ? open : closed }), request),
+  )
+  const client = await server.open({
+    ...keepAlive,
+    path: `/?channels=${encodeURIComponent('[["a"],["b"]]')}`,
+  })
+  expect(client.headers.get('connection')).toBe('keep-alive')
+})
+
 it.each([
   [{ 'retry-after': '1' }, 'close'],
+  [{ 'retry-after': '1', connection: 'keep-alive' }, 'close'],
   [{}, 'keep-alive'],
 ])('a 503 of a fetch handler with the headers %j says `Connection: %s`', async (headers, expected) => {
   const server = await handle(() => new Response(null, { status: 503, headers }))
