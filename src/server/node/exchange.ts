@@ -164,7 +164,7 @@ export function writeHead(res: NodeResponse, status: number, headers: Headers): 
   const response = res as ServerResponse
   const given: OutgoingHttpHeaders = Object.fromEntries(headers)
   // The server's wish to close the connection outranks the route's to keep it.
-  if (response.getHeader('connection') === 'close') delete given.connection
+  if (given.connection && response.getHeader('connection') === 'close') delete given.connection
   const cookies = headers.getSetCookie()
   if (cookies.length > 0)
     given['set-cookie'] = [response.getHeader('set-cookie') ?? [], cookies].flat() as string[]

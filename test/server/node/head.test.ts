@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest'
+import { serveSse } from '../../../src/server/node/index.ts'
 import { ended, heard } from '../../support/http/client.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
 import { http2Open, makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
 
 const FORBIDDEN = ['transfer-encoding', 'content-encoding', 'content-length', 'connection', 'keep-alive']
@@ -94,6 +96,16 @@ describe.each([
     }
     expect(warnings).toEqual([])
   })
+})
+
+it('a plain stream needs no `getHeader`, which a mock response may lack', async () => {
+  const { req, res, socket } = fakeExchange()
+  const bus = makeBus()
+  const done = serveSse(bus, req, Object.assign(res, { getHeader: undefined }))
+  publishNotes(bus, 1)
+  bus.end()
+  await done
+  expect(socket.received.ids).toEqual([1])
 })
 
 describe('over HTTP/2', () => {
