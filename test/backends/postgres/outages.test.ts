@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { range } from '../../support/bus/frames.ts'
+import { TOLERANT_TIMEOUT_MS } from '../../support/log/shared-bus.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -102,7 +103,7 @@ describeWithDatabases('an outage', (databases) => {
 describeOnPostgres('a read-only database', () => {
   it('is still read when a renewal is due, and hides the events that it cannot delete', async () => {
     const server = await PostgresServer.start()
-    const { bus } = await node(server.url, { ttlMs: HOUR, maxAgeMs: HOUR, timeoutMs: 3000 })
+    const { bus } = await node(server.url, { ttlMs: HOUR, maxAgeMs: HOUR, timeoutMs: TOLERANT_TIMEOUT_MS })
     await bus.publish({ type: 'expired' })
     const admin = await clientOf(server.url)
     await setReadOnly(server, 'on')

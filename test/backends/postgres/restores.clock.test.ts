@@ -4,8 +4,9 @@ import { createPostgresBus } from '../../../src/backends/postgres/index.ts'
 import { Follower } from '../../support/log/shared-bus.ts'
 import { chaosProxy } from '../../support/network/chaos-proxy.ts'
 import { clientOf, heard, KEY, node, poolOf, say, sql } from '../../support/postgres/bus.ts'
+import { setReadOnly } from '../../support/postgres/faults.ts'
 import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
-import { until, untilAsync } from '../../support/until.ts'
+import { until } from '../../support/until.ts'
 
 /** Takes a backup, and returns the function that restores it. */
 type Backup = (server: PostgresServer) => Promise<() => Promise<unknown>>
@@ -153,12 +154,7 @@ describeOnPostgres('a restore', () => {
     const { bus } = await node(old.url.replace(`${old.port}`, `${proxy.port}`))
     const follower = new Follower(bus)
     await sayAll(bus, 'old')
-    await sql(old.url, 'alter system set default_transaction_read_only = on')
-    await sql(old.url, 'select pg_reload_conf()')
-    await untilAsync(
-      async () => (await sql(old.url, 'show transaction_read_only'))[0]?.transaction_read_only === 'on',
-      'the reload',
-    )
+    await setReadOnly(old, 'on')
     proxy.target = next.port
     await sayAll(bus, 'new')
     await say(poolOf(next.url), 'newer')
