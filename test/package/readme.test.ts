@@ -65,8 +65,14 @@ const HOST_PAGES = [
   'docs/integrations/sveltekit-and-nuxt.md',
 ]
 
-/** So do these files: one imports a generated client, and the other has decorators. */
-const HOST_FILES = ['docs-backends-postgres-md/say-with-prisma.ts', 'docs-integrations-frameworks-md/main.ts']
+/** So do these files, which have decorators, or import a generated client or a library of test/hosts. */
+const HOST_FILES = [
+  'docs-backends-postgres-md/say-with-prisma.ts',
+  'docs-backends-redis-md/instrumentations.ts',
+  'docs-backends-redis-md/sentry.ts',
+  'docs-integrations-frameworks-md/main.ts',
+  'docs-production-security-md/logout.ts',
+]
 
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))

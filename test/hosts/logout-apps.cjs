@@ -1,0 +1,93 @@
+/*
+ * Apps with session middleware. `printed.cjs` has the manual's route for the framework.
+ *
+ *   node logout-apps.cjs <express | passport | fastify | koa> <session options as JSON>
+ */
+const { readFileSync } = require('node:fs')
+const { EventBus } = require('resumable-bus')
+const { serveSse } = require('resumable-bus/node')
+
+const bus = new EventBus()
+const options = JSON.parse(process.argv[3])
+const secret = 'a secret of at least 32 characters'
+const printed = (scope) =>
+  new Function(...Object.keys(scope), readFileSync('printed.cjs', 'utf8'))(...Object.values(scope))
+
+function express(passport) {
+  const app = require('express')()
+  const responses = []
+  app.post('/publish/:data', (req, res) => res.json(bus.publish({ type: 'said', data: req.params.data })))
+  app.post('/disconnect', (_req, res) => {
+    for (const response of responses.splice(0)) response.destroy()
+    res.json(bus.publish({ type: 'said', data: 'missed' }))
+  })
+  app.post('/end', (_req, res) => {
+    bus.close()
+    res.end()
+  })
+  app.use('/events', (_req, res, next) => {
+    responses.push(res)
+    next()
+  })
+  app.use(require('express-session')({ secret, resave: true, saveUninitialized: false, ...options }))
+  if (passport) {
+    passport.serializeUser((user, done) => done(null, user))
+    passport.deserializeUser((user, done) => done(null, user))
+    app.use(passport.session())
+  }
+  const requireLogin = (req, res, next) => (req.user || req.session.user ? next() : res.sendStatus(401))
+  app.post('/login', (req, res) => {
+    if (passport) return req.login('ann', () => res.end())
+    req.session.user = 'ann'
+    res.end()
+  })
+  app.get('/account', requireLogin, (_req, res) => res.end())
+  printed({ require, app, bus, requireLogin })
+  app.listen(0, '127.0.0.1')
+}
+
+/** The manual's Fastify and Koa routes have no logout, so this gives them its signal. */
+const logout = new AbortController()
+const serveUntilLogout = (source, req, res, rest) =>
+  serveSse(source, req, res, { ...rest, signal: logout.signal })
+
+async function fastify() {
+  const app = require('fastify')()
+  await app.register(require('@fastify/cookie'))
+  await app.register(require('@fastify/session'), { secret, cookie: { secure: false }, ...options })
+  app.addHook('preHandler', async (request, reply) => {
+    if (request.url !== '/login' && !request.session.user) return reply.code(401).send()
+  })
+  app.post('/login', async (request) => request.session.set('user', 'ann'))
+  app.get('/account', async () => '')
+  app.post('/logout', (request) => request.session.destroy().then(() => logout.abort()))
+  printed({ app, bus, serveSse: serveUntilLogout, stop: logout })
+  await app.listen({ port: 0, host: '127.0.0.1' })
+}
+
+function koa() {
+  const app = new (require('koa'))({ keys: [secret] })
+  const sessions = new Map()
+  const store = {
+    get: async (id) => sessions.get(id),
+    set: async (id, session) => void sessions.set(id, session),
+    destroy: async (id) => void sessions.delete(id),
+  }
+  app.use(async (context, next) => {
+    await next()
+    if (context.path === '/logout') logout.abort()
+  })
+  app.use(require('koa-session').createSession({ store, ...options }, app))
+  app.use((context, next) => {
+    if (context.path === '/login') context.session.user = 'ann'
+    if (!context.session.user) context.throw(401)
+    if (context.path === '/events') return next()
+    if (context.path === '/logout') context.session = null
+    context.status = 200
+  })
+  printed({ app, bus, serveSse: serveUntilLogout })
+  app.listen(0, '127.0.0.1')
+}
+
+const apps = { express, passport: () => express(require('passport')), fastify, koa }
+apps[process.argv[2]]()

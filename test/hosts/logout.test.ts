@@ -1,0 +1,140 @@
+/** The logout of docs/production/security.md as printed, with real session middleware. */
+
+import { cp, mkdir, symlink, writeFile } from 'node:fs/promises'
+import { createRequire } from 'node:module'
+import { dirname, join } from 'node:path'
+import { transform } from 'esbuild'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { link, usePackedProject } from '../package/support/project.ts'
+import { printedCode, printedWith } from '../support/manual/printed.ts'
+import { freePort } from '../support/network/free-port.ts'
+import { until } from '../support/until.ts'
+import { BUILD_MS, describeOnNode24, execute, serve, temporaryFolder } from './support.ts'
+import { typeCheck } from './tutorial-project.ts'
+
+const routeAt = (start: string) => {
+  const code = printedWith('integrations/frameworks.md', start)
+  return `${code.slice(code.indexOf(start)).split('\n})')[0]}\n})`
+}
+const EXPRESS = printedCode('production/security.md', 'logout.ts')
+const PASSPORT = EXPRESS.replace('req.session.destroy(', 'req.logout(')
+const FASTIFY = routeAt("app.get('/events', (request, reply)")
+const KOA = routeAt('new Koa()').replace('new Koa()', 'app')
+
+const LIBRARIES = [
+  '@fastify/cookie',
+  '@fastify/session',
+  '@types/express-session',
+  'express-session',
+  'koa-session',
+  'passport',
+]
+
+/** Starts an app, and logs in. `send` resolves with the status of a request that has the login's cookie. */
+async function logIn(folder: string, framework: string, routes: string, options = {}) {
+  const { code } = await transform(routes, { loader: 'ts', format: 'cjs' })
+  await writeFile(join(folder, 'printed.cjs'), code)
+  await cp(join(import.meta.dirname, 'logout-apps.cjs'), join(folder, 'app.cjs'))
+  const { url } = await serve(folder, ['app.cjs', framework, JSON.stringify(options)])
+  const cookies = (await fetch(`${url}/login`, { method: 'POST' })).headers.getSetCookie()
+  const headers = { cookie: cookies.map((cookie) => cookie.split(';')[0]).join('; ') }
+  const send = async (method: string, path: string) => (await fetch(url + path, { method, headers })).status
+  return { events: `${url}/events`, headers, send }
+}
+
+describeOnNode24('logging out', () => {
+  const project = usePackedProject()
+
+  beforeAll(async () => {
+    await link(project(), 'express', 'fastify', 'koa', '@types/express', '@types/node')
+    for (const name of LIBRARIES) {
+      const target = join(project().directory, 'node_modules', name)
+      await mkdir(dirname(target), { recursive: true })
+      await symlink(join(import.meta.dirname, 'node_modules', name), target)
+    }
+  })
+
+  /** The status of the account page, after a request to `path` has ended an open stream. */
+  async function statusAfter(path: string, framework: string, routes: string, options: object) {
+    const { events, headers, send } = await logIn(project().directory, framework, routes, options)
+    const stream = await fetch(events, { headers })
+    expect([stream.status, await send('GET', '/account')]).toEqual([200, 200])
+    await send('POST', path)
+    await stream.text()
+    return send('GET', '/account')
+  }
+
+  test('compiles', async () => {
+    const given = `import 'express-session'
+      declare const app: import('express').Express
+      declare const requireLogin: import('express').RequestHandler
+      declare const bus: import('resumable-bus').EventBus`
+    await writeFile(join(project().directory, 'logout.ts'), `${given}\n${EXPRESS}`)
+    await typeCheck(project(), '--noEmit', '--strict', '--skipLibCheck', 'logout.ts')
+  })
+
+  test.each([
+    ['express', { rolling: true, unset: 'destroy', cookie: { maxAge: 3_600_000 } }, EXPRESS],
+    ['passport', {}, PASSPORT],
+    ['fastify', { rolling: true }, FASTIFY],
+    ['koa', { rolling: true }, KOA],
+  ])('lasts with %s and %j', async (framework, options, routes) => {
+    expect(await statusAfter('/logout', framework, routes, options)).toBe(401)
+  })
+
+  test.each([
+    ['express', {}, EXPRESS.replace(/.*detaches.*/, '')],
+    ['koa', { rolling: true }, KOA.replace('void ', 'return ')],
+  ])('is undone with %s and %j without the advice', async (framework, options, routes) => {
+    expect(await statusAfter('/logout', framework, routes, options)).toBe(200)
+  })
+
+  test("does not happen when a stream ends with `unset: 'destroy'`, as it would if req.session were cleared", async () => {
+    const clearing = EXPRESS.replace('sessionID: undefined', 'session: null')
+    expect(await statusAfter('/end', 'express', EXPRESS, { unset: 'destroy' })).toBe(200)
+    expect(await statusAfter('/end', 'express', clearing, { unset: 'destroy' })).toBe(401)
+  })
+
+  test('works after `npm install` into a CommonJS app with Express 4 and redis@4', {
+    timeout: BUILD_MS,
+  }, async () => {
+    const app = await temporaryFolder()
+    const dependencies = { express: '^4', 'express-session': '^1', redis: '^4' }
+    await writeFile(join(app, 'package.json'), JSON.stringify({ private: true, dependencies }))
+    await execute(app, 'npm', 'install', project().tarball)
+    const require = createRequire(join(app, 'package.json'))
+    const { watchBus }: typeof import('../../src/client/index.ts') = require('resumable-bus/client')
+
+    const { events, headers, send } = await logIn(app, 'express', EXPRESS)
+    const received: unknown[] = []
+    let last: { status: string; error: unknown } | undefined
+    const stop = watchBus(events, {
+      headers,
+      onEvent: ({ data }) => void received.push(data),
+      onStatus(status, error) {
+        last = { status, error }
+      },
+    })
+    onTestFinished(() => stop())
+    await until(() => last?.status === 'live', 'the stream')
+    await send('POST', '/publish/first')
+    await until(() => received.length === 1, 'the first event')
+    await send('POST', '/disconnect')
+    await until(() => received.length === 2, 'the missed event')
+
+    await send('POST', '/logout')
+    await send('POST', '/publish/private')
+    await until(() => last?.status === 'closed', 'the refusal')
+    expect(last?.error).toMatchObject({ status: 401 })
+    expect(received).toEqual(['first', 'missed'])
+    expect([await send('GET', '/events'), await send('GET', '/account')]).toEqual([401, 401])
+
+    const client = require('redis').createClient({ url: `redis://127.0.0.1:${await freePort()}` })
+    await expect(
+      require('resumable-bus/redis').createRedisBus({ client, key: 'room' }),
+    ).rejects.toMatchObject({
+      code: 'invalid_argument',
+      message: expect.stringContaining('redis 5 or later'),
+    })
+  })
+})
