@@ -20,8 +20,19 @@ export function identityOfSettings(settings: unknown, ignored?: string): string 
         name === ignored ? [] : [name, comparable(part)],
       )
     }
-    if (!serials.has(object)) serials.set(object, ++lastSerial)
-    return { serial: serials.get(object) }
+    return { serial: serialOf(object) }
   }
   return JSON.stringify(comparable(settings))
+}
+
+/** Tells objects apart by identity. */
+export function serialOf(object: object): number {
+  if (!serials.has(object)) serials.set(object, ++lastSerial)
+  return serials.get(object) as number
+}
+
+/** False for settings that differ at every read, as behind some Proxies: a bus would move to new connections without ever pausing. */
+export function hasNewIdentity(known: string, read: () => string): boolean {
+  const identity = read()
+  return identity !== known && identity === read()
 }

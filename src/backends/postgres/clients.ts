@@ -61,7 +61,7 @@ export function senderOf(given: unknown): Send {
       return client.executeQuery({ sql, parameters, query, queryId: { queryId: 'publishIn' } })
     }
   }
-  if (typeof client.execute === 'function' && 'setTransaction' in client) {
+  if (typeof client.execute === 'function' && typeof client.setTransaction === 'function') {
     return (sql, params) => {
       // Drizzle takes parameters only from an `SQLWrapper`, and calls no other methods of it than these.
       const result = client.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) })

@@ -5,6 +5,7 @@
 
 import { now, settlesWithin } from '../../util/timer.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import { hasNewIdentity } from '../log/settings-identity.ts'
 import { Cleanup } from './cleanup.ts'
 import type { Query } from './connection.ts'
 import { isReadOnly } from './errors.ts'
@@ -76,7 +77,7 @@ export class Database {
 
   /** Whether the pools still have the settings that its connections use. */
   matches(settings: DatabaseSettings): boolean {
-    return this.#identity === identityOfAll(settings)
+    return !hasNewIdentity(this.#identity, () => identityOfAll(settings))
   }
 
   watch(key: string, watcher: KeyWatcher): void {

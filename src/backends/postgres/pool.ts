@@ -7,7 +7,7 @@ import { captureContext } from '../../util/async-context.ts'
 import { wrongType } from '../../util/check.ts'
 import { identityOfSettings } from '../log/settings-identity.ts'
 
-/** A `Pool` of `pg` 8.7 or later. The type names just enough of it to exclude a `Client`; an object that only has these members is refused. */
+/** A `Pool` of `pg` 8. The type names just enough of it to exclude a `Client`; an object that only has these members is refused. */
 export interface PostgresPool {
   /** The number of the pool's own clients. The connections of the buses are not among them. */
   readonly totalCount: number
@@ -40,6 +40,7 @@ export interface Pool {
   end(): Promise<void>
   on(event: 'connect' | 'error', listener: (client: Client) => void): void
   listeners(event: 'connect'): ((client: Client) => void)[]
+  removeListener?(event: 'connect', listener: () => void): Partial<Pool> | undefined
 }
 
 /** A connection or a query that takes longer is given up. */
@@ -66,18 +67,20 @@ export function identityOf(pool: Pool): string {
  * run in the caller's async context.
  */
 export function copyOf(pool: Pool, max: number): Pool {
-  const copy = new (baseClassOf(pool))({
+  const Client = withContext(clientClassOf(pool))
+  const copy = new (baseClassOf(unwrap(pool)))({
     fallback_application_name: 'resumable-bus',
     keepAlive: true,
     keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
     ...settingsOf(pool),
-    Client: clientClassOf(pool.Client),
+    Client,
     min: 0,
     max: Math.min(max, pool.options.max),
     connectionTimeoutMillis: SILENCE_MS,
     query_timeout: SILENCE_MS,
     idleTimeoutMillis: IDLE_MS,
-    allowExitOnIdle: true,
+    // `pg` before 8.7 lacks the method, but may be installed with a `pg-pool` that would call it.
+    allowExitOnIdle: 'unref' in Client.prototype,
     binary: false,
   })
   // Without listeners, a lost connection would crash the process. The query on it rejects anyway.
@@ -87,7 +90,7 @@ export function copyOf(pool: Pool, max: number): Pool {
   return copy
 }
 
-function clientClassOf(Base: Pool['Client']): Pool['Client'] {
+function withContext(Base: Pool['Client']): Pool['Client'] {
   // Otherwise a socket and its callbacks would keep the context of whichever request first needed it.
   const inContext = captureContext()
   return class extends Base {
@@ -103,9 +106,21 @@ function clientClassOf(Base: Pool['Client']): Pool['Client'] {
   }
 }
 
-function settingsOf({ options, Client }: Pool): object {
+function settingsOf(pool: Pool): object {
+  const { options } = pool
   // The password is not enumerable.
-  return { ...options, password: options.password, Client }
+  return { ...options, password: options.password, Client: clientClassOf(pool) }
+}
+
+/** A Proxy that binds or wraps functions does so with this class too. The property descriptor has the original. */
+function clientClassOf(pool: Pool): Pool['Client'] {
+  return Object.getOwnPropertyDescriptor(unwrap(pool), 'Client')?.value ?? pool.Client
+}
+
+/** The pool to which a Proxy binds its methods, since those of an `EventEmitter` return their `this`. */
+function unwrap(pool: Pool): Pool {
+  const target = pool.removeListener?.('connect', () => {})
+  return target?.Client ? (target as Pool) : pool
 }
 
 /** The constructor of an application's subclass may take other arguments. */

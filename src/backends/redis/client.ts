@@ -84,6 +84,17 @@ export function kindOf(client: RedisClient): ClientKind | undefined {
   return KINDS.find(([method]) => hasMethod(client, method))?.[1]
 }
 
+/** `duplicate` of `redis` takes the class from the prototype of its `this`, which a lazy Proxy does not have. */
+export function unwrap(client: RedisClient): RedisClient {
+  const target = selfOf(client)
+  return client.duplicate === target.duplicate && !Object.getPrototypeOf(client)?.duplicate ? target : client
+}
+
+/** A client of `redis` is a view of this object. */
+function selfOf(client: RedisClient): RedisClient {
+  return (client as { _self?: RedisClient })._self ?? client
+}
+
 /** Throws a `TypeError` that says which clients will do. */
 export function checkClient(client: RedisClient): void {
   const kind = kindOf(client)
@@ -99,7 +110,7 @@ export function checkClient(client: RedisClient): void {
 
 /** A sentinel client of `redis` has no public way to reach its primary or read its prefix. */
 function checkSentinelInternals(client: RedisClient): void {
-  if (hasMethod(client, '_execute') && ('_keyPrefix' in client || leavesKeysUnchanged(client))) return
+  if (hasMethod(client, '_execute') && ('_keyPrefix' in selfOf(client) || leavesKeysUnchanged(client))) return
   throw invalidArgument(
     'client from createSentinel is not supported in this version of redis: use redis 6.3 or ioredis',
   )
@@ -110,7 +121,7 @@ function checkSentinelInternals(client: RedisClient): void {
  * unconnected copy, so nothing is sent.
  */
 function leavesKeysUnchanged(sentinel: RedisClient): boolean {
-  const copy = sentinel.duplicate() as unknown as { _self?: object; get(key: string): Promise<unknown> }
+  const copy = sentinel.duplicate() as RedisClient & { get(key: string): Promise<unknown> }
   let sentKey: unknown
   const primary = {
     _executeCommand(_command: unknown, parser: { redisArgs: unknown[] }) {
@@ -118,7 +129,7 @@ function leavesKeysUnchanged(sentinel: RedisClient): boolean {
     },
   }
   const _execute = (_isReadonly: boolean, use: (primary: object) => unknown) => use(primary)
-  Object.assign(copy._self ?? copy, { _execute })
+  Object.assign(selfOf(copy), { _execute })
   // A failure leaves `sentKey` unset, which refuses the client.
   copy.get('key').catch(() => {})
   return sentKey === 'key'

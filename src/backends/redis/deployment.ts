@@ -7,6 +7,7 @@
 
 import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
+import { hasNewIdentity } from '../log/settings-identity.ts'
 import type { LogFollower } from '../log/shared-log.ts'
 import { kindOf, type PlainClient, type RedisClient } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'
@@ -162,10 +163,11 @@ export class Deployment {
 
   /** Lets go of the members whose client has changed, as by a new password. Each bus thus connects as its own client would. */
   #releaseChangedMembers(): void {
-    const identities = new Map<RedisClient, string>()
+    const hasChanged = new Map<RedisClient, boolean>()
     for (const member of [...this.#members]) {
-      if (!identities.has(member.client)) identities.set(member.client, identityOf(member))
-      if (identities.get(member.client) !== this.#identity) member.onSettingsChange()
+      const read = () => identityOf(member)
+      if (!hasChanged.has(member.client)) hasChanged.set(member.client, hasNewIdentity(this.#identity, read))
+      if (hasChanged.get(member.client)) member.onSettingsChange()
     }
   }
 

@@ -1,6 +1,6 @@
 /* Decides which clients may share connections: those that reach the same server and database as the same user. */
 
-import { identityOfSettings } from '../log/settings-identity.ts'
+import { identityOfSettings, serialOf } from '../log/settings-identity.ts'
 import { kindOf, optionsOf } from './client.ts'
 import type { Source } from './dialer.ts'
 
@@ -15,7 +15,7 @@ const IDENTIFYING = [
 export function identityOf({ client, database }: Source): string {
   const kind = kindOf(client)
   if (client.options === undefined || (kind !== 'redis' && kind !== 'ioredis'))
-    return identityOfSettings([database, client])
+    return identityOfSettings([database, serialOf(client)])
   const options = optionsOf(client)
   // Without sentinels, `name` is the client's own.
   const primary = options.sentinels && options.name

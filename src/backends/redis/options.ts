@@ -5,7 +5,7 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
-import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
+import { checkClient, keyPrefixOf, type RedisClient, unwrap } from './client.ts'
 
 /** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
 export interface RedisBusOptions extends LogBusOptions {
@@ -44,7 +44,8 @@ export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkRedisOptions(options: RedisBusOptions) {
-  const { client, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
+  const { client: given, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
+  const client = unwrap(given)
   checkClient(client)
   const { checkIntervalMs, readOnly } = checkLogOptions(options)
   return {
