@@ -13,7 +13,7 @@ import {
   record,
 } from 'fast-check'
 import { wrongType } from '../util/check.ts'
-import { outOfRange } from '../util/errors.ts'
+import { createError, outOfRange } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
 
@@ -114,6 +114,7 @@ function scenariosWith<Step>(
   moreSteps: readonly { weight: number; arbitrary: Arbitrary<Step> }[],
 ): Arbitrary<Omit<BusScenario, 'steps'> & { steps: (BusStep | Step)[] }> {
   const count = integer({ min: 1, max: 16 })
+  if (!count.canShrinkWithoutContext) throw createError('api_missing', 'fast-check 3 or later is required')
   const from = constantFrom<StartPoint>(
     'cursor',
     'cursor',

@@ -1,7 +1,7 @@
 /* The SQLite libraries that a user or a runtime may have, after the part of their interface that they share. */
 
 import { statSync } from 'node:fs'
-import { createRequire } from 'node:module'
+import Module from 'node:module'
 import { resolve } from 'node:path'
 import { wrongType } from '../../util/check.ts'
 import { SqliteBusError } from './errors.ts'
@@ -44,7 +44,7 @@ export function openFile(file: string): SqliteDatabase {
   let loaded: Library
   try {
     // Loaded here, and not imported: the package must load where the runtime has no SQLite.
-    loaded = createRequire(resolve('events'))(library) as Library
+    loaded = loadBuiltin(library) as Library
   } catch (error) {
     throw new SqliteBusError(
       'sqlite_missing',
@@ -54,6 +54,11 @@ export function openFile(file: string): SqliteDatabase {
   }
   const Database = loaded[isBun ? 'Database' : 'DatabaseSync'] as Library[string]
   return new Database(file)
+}
+
+/** Older versions of Bun have no `getBuiltinModule`. webpack would replace a direct call of `createRequire`, with a warning. */
+function loadBuiltin(name: string): unknown {
+  return process.getBuiltinModule?.(name) ?? Reflect.get(Module, 'createRequire')(resolve('events'))(name)
 }
 
 export function checkDatabase(database: SqliteDatabase): void {
