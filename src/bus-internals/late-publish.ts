@@ -4,6 +4,7 @@ import type { ExtensionPoints } from '../core/bus-hooks.ts'
 import type { BusLike } from '../core/bus-like.ts'
 import { rejection } from '../core/draft.ts'
 import type { PublishInput } from '../core/event.ts'
+import { membersOf } from '../core/members.ts'
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 
 export type Write = 'publish' | 'publishEphemeral' | 'end'
@@ -57,7 +58,8 @@ function apply(
 function copyOrKeep(args: unknown[]): unknown[] {
   try {
     const [input, options] = args as [PublishInput, unknown]
-    const envelope = typeof input === 'object' ? { ...input, type: input.type, data: input.data } : input
+    const envelope =
+      typeof input === 'object' ? { ...membersOf(input), type: input.type, data: input.data } : input
     return [envelope, options].map(copyPlain)
   } catch {
     // The successor reports a cycle, or a getter that throws.

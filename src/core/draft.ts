@@ -6,6 +6,7 @@
 import type { Diagnostic, RejectionReason } from './diagnostics.ts'
 import { cacheJson, keysAfterData, stamp } from './encoding-cache.ts'
 import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from './event.ts'
+import { type Members, membersOf } from './members.ts'
 import { type CheckedSchemas, validate } from './schemas.ts'
 
 /** An event whose id is still 0, and which is not frozen. */
@@ -45,10 +46,11 @@ function readInput(input: unknown): Draft | Rejection {
     eventType = type
     // The empty spread leaves room in the object for the stamp. Without that room, each retained event takes 32 bytes more.
     const draft: Draft = { id: 0, v: EVENT_SCHEMA_VERSION, type, data, ...NO_KEYS }
-    if (hasExtraKeys(input as Draft)) copyExtraKeys(input as Draft, draft)
+    const members = membersOf(input as Draft)
+    if (hasExtraKeys(members)) copyExtraKeys(members, draft)
     return draft
   } catch {
-    // A getter threw.
+    // A getter or `toJSON` threw.
     return rejection('invalid_input', eventType)
   }
 }
@@ -62,13 +64,13 @@ export function rejection(reason: RejectionReason, eventType?: string): Rejectio
 const NO_KEYS: object | undefined = undefined
 
 /** Most inputs have none, and listing their keys would make batched fan-out 1.4 times as slow. */
-function hasExtraKeys(input: Draft): boolean {
+function hasExtraKeys(input: Members): boolean {
   for (const key in input) if (key !== 'type' && key !== 'data') return true
   return false
 }
 
 /** Copies the keys after `data` that have a value. */
-function copyExtraKeys(from: Draft, to: Draft): void {
+function copyExtraKeys(from: Members, to: Draft): void {
   for (const key of keysAfterData(from)) {
     const value = from[key]
     if (value === undefined) continue

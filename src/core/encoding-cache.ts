@@ -9,6 +9,7 @@
  */
 
 import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
+import { type Members, membersOf } from './members.ts'
 
 /** A frame, which may be one that a user wrote by hand. */
 interface Envelope {
@@ -95,7 +96,10 @@ export function cacheJson(event: Envelope): void {
 }
 
 function tailOf(frame: Envelope, cache: EncodingCache): string {
-  cache.tail ??= Object.keys(frame).every((key) => LEADING_KEYS.includes(key)) ? '}' : tailJson(frame)
+  if (cache.tail === undefined) {
+    const members = membersOf(frame)
+    cache.tail = Object.keys(members).every((key) => LEADING_KEYS.includes(key)) ? '}' : tailJson(members)
+  }
   return cache.tail
 }
 
@@ -165,7 +169,7 @@ function tailJson({
   path,
   _meta,
   ...extra
-}: Envelope): string {
+}: Members): string {
   return toJson({ originatorClientId, system, path, _meta, ...extra }, MAX_JSON_DEPTH + 1)
     .slice(1)
     .replace(/^"/, ',"')

@@ -4,6 +4,7 @@ import type { BusEvent, PublishInput } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
 import { formatSseFrame } from '../../src/wire/sse/index.ts'
 import { nested, nestedJson } from '../support/bus/nested.ts'
+import { Row, SHOWN } from '../support/bus/row.ts'
 import { nextFrame, publishEvent, type World } from './world.ts'
 
 export function envelopes({ open }: World): void {
@@ -27,6 +28,15 @@ export function envelopes({ open }: World): void {
       expect(Object.isFrozen(event)).toBe(true)
     }
   }
+
+  it('takes the other members of an instance from its toJSON, but not those of a plain object', async () => {
+    await expectEnvelope(new Row(), { id: 1, ...SHOWN })
+    const { bus } = await open()
+    expect(await bus.publishEphemeral?.(new Row())).toEqual(SHOWN)
+    expect(await bus.publish({ type: 'plain', path: 'own', toJSON: () => ({}) })).toMatchObject({
+      path: 'own',
+    })
+  })
 
   it('have an id, the schema version, the type and the data', () =>
     expectEnvelope(

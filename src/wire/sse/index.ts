@@ -11,6 +11,7 @@
 
 import { cacheOf } from '../../core/encoding-cache.ts'
 import type { Frame } from '../../core/event.ts'
+import { membersOf } from '../../core/members.ts'
 import type { Cursor, CursorInput } from '../../protocol/cursor.ts'
 import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
@@ -101,7 +102,8 @@ export function formatSseFrame(frame: Frame, options: SseFrameOptions = {}): str
   }
   const type = checkText('type', frame?.type, ONE_LINE)
   if (frame.id !== undefined) checkCursor(frame.id, epoch)
-  const checked = type === frame.type ? frame : ({ ...frame, type } as Frame)
+  const checked =
+    type === frame.type ? frame : ({ ...membersOf(frame), id: frame.id, type, data: frame.data } as Frame)
   const cache = cacheOf(frame)
   const block = frameBlock(checked, cache, { epoch, data, event })
   if (!last) runSoon(() => (last = undefined))

@@ -2,6 +2,7 @@
 
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type BusLike, BusRegistry, readHistory } from '../../../src/index.ts'
+import { Row, SHOWN } from '../../support/bus/row.ts'
 import { collect } from '../../support/garbage.ts'
 
 type Create = (name: string) => BusLike | Promise<BusLike>
@@ -72,6 +73,13 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
     await second
     await held.close()
     expect(await stored()).toEqual(['started', 'first', 'second'])
+  })
+
+  test('passes on only what the toJSON of an instance shows', async () => {
+    const { rooms, held } = await idleJob()
+    void held.publish(new Row())
+    await held.close()
+    expect((await readHistory(await rooms.get('job'))).events.at(-1)).toEqual({ id: 2, ...SHOWN })
   })
 
   test('closes only after the write that it has passed on', async () => {
