@@ -16,6 +16,7 @@ import { asyncDispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
+import { tagClass } from '../util/tag-class.ts'
 import { PendingReads, type ReadResult } from './frames/pending-reads.ts'
 
 const GATE_RULES = {
@@ -328,6 +329,7 @@ class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefi
   #isOver = false
 
   constructor(gate: Gate<Events>, source: AsyncIterator<Frame<Events>>) {
+    tagClass(GatedFrames, 'GatedFrames')
     this.#gate = gate
     this.#source = source
   }

@@ -26,6 +26,7 @@ import { afterDetached } from '../../util/detached-timer.ts'
 import { asyncDispose, dispose } from '../../util/dispose.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import { now } from '../../util/timer.ts'
 import { WeakValues } from '../../util/weak-values.ts'
 import { HistoryBudget } from './history-budget.ts'
@@ -124,6 +125,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
    */
   constructor(options: BusRegistryOptions<Made> = {}) {
+    tagClass(BusRegistry, 'BusRegistry')
     const { create, idleMs, maxBuses, maxTotalBytes, onDiagnostic } = readOptions(options, REGISTRY_RULES)
     this.#create = create ?? (() => new EventBus() as BusLike as Made)
     this.#idleMs = idleMs || Infinity

@@ -11,6 +11,7 @@ import { checkBus } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { runSoon } from '../../util/run-soon.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import { stoppedError } from './errors.ts'
 import { listen, onEnd } from './listen.ts'
 import { parseEventPattern, patternFilter } from './match-events.ts'
@@ -104,6 +105,7 @@ export class AwaitService<Bus extends BusLike = BusLike> {
    * (`code: 'invalid_argument'`) if `bus` is not a bus.
    */
   constructor(bus: Bus) {
+    tagClass(AwaitService, 'AwaitService')
     this.#bus = checkBus(bus)
   }
 

@@ -5,6 +5,7 @@ import { bindContext } from '../../util/async-context.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import { stoppedError } from './errors.ts'
 import { type ErrorSource, Subscriber } from './handle-events.ts'
 import { type HandlerContext, HandlerGroup } from './handler-group.ts'
@@ -88,6 +89,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
 
   /** @internal Use `startRouter`, which validates the options. */
   constructor(bus: Bus, options: SharedOptions) {
+    tagClass(EventRouter, 'EventRouter')
     this.#bus = bus
     this.#options = options
   }

@@ -8,6 +8,7 @@ import type { BusEvent } from '../../core/event.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { dispose } from '../../util/dispose.ts'
 import { onAbort } from '../../util/on-abort.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import { after } from '../../util/timer.ts'
 import { AwaitTimeoutError, abortError, stoppedError } from './errors.ts'
 
@@ -49,6 +50,7 @@ export class Waiter {
   #endCallbacks: (() => void)[] | undefined = []
 
   constructor(bus: BusLike, { type, path, where, timeoutMs, signal }: WaiterOptions) {
+    tagClass(Waiter, 'ReplyWaiter')
     this.path = path
     this.#where = bindContext(where)
     this.#bus = bus

@@ -23,6 +23,7 @@ import type { WithJsonEvent } from '../../core/typed-bus.ts'
 import { checkBus } from '../../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import { runSoon } from '../../util/run-soon.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import { after } from '../../util/timer.ts'
 import {
   checkSnapshot,
@@ -115,6 +116,7 @@ class BusProjection<State> implements Projection<State> {
   #failures = 0
 
   constructor(bus: BusLike, options: ProjectionOptions<State>) {
+    tagClass(BusProjection, 'Projection')
     this.#value = freezeState(options.initial)
     this.epoch = bus.epoch
     this.#bus = bus

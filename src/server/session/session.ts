@@ -40,6 +40,7 @@ import { afterDetached } from '../../util/detached-timer.ts'
 import { dispose } from '../../util/dispose.ts'
 import type { ErrorCode } from '../../util/error-code.ts'
 import { createError } from '../../util/errors.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { type DeliveryHost, SessionDelivery } from './delivery.ts'
 import { Fences } from './fences.ts'
@@ -139,6 +140,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
    * session starts closed. Throws a `TypeError` or `RangeError` for an invalid option.
    */
   constructor(options: SessionOptions<Bus>) {
+    tagClass(ResumableSession, 'ResumableSession')
     const checked = checkSessionOptions(options as SessionOptions)
     const { id, bus, limits, stallTimeoutMs, translate } = checked
     this.id = id

@@ -1,4 +1,5 @@
 import { check, wrongType } from '../../util/check.ts'
+import { tagClass } from '../../util/tag-class.ts'
 import { after } from '../../util/timer.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 
@@ -75,6 +76,7 @@ export class WebSocketTransport implements TransportStream {
   readonly #endWaits = new Set<() => void>()
 
   constructor(socket: WebSocketLike) {
+    tagClass(WebSocketTransport, 'WebSocketTransport')
     this.#socket = socket
     this.#callsBack = typeof (socket as { on?: unknown }).on === 'function'
     this.closed = new Promise((resolve) => {
