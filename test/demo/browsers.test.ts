@@ -56,9 +56,11 @@ describe.each(BROWSERS)('in $install', ({ install, args, ...options }) => {
   }
 
   /** Opens a page that runs the script with the built modules, behind a proxy. The script keeps its result in `window.result`. */
-  async function openApp(script: string, api: RequestListener) {
+  async function openApp(script: string, api: RequestListener, login = '') {
     const server = createServer(async (req, res) => {
       const path = `${req.url}`
+      if (login && !req.headers.authorization)
+        return res.writeHead(401, { 'www-authenticate': 'Basic' }).end()
       if (path.startsWith('/api')) return api(req, res)
       if (!path.endsWith('.js')) {
         return res
@@ -72,7 +74,7 @@ describe.each(BROWSERS)('in $install', ({ install, args, ...options }) => {
     await once(server, 'listening')
     onTestFinished(() => server.close().closeAllConnections())
     const proxy = await chaosProxy((server.address() as AddressInfo).port)
-    const page = await open(proxy.url)
+    const page = await open(proxy.url.replace('//', `//${login}`))
     const shows = (expected: unknown) =>
       expect.poll(() => page.evaluate('window.result'), { timeout: 20_000 }).toEqual(expected)
     return { page, proxy, shows }
@@ -86,6 +88,23 @@ describe.each(BROWSERS)('in $install', ({ install, args, ...options }) => {
     onTestFinished(() => void child.kill())
     return { child, port: (await once(child, 'message'))[0] as number }
   }
+
+  test('a relative URL works on a page whose own URL has a login, with any fetch', async () => {
+    const bus = new EventBus()
+    bus.publish({ type: 'said', data: 'event' })
+    const { shows } = await openApp(
+      `const { connectBus } = await import(location.origin + '/client.js')
+      const { resumingFetch } = await import(location.origin + '/fetch.js')
+      window.result = []
+      for (const options of [{}, { fetch: (url, init) => fetch(url, init) }]) {
+        result.push((await connectBus('/api', { ...options, lastEventId: 0 }).next()).value.data)
+        result.push(await (await resumingFetch(options)('api', { method: 'POST' })).text())
+      }`,
+      (req, res) => (req.method === 'POST' ? res.end('text') : serveSse(bus, req, res)),
+      'demo:secret@',
+    )
+    await shows(['event', 'text', 'event', 'text'])
+  })
 
   test('the EventSource of the README resumes after a disconnect', async () => {
     const fences = fencesOf('README.md', await readFile(join(ROOT, 'README.md'), 'utf8'))

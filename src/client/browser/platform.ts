@@ -22,11 +22,29 @@ export function resolveUrl(url: string): string {
   const { location, document } = globalThis
   if (!location || isRequestUrl(url)) return url
   try {
-    return new URL(url, document?.baseURI ?? location.href).href
+    // `fetch` refuses a URL that inherits the `user:password@` of the page. The browser sends that login by itself.
+    const base = (document?.baseURI ?? location.href).replace(/^(\w+:\/\/)[^/]*@/, '$1')
+    return new URL(url, base).href
   } catch {
     // The caller reports an invalid URL.
     return url
   }
+}
+
+/** A mock or a custom `fetch` may match on the URL or have its own base, so it is resolved only if `fetch` refuses it as written. */
+export function fetchFromPage<Input, Init>(
+  fetch: (input: NoInfer<Input> | string, init: Init) => Promise<Response>,
+  input: Input,
+  init: Init,
+): Promise<Response> {
+  const resolved = typeof input === 'string' ? resolveUrl(input) : input
+  const sent = fetch(input, init)
+  if (resolved === input) return sent
+  return Promise.resolve(sent).catch((error) => {
+    const hasLogin = error?.name === 'TypeError' && /credentials/.test(error.message)
+    if (hasLogin || error?.cause?.code === 'ERR_INVALID_URL') return fetch(resolved, init)
+    throw error
+  })
 }
 
 function isRequestUrl(url: string): boolean {

@@ -8,6 +8,7 @@ import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import { abortReason } from './abort.ts'
 import { ReadAhead } from './read-ahead.ts'
+import { cancelBody, checkResponse, readerOf, unreadable } from './response-body.ts'
 
 const MAX_TEXT_LENGTH = 65_536
 const MAX_TEXT_MS = 1000
@@ -34,6 +35,7 @@ export class Exchange {
           this.#response = response
           // The cut has rejected this call already. The head came too late.
           if (signal.aborted) this.#cancelBody()
+          checkResponse(response)
           resolve(response)
         })
         .catch(reject)
@@ -43,7 +45,8 @@ export class Exchange {
   /** Begins to read the body, as the first `read` does otherwise. */
   readAhead(): void {
     const body = this.#response?.body
-    if (body) this.#reader ??= new ReadAhead(body.getReader())
+    const reader = body && !this.#reader && readerOf(body)
+    if (reader) this.#reader = new ReadAhead(reader)
   }
 
   /** The next bytes of the body, or undefined at its end. */
@@ -54,6 +57,7 @@ export class Exchange {
       this.stopTimer()
       // A body that was cut ends, or fails in a way of its own. The reason of the cut says more.
       this.#throwIfCut()
+      if (bytes && typeof bytes.byteLength !== 'number') throw unreadable()
       return bytes
     } catch (error) {
       this.#throwIfCut()
@@ -128,6 +132,7 @@ export class Exchange {
     const response = this.#response
     this.#response = undefined
     if (!response || response.body === null) return undefined
+    if (!response.arrayBuffer) throw unreadable()
     return new Uint8Array(await response.arrayBuffer())
   }
 
@@ -137,8 +142,6 @@ export class Exchange {
   }
 
   #cancelBody(): void {
-    const body = this.#reader ?? this.#response?.body
-    // The body from a custom `fetch` may be no web stream.
-    body?.cancel?.().catch(() => {})
+    cancelBody(this.#reader ?? this.#response?.body).catch(() => {})
   }
 }

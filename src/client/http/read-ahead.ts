@@ -1,3 +1,5 @@
+import type { BodyReader } from './response-body.ts'
+
 /** Reading pauses when this much is waiting, so that a slow reader still applies backpressure. */
 const MAX_AHEAD_BYTES = 65_536
 
@@ -11,14 +13,14 @@ type ReadResult = ReadableStreamReadResult<Uint8Array>
  * the next one arrives, which on a quiet stream is the next heartbeat (WebKit bugs 319542 and 322545).
  */
 export class ReadAhead {
-  readonly #reader: ReadableStreamDefaultReader<Uint8Array>
+  readonly #reader: BodyReader
   /** The reads that the consumer has not taken, with the size of their chunks. Only the last may be pending. */
   readonly #reads: { readonly result: Promise<ReadResult>; bytes: number }[] = []
   #aheadBytes = 0
   /** Stays true after the end of the body or its failure. */
   #isReading = false
 
-  constructor(reader: ReadableStreamDefaultReader<Uint8Array>) {
+  constructor(reader: BodyReader) {
     this.#reader = reader
     this.#fill()
   }

@@ -10,6 +10,7 @@ import { onAbort } from '../../util/on-abort.ts'
 import { after, now } from '../../util/timer.ts'
 import { onBrowserWake } from '../browser/browser-wake.ts'
 import { isFinalStatus } from '../http/refusal.ts'
+import { UnreadableResponse } from '../http/response-body.ts'
 import { type ConnectionResult, type RetryOptions, RetrySchedule } from './retry-schedule.ts'
 
 export const CONNECT_TIMEOUT_MS = 10_000
@@ -79,10 +80,12 @@ export class RetryPolicy {
   /**
    * Calls `onRetry` and waits for the next attempt. Resolves with false at once if `maxRetries` or `giveUpMs` allows none.
    * The wait ends early on `retryNow`, when the signal aborts, and when a browser wakes, unless the server sent `Retry-After`.
+   * Rejects if the failure is an `UnreadableResponse`.
    */
   async wait(failure: FailedAttempt, signal?: AbortSignal): Promise<boolean> {
     const { giveUpMs = Infinity, onRetry, isBackground } = this.#options
     const { error, retryAfterMs = 0 } = failure
+    if (error instanceof UnreadableResponse) throw error
     const scheduledMs = this.schedule.next(failure)
     const { attempt } = this.schedule
     const attemptMs = Math.min(now() - this.#attemptStartedAt, MAX_ATTEMPT_MS)

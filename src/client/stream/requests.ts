@@ -4,7 +4,7 @@ import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../../protocol/st
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
-import { resolveUrl, whyCannotFetch } from '../browser/platform.ts'
+import { fetchFromPage, resolveUrl, whyCannotFetch } from '../browser/platform.ts'
 import { throwIfAborted } from '../http/abort.ts'
 import { checkRequestOptions, type SseOptions } from './options.ts'
 
@@ -103,9 +103,7 @@ export class StreamRequests {
 
   /** Sends a request. Subclasses may change it first. */
   protected dispatch(url: string, init: RequestInit): Promise<Response> {
-    // Not called as a method: the `fetch` of a page refuses that.
-    const fetch = this.#fetch ?? globalThis.fetch
-    return fetch(url, init)
+    return fetchFromPage(this.#fetch ?? globalThis.fetch, url, init)
   }
 }
 

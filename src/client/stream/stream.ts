@@ -19,6 +19,7 @@ import { type BlockHandler, BlockParser } from '../frames/block-parser.ts'
 import type { EndDetails } from '../frames/last-frame.ts'
 import { SseHttpError } from '../http/errors.ts'
 import { headProbe, onPathAlive } from '../http/path-probe.ts'
+import { UnreadableResponse } from '../http/response-body.ts'
 import { RetryPolicy } from '../retry/retry-policy.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
 import { SseConnection } from './connection.ts'
@@ -147,7 +148,7 @@ export class ResumingStream<T> extends BaseStream<T> {
       this.#connection = connection
       const error = await this.#readToEnd(connection)
       if (this.isOver) return
-      if (connection.outcome.kind === 'final') return this.end(error)
+      if (connection.outcome.kind === 'final' || error instanceof UnreadableResponse) return this.end(error)
       this.#kind.polling?.learnFrom(connection)
       const isHandover = connection.outcome.kind === 'handover'
       followsHandover = isHandover && (connection.result !== undefined || connection.hasWorked)

@@ -14,7 +14,7 @@ export class CookieJar {
   store({ url, headers }: Pick<Response, 'url' | 'headers'>): void {
     // A redirect may have led elsewhere. The response of a custom `fetch` may have no URL.
     if (url && originOf(url) !== this.#origin) return
-    for (const line of headers.getSetCookie?.() ?? []) {
+    for (const line of setCookieLines(headers)) {
       const [pair = '', ...attributes] = line.split(';')
       const [, name, value = ''] = /^\s*([^=\s]+)\s*=\s*(.*?)\s*$/.exec(pair) ?? []
       if (name === undefined) continue
@@ -31,6 +31,11 @@ export class CookieJar {
     const stored = [...this.#cookies].filter(([name]) => !named.has(name)).map((pair) => pair.join('='))
     headers.set('cookie', [...(given ? [given] : []), ...stored].join('; '))
   }
+}
+
+/** `node-fetch` has only `raw`. */
+function setCookieLines(headers: Headers & { raw?(): Record<string, string[]> }): string[] {
+  return headers.getSetCookie?.() ?? headers.raw?.()['set-cookie'] ?? []
 }
 
 /** Whether an attribute says that the cookie is to be deleted. */

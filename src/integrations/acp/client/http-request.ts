@@ -4,6 +4,7 @@ import {
   abortReason,
   Exchange,
   type FailedAttempt,
+  fetchFromPage,
   plainHeaders,
   RetryPolicy,
   readRefusal,
@@ -98,7 +99,7 @@ async function sendOnce(
       const init: RequestInit = { method, headers: plainHeaders(headers), signal: attemptSignal }
       if (body !== undefined) init.body = body
       if (credentials !== undefined) init.credentials = credentials
-      return fetch(url, init)
+      return fetchFromPage(fetch, url, init)
     })
     storeCookies(response)
     const { ok, status, headers } = response

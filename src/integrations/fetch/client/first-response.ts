@@ -83,7 +83,8 @@ async function isTruncated(response: Response): Promise<boolean> {
   const { ok, status, headers } = response
   const isFramed =
     status === 204 || status === 205 || headers.has('content-length') || headers.has('transfer-encoding')
-  if (!ok || isFramed) return false
+  // With `node-fetch`, an unread clone would stall the original.
+  if (!ok || isFramed || !response.body?.getReader) return false
   let reader: ReadableStreamDefaultReader | undefined
   try {
     reader = response.clone().body?.getReader()

@@ -1,5 +1,3 @@
-import { resolveUrl } from '../../../client/browser/platform.ts'
-
 /**
  * The global `fetch`, for a `resumingFetch` that may itself be installed as the global `fetch`.
  *
@@ -10,18 +8,7 @@ export class GlobalFetch {
   readonly #original = globalThis.fetch
   #isSending = false
 
-  /** A mock may match on the URL as written, so it is resolved only if `fetch` cannot parse it, as under jsdom. */
   readonly send: typeof fetch = (input, init) => {
-    const resolved = typeof input === 'string' ? resolveUrl(input) : input
-    const sent = this.#send(input, init)
-    if (resolved === input) return sent
-    return Promise.resolve(sent).catch((error) => {
-      if (error?.cause?.code === 'ERR_INVALID_URL') return this.#send(resolved, init)
-      throw error
-    })
-  }
-
-  readonly #send: typeof fetch = (input, init) => {
     this.#isSending = true
     try {
       return fetch(input, init)

@@ -1,5 +1,6 @@
 /* Builds and sends the requests of one call: the caller's own, and the bodiless ones that resume and stop its run. */
 
+import { fetchFromPage } from '../../../client/browser/platform.ts'
 import { throwIfAborted } from '../../../client/http/abort.ts'
 import { Exchange } from '../../../client/http/exchange.ts'
 import { isGatewayStatus } from '../../../client/http/refusal.ts'
@@ -142,7 +143,10 @@ export class RunRequests {
     try {
       throwIfAborted(command.signal)
       const init = this.#initOf(method, command)
-      return replyOf(exchange, await exchange.open(async (signal) => fetch(this.#input, { ...init, signal })))
+      return replyOf(
+        exchange,
+        await exchange.open(async (signal) => fetchFromPage(fetch, this.#input, { ...init, signal })),
+      )
     } catch (error) {
       return { exchange, status: 0, error }
     } finally {

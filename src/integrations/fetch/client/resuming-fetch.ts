@@ -1,4 +1,4 @@
-import { missingApiError } from '../../../client/browser/platform.ts'
+import { fetchFromPage, missingApiError } from '../../../client/browser/platform.ts'
 import { evictOldest } from '../../../util/evict-oldest.ts'
 import { Call, type Endpoint } from './call.ts'
 import { GlobalFetch } from './global-fetch.ts'
@@ -61,7 +61,7 @@ export function resumingFetch(options: ResumingFetchOptions = {}): ResumingFetch
     })
     if (platformError) throw platformError
     const method = methodOf(input, init)
-    if (method !== 'GET' && method !== 'POST') return fetch(input, init)
+    if (method !== 'GET' && method !== 'POST') return fetchFromPage(fetch, input, init)
     const requests = new RunRequests(input, init, settings)
     return new Call(requests, endpointOf(`${method} ${requests.url}`), settings, stoppers).start()
   }
