@@ -21,7 +21,7 @@ export function unreadable(cause?: unknown): Error {
 /** Throws only for a success. A wrapper may return anything for a failure, and the retry can then work. */
 export function checkResponse(response: Response | undefined): void {
   if (typeof response?.headers?.get === 'function') return
-  if (response?.status === 200) throw unreadable()
+  if (response?.status === undefined ? response?.ok : response.status === 200) throw unreadable()
   if (!response?.ok) printUnhandled('a request failed', unreadable())
 }
 

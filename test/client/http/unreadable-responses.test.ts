@@ -29,6 +29,7 @@ function lockedResponse() {
 describe.each(Object.entries(CLIENTS))('%s', (_, read) => {
   it.each([
     ['no headers', () => ({ status: 200 })],
+    ['no status', () => ({ ok: true })],
     ['no body', () => head],
     ['a locked body', lockedResponse],
     ['chunks of text', () => ({ ...head, body: Readable.from(['text']) })],
