@@ -6,26 +6,46 @@ interface Waiter {
 /** Runs a limited number of tasks at a time, in the order of the calls. */
 export class ConcurrencyLimit {
   readonly #waiting: Waiter[] = []
-  #free: number
+  #max: number
+  #running = 0
 
   constructor(max: number) {
-    this.#free = max
+    this.#max = max
+  }
+
+  get max(): number {
+    return this.#max
   }
 
   async run<T>(task: () => Promise<T>): Promise<T> {
-    if (this.#free > 0) this.#free--
+    if (this.#running < this.#max) this.#running++
     else await new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }))
     try {
       return await task()
     } finally {
-      const next = this.#waiting.shift()
-      if (next) next.resolve()
-      else this.#free++
+      this.#running--
+      this.#startNext()
+    }
+  }
+
+  /** Lowers the limit by one, until the returned function is called. */
+  lower(): () => void {
+    this.#max--
+    return () => {
+      this.#max++
+      this.#startNext()
     }
   }
 
   /** Rejects the tasks that have not started. */
   rejectWaiting(error: unknown): void {
     for (const { reject } of this.#waiting.splice(0)) reject(error)
+  }
+
+  #startNext(): void {
+    const next = this.#running < this.#max && this.#waiting.shift()
+    if (!next) return
+    this.#running++
+    next.resolve()
   }
 }

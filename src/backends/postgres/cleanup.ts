@@ -3,8 +3,7 @@
  * a database in which nothing expires gets no request.
  */
 
-import { afterDetached } from '../../util/detached-timer.ts'
-import { now } from '../../util/timer.ts'
+import { after, now } from '../../util/timer.ts'
 import type { Query } from './connection.ts'
 import type { Listener } from './listener.ts'
 import { DUE_TIME_REVISION } from './schema.ts'
@@ -57,7 +56,7 @@ export class Cleanup {
       Math.max(dueAt, this.#lastRunAt + MIN_PAUSE_MS) - now(),
       INTERVAL_MS - this.#listener.msSinceOutage,
     )
-    if (delayMs > 0) this.#cancelTimer = afterDetached(Math.ceil(delayMs), () => this.#schedule())
+    if (delayMs > 0) this.#cancelTimer = after(Math.ceil(delayMs), () => this.#schedule())
     else void this.#run()
   }
 

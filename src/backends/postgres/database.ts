@@ -3,6 +3,7 @@
  * Read-only buses share another, which writes nothing.
  */
 
+import { captureContext } from '../../util/async-context.ts'
 import { now, settlesWithin } from '../../util/timer.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { hasNewIdentity } from '../log/settings-identity.ts'
@@ -38,9 +39,13 @@ function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string
 export class Database {
   /** Leaves a connection free, so that a publish does not queue behind the replays of every room. */
   readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
+  /** Leaves a connection free, so that a read does not queue behind commits that wait for a standby. */
+  readonly writes = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
+  /** That of the first bus, which the connections keep anyway. */
+  readonly context = captureContext()
   readonly calls: GroupCommit = new GroupCommit(this)
   /** Like `query`, but fails at once during an outage. */
-  readonly renewalQuery: Query = paced((text, values) => this.query(text, values))
+  readonly renewalQuery: Query = paced((text, values) => this.writes.run(() => this.query(text, values)))
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener

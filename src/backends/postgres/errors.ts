@@ -60,6 +60,13 @@ export function isServerError(error: unknown): boolean {
   return sqlStateOf(error instanceof PostgresRefusal ? error.cause : error) !== ''
 }
 
+/** Whether PostgreSQL or PgBouncer has no room for another connection. */
+export function isConnectionLimit(error: unknown): boolean {
+  return /^53300|^08P01 (no more connections allowed|client connections exceeded)/.test(
+    `${sqlStateOf(error)} ${(error as Error | undefined)?.message}`,
+  )
+}
+
 /** Whether a write failed on a standby or in a read-only session. */
 export function isReadOnly(error: unknown): boolean {
   return sqlStateOf(error) === '25006'

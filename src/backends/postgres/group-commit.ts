@@ -4,35 +4,27 @@
  * to wait for the lock or to get its own error.
  */
 
-import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import type { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import type { Query } from './connection.ts'
 import { classify } from './errors.ts'
 import { GROUP_REVISION } from './schema.ts'
 
-/** Leaves a connection for reads, and for the calls that a group has skipped. */
-const MAX_RUNNING_GROUPS = 3
 /** Each call is a subtransaction. From 64 in one transaction, PostgreSQL's snapshots overflow, which slows down other sessions. */
 const MAX_GROUP_SIZE = 60
 /** In characters. A longer append would delay its group. */
 const MAX_MEMBER_LENGTH = 32_768
 
-/** The functions that `call_group` in schema.sql can run. */
-export type CallName =
-  | 'append'
-  | 'append_with_keys'
-  | 'end_log'
-  | 'sync'
-  | 'sync_with_age'
-  | 'sync_and_hold'
-  | 'renew_hold'
+/** The functions in schema.sql that always write. A group locks its logs and waits for its commit, which a read must not. */
+export type CallName = 'append' | 'append_with_keys' | 'end_log' | 'sync_and_hold' | 'renew_hold'
 
 type Call = readonly [name: CallName, key: string, ...values: unknown[]]
 
-/** Only these cause grouping. A group locks its logs, which would turn the syncs of a process that only reads into writes. */
+/** Only these cause grouping. */
 const PUBLISHING: readonly CallName[] = ['append', 'append_with_keys', 'end_log']
 
 interface Requests {
   readonly request: Query
+  readonly writes: ConcurrencyLimit
   lacksRevision(revision: number): Promise<boolean>
 }
 
@@ -44,7 +36,6 @@ interface Group {
 
 export class GroupCommit {
   readonly #database: Requests
-  readonly #groups = new ConcurrencyLimit(MAX_RUNNING_GROUPS)
   /** The newest group, until it is sent. */
   #next: Group | undefined
   #publishingCount = 0
@@ -54,12 +45,15 @@ export class GroupCommit {
   }
 
   /** Resolves with the result as JSON, and rejects like a request. `query` sends a call that is not part of a group. */
-  async run(call: Call, query: Query = this.#database.request): Promise<string> {
+  async run(call: Call, query?: Query): Promise<string> {
+    const { request, writes } = this.#database
     const joins = this.#publishingCount > 0 && lengthOf(call) <= MAX_MEMBER_LENGTH
     const isPublishing = PUBLISHING.includes(call[0])
     if (isPublishing) this.#publishingCount++
     try {
-      return (joins && (await this.#join(call))) || (await sendAlone(call, query))
+      // A call that was skipped waits for a lock, during which it must not take the place of a group.
+      if (joins) return (await this.#join(call)) || (await sendAlone(call, query ?? request))
+      return await (query ? sendAlone(call, query) : writes.run(() => sendAlone(call, request)))
     } finally {
       if (isPublishing) this.#publishingCount--
     }
@@ -68,7 +62,7 @@ export class GroupCommit {
   async #join(call: Call): Promise<string | undefined> {
     if (!this.#next || this.#next.members.length === MAX_GROUP_SIZE) {
       const members: Call[] = []
-      this.#next = { members, rows: this.#groups.run(() => this.#sendGroup(members)) }
+      this.#next = { members, rows: this.#database.writes.run(() => this.#sendGroup(members)) }
     }
     const { members, rows } = this.#next
     const index = members.push(call) - 1

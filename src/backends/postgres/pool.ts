@@ -35,6 +35,8 @@ export interface Client {
 
 export interface Pool {
   readonly options: { readonly max: number; readonly password?: unknown }
+  /** Includes the clients that are still connecting. */
+  readonly totalCount: number
   readonly Client: new (settings: object) => Client
   connect(): Promise<Client>
   end(): Promise<void>

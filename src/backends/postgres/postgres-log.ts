@@ -39,6 +39,8 @@ export class PostgresLog implements Driver {
   #ownBatchKey = ''
   /** Names this bus in the table `holds`. Set by `sync`, with `ttlMs` and a schema that has that table. */
   #holder: string | undefined
+  /** Resolves when the renewals so far have settled. */
+  #renewed: Promise<void> | undefined
   #isIdle = true
   #isClosed = false
 
@@ -93,15 +95,19 @@ export class PostgresLog implements Driver {
         intervalOf(maxAgeMs),
         this.#holder,
       )
-      this.#renewals.start()
+      this.#startRenewals()
       return bounds
     }
     // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
     const setsAge = maxAgeMs || (epoch === '' && (await this.#hasRevision(HISTORY_REVISION)))
     const bounds = await (setsAge
-      ? this.#call<LogBounds>('sync_with_age', ...values, intervalOf(maxAgeMs))
-      : this.#call<LogBounds>('sync', ...values))
-    this.#renewals.start()
+      ? this.#json<LogBounds>(
+          'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
+          ...values,
+          intervalOf(maxAgeMs),
+        )
+      : this.#json<LogBounds>('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values))
+    this.#startRenewals()
     if (this.#database.revision < OUTAGE_REVISION) this.#holder = undefined
     else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
       this.#holder ??= freshEpoch()
@@ -203,8 +209,21 @@ export class PostgresLog implements Driver {
     return this.#call(name, epoch, dedupKey, afterId, events.length, events.join('\n'), ...rest)
   }
 
+  /** Their timer would otherwise keep the request that opened the bus in memory. */
+  #startRenewals(): void {
+    this.#database.context(() => this.#renewals.start())
+  }
+
+  /** The closing renewal goes last, since one that it overtook would hold the log again. */
+  async #renew(isOpen: boolean): Promise<void> {
+    if (!isOpen) await this.#renewed
+    const renewal = this.#sendRenewal(isOpen)
+    this.#renewed = Promise.allSettled([this.#renewed, renewal]).then(() => {})
+    await renewal
+  }
+
   /** Not a `request`: a renewal needs no listening connection. */
-  #renew(isOpen: boolean): Promise<unknown> {
+  #sendRenewal(isOpen: boolean): Promise<unknown> {
     const { key } = this.#options
     return this.#send<unknown>((database) =>
       this.#holder

@@ -1,13 +1,15 @@
 /* The connections on which the buses of a process send their queries. */
 
-import { settlesWithin } from '../../util/timer.ts'
+import { after, settlesWithin } from '../../util/timer.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Connection, type Query } from './connection.ts'
-import { closedError, sqlStateOf } from './errors.ts'
+import { closedError, isConnectionLimit, sqlStateOf } from './errors.ts'
 import type { Client, Pool } from './pool.ts'
 
 /** Raised by `refuse_isolation_level` in schema.sql. */
 const NOT_READ_COMMITTED = 'RB001'
+/** How long until a connection that the server had no room for is tried again. */
+const AT_LIMIT_MS = 5000
 
 export class RequestPool {
   readonly #pool: Pool
@@ -26,7 +28,8 @@ export class RequestPool {
   /** Runs one statement in a transaction of its own. */
   readonly query: Query = async (text, values) => {
     if (this.#isClosed) throw closedError()
-    return this.#limit.run(() => this.#run(text, values))
+    const rows = await this.#limit.run(() => this.#run(text, values).catch((error) => this.#yieldSlot(error)))
+    return rows ?? this.query(text, values)
   }
 
   /** Rejects the queries that have not been sent. */
@@ -61,6 +64,13 @@ export class RequestPool {
       this.#setsIsolation = true
       return this.#run(text, values)
     }
+  }
+
+  /** If the server has refused a further connection, makes do with the others for a while. Throws any other error. */
+  #yieldSlot(error: unknown): undefined {
+    const isLastSlot = this.#limit.max === 1
+    if (!isConnectionLimit(error) || this.#pool.totalCount === 0 || isLastSlot) throw error
+    after(AT_LIMIT_MS, this.#limit.lower())
   }
 
   #release(client: Client, destroy = false): void {

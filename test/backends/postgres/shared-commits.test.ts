@@ -66,7 +66,7 @@ describeWithDatabases('the buses of a process', (databases) => {
     },
   )
 
-  it('open, sync, end and close in groups, but only while one of them publishes', async () => {
+  it('open, end and close in groups, but only while one of them publishes', async () => {
     const url = await installed()
     const { pool, traffic } = recordingPool(url)
     const options = { pool, ttlMs: HOUR, checkIntervalMs: Infinity }
@@ -87,11 +87,10 @@ describeWithDatabases('the buses of a process', (databases) => {
     traffic.statements.length = 0
     for (const maxAgeMs of [undefined, HOUR]) {
       const { bus } = await node(url, { ...options, key: `new ${maxAgeMs}`, maxAgeMs })
-      await bus.catchUp()
       await bus.close()
     }
     await nodes[1]?.bus.end()
-    const alone = traffic.statements.filter((text) => /sync|end_log|renew/.test(text))
+    const alone = traffic.statements.filter((text) => /sync_and_hold|end_log|renew/.test(text))
     await blocker.query('commit')
     expect([alone, await pending]).toEqual([[], 1])
     expect(await sql(url, "select from resumable_bus.holds where key like 'new%'")).toEqual([])

@@ -1,0 +1,88 @@
+/** What must keep working while other queries wait, or the server has no connection to spare. */
+
+import pg from 'pg'
+import { expect, it } from 'vitest'
+import { range } from '../../support/bus/frames.ts'
+import { clientOf, HOUR, node, pagedIds, poolOf, roleOn, sql } from '../../support/postgres/bus.ts'
+import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
+import { settle, until, untilAsync } from '../../support/until.ts'
+
+describeOnPostgres('buses that share connections', () => {
+  it('open, sync and read while the commits of others wait for a standby', async () => {
+    const { url } = await PostgresServer.start()
+    const pool = poolOf(url)
+    const writers = await Promise.all(
+      range(1, 6).map((key) => node(url, { pool, key: `${key}`, timeoutMs: 0 })),
+    )
+    const { bus } = await node(url, { pool })
+    await bus.publish({ type: 'said' })
+    const admin = await clientOf(url)
+    const requireStandby = async (name: string) => {
+      await admin.query(`alter system set synchronous_standby_names = '${name}'`)
+      await admin.query('select pg_reload_conf()')
+    }
+    await requireStandby('absent')
+    const published: unknown[] = []
+    try {
+      await untilAsync(async () => {
+        published.push(writers[0]?.bus.publish({ type: 'said' }))
+        return (await admin.query("select from pg_stat_activity where wait_event = 'SyncRep'")).rowCount === 1
+      }, 'a commit that waits')
+      for (const writer of writers) {
+        published.push(writer.bus.publish({ type: 'said' }))
+        await bus.catchUp()
+      }
+      expect(await pagedIds((await node(url, { pool })).bus)).toEqual([1])
+    } finally {
+      await requireStandby('')
+      await Promise.all(published)
+    }
+  })
+
+  it('make do with one for queries when the server refuses more', async () => {
+    const { url } = await PostgresServer.start()
+    const role = await roleOn(url, 'connection limit 2')
+    await sql(url, `grant create on database postgres to ${role.name}`)
+    const pool = poolOf(role.url)
+    await node(url, { pool })
+    const rooms = await Promise.all(
+      range(1, 30).map((key) => node(url, { pool, key: `${key}`, ttlMs: HOUR })),
+    )
+    await Promise.all(rooms.map(({ bus }) => bus.close()))
+    // Closing renews a log, and is not retried.
+    await untilAsync(
+      async () => (await sql(url, 'select from resumable_bus.holds')).length === 0,
+      'each renewal',
+    )
+    expect(rooms.flatMap(({ reports }) => reports)).toEqual([])
+  })
+
+  it('release a log although a renewal was still on its way at the close', async () => {
+    const { url } = await PostgresServer.start()
+    const sent: unknown[] = []
+    let release: (() => void) | undefined
+    class Client extends pg.Client {
+      override query(config: unknown): never {
+        const { text, values } = config as pg.QueryConfig
+        const send = () => super.query(config as pg.QueryConfig)
+        if (!text.startsWith('select resumable_bus.renew_hold')) return send() as never
+        const delay = release ? Promise.resolve() : new Promise<void>((resolve) => (release = resolve))
+        return delay.then(() => sent.push(values?.[2])).then(send) as never
+      }
+    }
+    const pool = poolOf(url, { Client: Client as never })
+    const other = await node(url, { pool, key: 'other' })
+    const { bus } = await node(url, { pool, ttlMs: 3000 })
+    await until(() => release !== undefined, 'a renewal')
+    await other.bus.catchUp()
+    const closed = bus.close()
+    await settle()
+    release?.()
+    await closed
+    await untilAsync(
+      async () => (await sql(url, 'select from resumable_bus.holds')).length === 0,
+      'the release',
+    )
+    expect(sent.at(-1)).toBe(false)
+  })
+})
