@@ -1,6 +1,7 @@
 /* The responses of `resumable`: a run's body from an offset on, or an error with its code. */
 
 import { isGatewayStatus } from '../../client/http/refusal.ts'
+import { withSetback } from '../../server/stream/body-marks.ts'
 import { streamOf } from '../../server/stream/chunk-source.ts'
 import { hasCode } from '../../util/errors.ts'
 import type { Command } from './command.ts'
@@ -75,7 +76,7 @@ export function fromHandler(response: Response): Response {
 /** Turns an outage of the shared log into a 503. Other errors, such as a wrong option in `open`, are for the host to report. */
 export function unavailableOrThrow(error: unknown): Response {
   if (!hasCode(error, 'backend_unavailable')) throw error
-  return errorResponse('unavailable', 'the shared log is unavailable')
+  return withSetback(errorResponse('unavailable', 'the shared log is unavailable'), 'unavailable')
 }
 
 /** The response to a stop, and to a request for a run by name if there is none. */

@@ -103,6 +103,10 @@ export function onDisconnect(req: NodeRequest, res: NodeResponse, callback: () =
   }
 }
 
+export function hasBody({ headers }: NodeRequest): boolean {
+  return 'content-length' in headers || 'transfer-encoding' in headers
+}
+
 const discarded = /* @__PURE__ */ new WeakSet<NodeRequest>()
 
 /**
@@ -110,8 +114,7 @@ const discarded = /* @__PURE__ */ new WeakSet<NodeRequest>()
  * connection whose body nobody takes, and would not notice that the client leaves.
  */
 export function discardUnreadBody(req: NodeRequest): void {
-  const hasBody = 'content-length' in req.headers || 'transfer-encoding' in req.headers
-  if (!hasBody || req.httpVersionMajor > 1) return
+  if (!hasBody(req) || req.httpVersionMajor > 1) return
   afterTurn(() => {
     if (req.readableFlowing !== null) return
     discarded.add(req)
@@ -140,15 +143,6 @@ export function tear(res: NodeResponse): void {
   }
   ;(res as Http2ServerResponse).stream?.close(HTTP2_INTERNAL_ERROR)
   res.destroy()
-}
-
-/** Makes a response the last on its connection. Called before the head is written, it also tells the client not to reuse the socket. */
-export function disableKeepAlive(res: NodeResponse): void {
-  const { httpVersionMajor, socket } = res.req ?? {}
-  if (!(httpVersionMajor < 2)) (res as Http2ServerResponse).stream?.session?.close()
-  else if (res.headersSent) res.once('finish', () => socket?.destroySoon?.())
-  // A header, since the application's own `Connection: keep-alive` would override `shouldKeepAlive`.
-  else res.setHeader('connection', 'close')
 }
 
 export function isEventStream(headers: Headers): boolean {

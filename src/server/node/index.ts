@@ -28,7 +28,6 @@ import {
 } from '../web/internal.ts'
 import {
   CLOSE_TIMEOUT_MS,
-  disableKeepAlive,
   discardUnreadBody,
   isGone,
   isPipelined,
@@ -39,6 +38,7 @@ import {
   writeHead,
 } from './exchange.ts'
 import { requestOf } from './request.ts'
+import { earlierSetback, sendAway } from './send-away.ts'
 import { NodeSink } from './sink.ts'
 
 export type {
@@ -241,11 +241,12 @@ function checkPair(req: NodeRequest, res: NodeResponse): void {
 
 /** Sends the head, and starts the stream if there is one. `onEnded` is called when the response needs no more care. */
 function begin(req: NodeRequest, res: NodeResponse, answer: SseAnswer, onEnded: () => void): void {
-  const { status, headers, stream, body, isSentAway } = answer
+  const { status, headers, stream, body, setback = earlierSetback(req) } = answer
   // A middleware for CORS may allow more than the answer does.
   if (req.method === 'OPTIONS') for (const name of res.getHeaderNames()) headers.delete(name)
   // A client that retries on this connection would keep a closed server open.
-  if (isSentAway || (!stream && serverOf(req)?.listening === false)) disableKeepAlive(res)
+  if (!stream && serverOf(req)?.listening === false) sendAway(res, 'unavailable')
+  else if (setback) sendAway(res, setback)
   writeHead(res, status, headers)
   if (!stream) {
     res.end(body as Uint8Array)

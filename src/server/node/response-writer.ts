@@ -4,8 +4,10 @@ import type { Http2ServerResponse, Http2Session } from 'node:http2'
 import type { Server } from 'node:net'
 import type { Chunk } from '../stream/chunk.ts'
 import { eventLoop, type Paced } from '../stream/loop-share.ts'
+import type { Setback } from '../stream/setback.ts'
 import { createJoiner } from '../web/join.ts'
 import { addedFlush, type NodeResponse, serverOf } from './exchange.ts'
+import { sendAway } from './send-away.ts'
 
 const buffers = { join: (parts: readonly Uint8Array[], size: number) => Buffer.concat(parts, size) }
 /** Separate from the joiner of the streams: each response would displace the burst that the next one's stream asks for. */
@@ -22,7 +24,6 @@ export class ResponseWriter {
   readonly #flush: (() => void) | undefined
   readonly #onDrain: () => void
   #onFinish: (() => void) | undefined
-  #isSentAway = false
 
   /** Unless `body.isLive`, the response shares the event loop with other backlogs. */
   constructor(res: NodeResponse, body: Paced) {
@@ -50,21 +51,15 @@ export class ResponseWriter {
     this.res.end()
   }
 
-  /** See `BytePump.sendAway`. An HTTP/2 session sends GOAWAY, and lets its open streams continue. */
-  sendAway(): void {
-    this.#isSentAway = true
-    this.#session?.close()
+  sendAway(setback: Setback): void {
+    sendAway(this.res, setback, this.#session)
   }
 
-  /**
-   * To be called when an event stream has ended. `Connection: close` is no alternative: it would have to be sent with every stream,
-   * and up to Node 24, `fetch` then takes a truncated body for complete.
-   */
+  /** To be called when an event stream has ended. */
   closeConnectionIfUnwanted(isBusClosed: boolean): void {
     // `server.close()` closes only the connections that are idle at that moment, and would wait for this one.
     // An HTTP/2 server may not close idle sessions either.
-    if (this.#server?.listening === false || (this.#session && isBusClosed)) this.sendAway()
-    if (this.#isSentAway && !this.#session) this.res.req?.socket?.destroySoon?.()
+    if (this.#server?.listening === false || (this.#session && isBusClosed)) this.sendAway('unavailable')
   }
 
   /** Removes the listeners. */

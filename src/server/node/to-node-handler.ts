@@ -2,6 +2,7 @@
 
 import { Buffer } from 'node:buffer'
 import type { ServerResponse } from 'node:http'
+import { afterTurn } from '../../util/after-turn.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check } from '../../util/check.ts'
 import { hasCode, invalidArgument } from '../../util/errors.ts'
@@ -9,15 +10,16 @@ import { onAbort } from '../../util/on-abort.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
-import { ENDED_BY_SHUTDOWN, LAST_ON_CONNECTION, onSentAway, SELF_PACED } from '../stream/body-marks.ts'
+import { ENDED_BY_SHUTDOWN, initialSetback, onSentAway, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
+import type { Setback } from '../stream/setback.ts'
 import { atEndOfTick } from './end-of-tick.ts'
 import {
   addedFlush,
   CLOSE_TIMEOUT_MS,
-  disableKeepAlive,
   discardUnreadBody,
+  hasBody,
   isEventStream,
   isGone,
   type NodeRequest,
@@ -29,6 +31,7 @@ import {
 } from './exchange.ts'
 import { requestOf } from './request.ts'
 import { ResponseWriter } from './response-writer.ts'
+import { earlierSetback, sendAway } from './send-away.ts'
 
 export type FetchHandler = (request: Request) => Response | Promise<Response>
 
@@ -139,9 +142,12 @@ async function sendResponse(
   const { status, statusText, headers, body } = response
   const reader = body?.getReader()
   if (statusText && req.httpVersionMajor < 2) res.statusMessage = statusText
-  // The retry should be able to reach another server.
-  if ((status === 503 && headers.has('retry-after')) || (body && LAST_ON_CONNECTION in body))
-    disableKeepAlive(res)
+  const setback = setbackOf(response, req)
+  if (setback) {
+    // A short body has often arrived with the head, but is not parsed yet.
+    if (hasBody(req)) await new Promise<void>(afterTurn)
+    sendAway(res, setback)
+  }
   writeHead(res, status, req.httpVersionMajor < 2 ? headers : withoutHopByHop(headers))
   if (!body || !reader || req.method === 'HEAD') {
     await reader?.cancel()
@@ -155,7 +161,7 @@ async function sendResponse(
   // A stream that fails, as when it gives up on its client, must not wait for that client to read.
   if (isStream) reader.closed.catch(() => tearSoon(res, gone))
   const writer = new ResponseWriter(res, { isLive: SELF_PACED in body })
-  if (isStream) onSentAway(body, () => writer.sendAway())
+  if (isStream) onSentAway(body, (later) => writer.sendAway(later))
   try {
     if (source) await sendSource(source, writer, gone)
     else await sendBody(reader, writer, gone, isStream)
@@ -163,6 +169,13 @@ async function sendResponse(
   } finally {
     writer.release()
   }
+}
+
+function setbackOf({ status, headers, body }: Response, req: NodeRequest): Setback | undefined {
+  const marked = body && initialSetback(body)
+  if (marked) return marked
+  if (status === 503 && headers.has('retry-after')) return 'failed'
+  return body && SELF_PACED in body ? earlierSetback(req) : undefined
 }
 
 function tearSoon(res: ServerResponse, gone: AbortSignal): void {

@@ -36,11 +36,11 @@ import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { Cursor } from '../../protocol/cursor.ts'
 import { captureContext } from '../../util/async-context.ts'
-import { afterDetached } from '../../util/detached-timer.ts'
 import { dispose } from '../../util/dispose.ts'
 import type { ErrorCode } from '../../util/error-code.ts'
 import { createError } from '../../util/errors.ts'
 import { tagClass } from '../../util/tag-class.ts'
+import { after } from '../../util/timer.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { type DeliveryHost, SessionDelivery } from './delivery.ts'
 import { Fences } from './fences.ts'
@@ -319,7 +319,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
     }
     this.#delivery = undefined
     const isOver = graceMs === 0 || this.#isOverdue
-    if (!isOver) this.#stopGrace ??= afterDetached(graceMs, () => this.#graceOver())
+    if (!isOver) this.#stopGrace ??= this.#context(after, graceMs, () => this.#graceOver())
     this.#call(onDetach)
     this.#closeTransport(delivery.transport)
     if (isOver && !this.#delivery) this.#graceOver()

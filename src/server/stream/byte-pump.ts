@@ -16,6 +16,7 @@ import type { Chunk } from './chunk.ts'
 import { eventLoop } from './loop-share.ts'
 import { limitDuration } from './max-duration.ts'
 import { PostponedWrites } from './postponed-writes.ts'
+import type { Setback } from './setback.ts'
 
 /**
  * Why a stream ended, as passed to `onClose`.
@@ -40,11 +41,8 @@ export type EndReason =
   | 'limit'
   | 'error'
 
-/**
- * Whether the client's retry may fare better on another server. Healthy servers also abort signals and close buses, and closing a
- * socket can fail the next request on it. So those send away only a request that finds the signal aborted or the bus closed.
- */
-export function sendsAway(reason: EndReason): boolean {
+/** An aborted signal or a closed bus counts only if a request finds it so, since healthy servers end running streams that way. */
+export function isFailure(reason: EndReason): boolean {
   return reason === 'error' || reason === 'limit'
 }
 
@@ -62,7 +60,7 @@ export interface Sink {
   /** Ends the stream at once, after `pump.flush` if the client may still be there. */
   abort(): void
   /** See `BytePump.sendAway`. May be called more than once. */
-  sendAway?(): void
+  sendAway?(setback: Setback): void
   /** The stream is closed: the sink removes its listeners. */
   onClosed(reason: EndReason): void
 }
@@ -141,7 +139,7 @@ export class BytePump {
   #stallTimeoutMs: number
   readonly #limits: DurationLimits | undefined
   #sink: Sink | undefined
-  #isSentAway = false
+  #setback: Setback | undefined
   /** What ended the stream first. */
   #endReason: EndReason | undefined
   /** When the last chunk was written, or a heartbeat was due. */
@@ -247,7 +245,7 @@ export class BytePump {
     this.#writes.discard()
     this.#cancelTimer?.()
     this.#cancelDuration?.()
-    if (this.#isSentAway || sendsAway(this.#endReason)) this.sendAway()
+    if (this.#setback || isFailure(this.#endReason)) this.sendAway(this.#setback ?? 'failed')
     this.#sink?.onClosed(this.#endReason)
     this.#source.onClosed(this.#endReason)
   }
@@ -297,10 +295,10 @@ export class BytePump {
     this.onClosed()
   }
 
-  /** Makes the client use a new connection for its next request, so that a TCP load balancer can choose another server. */
-  sendAway(): void {
-    this.#isSentAway = true
-    this.#sink?.sendAway?.()
+  /** Tells the sink that the client's retry may fare better on another server. */
+  sendAway(setback: Setback): void {
+    if (this.#setback !== 'unavailable') this.#setback = setback
+    this.#sink?.sendAway?.(this.#setback)
   }
 
   /** From now on, a client that takes nothing for `stallTimeoutMs` is disconnected. */

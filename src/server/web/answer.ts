@@ -12,6 +12,7 @@ import { hasCode } from '../../util/errors.ts'
 import { optionOf } from '../../util/instance-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { BytePump, EndReason } from '../stream/byte-pump.ts'
+import type { Setback } from '../stream/setback.ts'
 import { callUser } from './call-user.ts'
 import { type Bytes, errorFrame, FrameEncoder } from './encoder.ts'
 import { EventStream } from './event-stream.ts'
@@ -26,7 +27,14 @@ export interface SseAnswer {
   /** The whole body, if there is a reason to tell instead of a stream. */
   readonly body?: Uint8Array | undefined
   /** Like `BytePump.sendAway`, for a response that ends right away, and so can announce it in its head. */
-  readonly isSentAway?: boolean
+  readonly setback?: Setback | undefined
+}
+
+/** A drain aborts the signal for good, and a shutdown closes the bus. */
+const SETBACKS: Partial<Record<EndReason, Setback>> = {
+  aborted: 'unavailable',
+  closed: 'unavailable',
+  limit: 'failed',
 }
 
 export const LIMIT = { code: 'subscriber_limit_exceeded', error: 'too many subscribers' } as const
@@ -72,10 +80,10 @@ export function answerSse(
     const body = bytes.encode(retry + text)
     const closed = { reason, frames: text ? 1 : 0, bytes: body.length, lastId: undefined }
     callUser(bus, settings.onClose, closed)
-    const isSentAway = reason === 'aborted' || reason === 'limit'
-    if (status === 200) return { status, headers, body, isSentAway }
+    const setback = SETBACKS[reason]
+    if (status === 200) return { status, headers, body, setback }
     headers.delete('content-type')
-    return { status, headers, isSentAway }
+    return { status, headers, setback }
   }
   if (isBad) return withoutStream(400, 'error')
   if (isComplete) return withoutStream(204, 'ended')
@@ -83,7 +91,10 @@ export function answerSse(
   try {
     const plan = { bus, subscribeOptions, client, settings, bytes, onError: settings.onError }
     const { pump } = new EventStream(plan, (stream) => createPump(stream, settings, pollMs, bytes))
-    return { ...streamAnswer(request, headers, pump, pollMs), isSentAway: bus.closed }
+    return {
+      ...streamAnswer(request, headers, pump, pollMs),
+      setback: bus.closed ? SETBACKS.closed : undefined,
+    }
   } catch (error) {
     if (!hasCode(error, LIMIT.code)) throw error
     // After about 15 s: later than those who lost a connection, and not all at once.

@@ -11,6 +11,7 @@ import type { BytePump, EndReason, Sink } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
 import { joinBytes } from '../stream/join-bytes.ts'
 import { eventLoop } from '../stream/loop-share.ts'
+import type { Setback } from '../stream/setback.ts'
 import type { Bytes } from './encoder.ts'
 
 export const webBytes: Bytes = { encode: utf8, encodeUnpooled: utf8, join: joinBytes }
@@ -33,7 +34,7 @@ export function responseBody(
   const source = new BodySource(pump, signal)
   source.body = new ReadableStream(source, { highWaterMark: 0 })
   markBody(source.body, SELF_PACED)
-  if (source.isSentAway) markSentAway(source.body)
+  if (source.setback) markSentAway(source.body, source.setback)
   return source.body
 }
 
@@ -54,7 +55,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   /** Set once it is constructed. */
   body: ReadableStream<Uint8Array> | undefined
   /** May be set before there is a body to mark. */
-  isSentAway = false
+  setback: Setback | undefined
   readonly #pump: BytePump
   readonly #signal: AbortSignal | undefined
   #controller!: ReadableStreamDefaultController<Uint8Array>
@@ -130,9 +131,9 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
     }
   }
 
-  sendAway(): void {
-    this.isSentAway = true
-    if (this.body) markSentAway(this.body)
+  sendAway(setback: Setback): void {
+    this.setback = setback
+    if (this.body) markSentAway(this.body, setback)
   }
 
   onClosed(reason: EndReason): void {

@@ -51,7 +51,7 @@ export function answerChannels(
     const { pump } = new Multiplexer(endpoint, entries, pollMs, bytes)
     return {
       ...streamAnswer(request, headers, pump, pollMs),
-      isSentAway: endpoint.settings.signal?.aborted === true,
+      setback: endpoint.settings.signal?.aborted ? 'unavailable' : undefined,
     }
   }
   if (request.method !== 'POST') return respond(request.query.get(CHANNELS_PARAM))

@@ -9,8 +9,9 @@ import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../../protocol/stream-params.t
 import { callSafely } from '../../util/call-safely.ts'
 import { hasCode } from '../../util/errors.ts'
 import { printUnhandled, quoted } from '../../util/print-unhandled.ts'
-import { type BytePump, type EndReason, sendsAway } from '../stream/byte-pump.ts'
+import { type BytePump, type EndReason, isFailure } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
+import type { Setback } from '../stream/setback.ts'
 import { hasNothingFor, LIMIT, subscribeOptionsOf } from './answer.ts'
 import { callUser } from './call-user.ts'
 import { type ChannelEndpoint, type ChannelSource, checkSource } from './channel-options.ts'
@@ -137,11 +138,16 @@ export class Channel implements Outlet, ResolutionHandler {
     this.#end(reason, 'end', true)
   }
 
+  sendAway(setback: Setback): void {
+    this.#host.pump.sendAway(setback)
+  }
+
   refuse(): void {
     this.#end('error', 'refused')
   }
 
   fail(error: unknown): void {
+    if (hasCode(error, 'backend_unavailable')) this.sendAway('unavailable')
     this.#end('error', 'failed')
     this.#report(error)
   }
@@ -164,7 +170,8 @@ export class Channel implements Outlet, ResolutionHandler {
     // The spread comes last, so that all clients share a hidden class: see `checkSettings`.
     const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
     this.#isFiltered = source.filter !== undefined
-    if (bus.closed || source.signal?.aborted) this.#host.pump.sendAway()
+    if (source.signal?.aborted) this.sendAway('unavailable')
+    else if (bus.closed) this.sendAway('failed')
     const endAtOnce = (reason: EndReason, why?: unknown) => {
       const frame = errorFrame(why)
       if (frame) this.#write(bytes.encode(markerBlock('open') + controlBlock(frame)))
@@ -240,7 +247,7 @@ export class Channel implements Outlet, ResolutionHandler {
     if (this.isFinishing) return
     this.#write(this.#host.bytes.encode(markerBlock(marker)))
     // Other channels may keep the response open, or let a poll end normally.
-    if (marker !== 'refused' && sendsAway(reason)) this.#host.pump.sendAway()
+    if (marker !== 'refused' && isFailure(reason)) this.sendAway('failed')
     this.close(reason)
     this.#host.onChannelEnded(reason, isOverdue)
   }

@@ -5,6 +5,7 @@ import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import { controlFrame } from '../../core/event.ts'
 import { handoverEnd, type PollResult } from '../../protocol/stream-params.ts'
 import { callSafely } from '../../util/call-safely.ts'
+import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
@@ -25,7 +26,16 @@ const OUTAGE = { code: 'backend_unavailable', error: 'the server cannot reach it
 /** What takes the chunks of a stream: the pump of its response, or one channel of a response. */
 export type Outlet = Pick<
   BytePump,
-  'bytes' | 'isFinishing' | 'isInLine' | 'canSend' | 'send' | 'wakeSoon' | 'wakeAtTurn' | 'finish' | 'abort'
+  | 'bytes'
+  | 'isFinishing'
+  | 'isInLine'
+  | 'canSend'
+  | 'send'
+  | 'wakeSoon'
+  | 'wakeAtTurn'
+  | 'finish'
+  | 'abort'
+  | 'sendAway'
 >
 
 export class EventStream<Pump extends Outlet> implements Source, PollProgress, FeedListener {
@@ -201,7 +211,9 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
    */
   onOutage(): void {
     this.sendDeferred()
-    if (this.#canResume && !this.#bus.ended) this.pump.finish('error')
+    if (!this.#canResume || this.#bus.ended) return
+    this.pump.sendAway('unavailable')
+    this.pump.finish('error')
   }
 
   get #canResume(): boolean {
@@ -212,6 +224,10 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   /** The opening has given the client its first cursor, and no replay or snapshot would make it wait for the backend. */
   get #opensDuringOutage(): boolean {
     if (this.feed.lastId === undefined || this.#client.cursor || this.#bus.ended) return false
+    return this.#hasOutage
+  }
+
+  get #hasOutage(): boolean {
     return hooksOf(this.#bus, this.feed.subscription).outage?.isProlonged === true
   }
 
@@ -234,6 +250,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   }
 
   onFailure(error: unknown): void {
+    if (hasCode(error, OUTAGE.code) || this.#hasOutage) this.pump.sendAway('unavailable')
     if (this.#hasReportedFailure) return
     this.#hasReportedFailure = true
     const onError = this.#onError

@@ -8,7 +8,7 @@
 import type { AnyEvents } from '../../core/event.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
 import { check, wrongType } from '../../util/check.ts'
-import { LAST_ON_CONNECTION, markBody } from '../stream/body-marks.ts'
+import { withSetback } from '../stream/body-marks.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
 import { responseBody, watchForUnobservedPipe, webBytes } from './body.ts'
@@ -115,12 +115,11 @@ export function sseTransport(
 }
 
 function responseOf(answer: SseAnswer, request: Request): Response {
-  const { stream, isSentAway } = answer
+  const { stream, setback } = answer
   const body = stream && responseBody(stream, request)
   if (body) watchForUnobservedPipe(body, stream)
   const response = new Response(body ?? (answer.body as BodyInit | undefined), answer)
-  if (isSentAway && response.body) markBody(response.body, LAST_ON_CONNECTION)
-  return response
+  return withSetback(response, setback)
 }
 
 /** Throws `TypeError` for what is no request. */

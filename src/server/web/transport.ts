@@ -42,6 +42,8 @@ const TRANSPORT_RULES = {
 
 /** Clients do not reconnect after these, so they need no other server. */
 const FINAL_REASONS = ['gone', 'session_taken_over']
+/** These concern the whole server. Any other reason may end one job on a healthy one. */
+const UNAVAILABLE_REASONS = ['backend_unavailable', 'draining', 'shutdown']
 
 /** Text that waits to be sent. */
 interface QueuedText {
@@ -100,6 +102,7 @@ export function openTransport(
     close(reason) {
       if (source.endReason) return
       if (reason !== undefined) {
+        if (UNAVAILABLE_REASONS.includes(reason)) pump.sendAway('unavailable')
         const frame = { v: 1, type: 'stream_error', data: { error: reason, code: reason } }
         void write(() => `event: stream_error\ndata: ${JSON.stringify(frame)}\n\n`)
       }

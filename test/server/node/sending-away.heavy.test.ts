@@ -12,6 +12,7 @@ import {
   toNodeHandler,
 } from '../../../src/server/node/index.ts'
 import { channelsResponse, sseResponse, sseTransport as webTransport } from '../../../src/server/web/index.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../support/acp/bridge.ts'
 import { ended } from '../../support/http/client.ts'
 import { serve } from '../../support/http/server.ts'
 import { until, within } from '../../support/until.ts'
@@ -69,25 +70,46 @@ const routes: Record<string, Route> = {
   ...channelRoutes,
 }
 
-const failing = (): Source => ({ bus: quietBus(), snapshot: () => Promise.reject(new Error('down')) })
+const failing = (code = 'backend_unavailable'): Source => ({
+  bus: quietBus(),
+  snapshot: () => Promise.reject(Object.assign(new Error('down'), { code })),
+})
 function abortedWhileRunning(): Source {
   const stop = new AbortController()
   return { bus: quietBus(), signal: stop.signal, onOpen: () => queueMicrotask(() => stop.abort()) }
 }
 const causes: Record<string, () => Source> = {
-  'a failure': failing,
+  'an outage': failing,
   'an earlier abort': () => ({ bus: quietBus(), signal: AbortSignal.abort() }),
-  'a request for a closed bus'() {
-    const bus = quietBus()
-    bus.close()
-    return { bus }
-  },
-  'the subscriber limit'() {
+}
+
+it.each(Object.entries(routes))(
+  '%s sends GOAWAY for a closed bus, but not for a full one',
+  async (_, route) => {
     const bus = new EventBus({ maxSubscribers: 1, onDiagnostic() {} })
     bus.subscribe()
-    return { bus }
+    expect([await keepsSession(route({ bus })), await keepsSession(route({ bus }), POLL)]).toEqual([
+      true,
+      true,
+    ])
+    bus.close()
+    expect([await keepsSession(route({ bus })), await keepsSession(route({ bus }), POLL)]).toEqual([
+      false,
+      false,
+    ])
   },
-}
+)
+
+it("a closed ACP bridge sends GOAWAY, but a route's own 503 does not", async () => {
+  const { bridge } = scene()
+  await bridge.close()
+  const init = { method: 'POST', headers: JSON_HEADERS, body: JSON.stringify(INITIALIZE) }
+  expect(await keepsSession(toNodeHandler(({ url }) => bridge.handleRequest(new Request(url, init))))).toBe(
+    false,
+  )
+  const busy = () => new Response('busy', { status: 503, headers: { 'retry-after': '1' } })
+  expect(await keepsSession(toNodeHandler(busy))).toBe(true)
+})
 
 describe.each([
   ['HTTP/1.1', keepsSocket],
@@ -104,13 +126,17 @@ describe.each([
       expect(await isKept(route(abortedWhileRunning()), POLL)).toBe(true)
     })
 
+    it('is kept after any other failure', async () => {
+      expect(await isKept(route(failing('bug')))).toBe(true)
+    })
+
     it('is kept after a successful poll', async () => {
       expect(await isKept(route({ bus: quietBus() }), POLL)).toBe(true)
     })
   })
 
   it.each(Object.entries(channelRoutes))(
-    'of %s is closed if one channel of a poll fails, but not if it is refused',
+    'of %s is closed if one channel of a poll has an outage, but not if it is refused',
     async (_, route) => {
       expect(await isKept(route({ bus: quietBus() }, failing()), POLL)).toBe(false)
       expect(await isKept(route({ bus: quietBus() }, false), POLL)).toBe(true)
@@ -119,7 +145,10 @@ describe.each([
 
   it.each([
     ['backend_unavailable', false],
-    ['bus_closed', false],
+    ['draining', false],
+    ['shutdown', false],
+    ['bus_closed', true],
+    ['done', true],
     ['gone', true],
     ['session_taken_over', true],
     [undefined, true],
@@ -158,7 +187,7 @@ it.each(Object.keys(routes))('%s keeps the socket of a stream whose room is dele
 })
 
 it.each(Object.entries(channelRoutes))(
-  '%s sends GOAWAY when one channel fails, and the others continue',
+  '%s sends GOAWAY when one channel has an outage, and the others continue',
   async (_, route) => {
     const bus = quietBus()
     const { client, stream } = await openHttp2(route({ bus }, failing()))

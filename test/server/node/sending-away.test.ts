@@ -1,8 +1,8 @@
 /** The heavy file of this name adds the causes over HTTP/2, transports and `resumable`. */
 
 import { once } from 'node:events'
-import { createServer, type RequestListener, type Server } from 'node:http'
-import { describe, expect, it } from 'vitest'
+import { Agent, createServer, get, type RequestListener, request, type Server } from 'node:http'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import {
   type ChannelSource,
@@ -42,10 +42,33 @@ const routes: Record<string, (bus: EventBus, options: Options) => RequestListene
 }
 
 const causes: Record<string, (bus: EventBus) => Options | undefined> = {
-  'a failure': () => ({ snapshot: () => Promise.reject(new Error('down')) }),
+  'an outage': () => ({
+    snapshot: () => Promise.reject(Object.assign(new Error('down'), { code: 'backend_unavailable' })),
+  }),
   'an earlier abort': () => ({ signal: AbortSignal.abort() }),
+}
+
+const failures: typeof causes = {
+  'a failure': () => ({ snapshot: () => Promise.reject(new Error('down')) }),
   'a request for a closed bus': (bus) => void bus.close(),
   'the subscriber limit': (bus) => void bus.subscribe(),
+}
+
+/** What the head says of the connection, for each request until the server announces its close. */
+async function announcements(route: RequestListener, headers = {}): Promise<unknown[]> {
+  const server = await serve(route, { keepAliveTimeout: 600_000 })
+  const agent = new Agent({ keepAlive: true })
+  onTestFinished(() => agent.destroy())
+  const said: unknown[] = []
+  while (said.length < 3 && said.at(-1) !== 'close') {
+    const [res] = await once(get(server.url(path), { agent, headers }), 'response')
+    await once(res.resume(), 'end')
+    const { req, done } = await server.exchange(said.length)
+    await done
+    said.push(res.headers.connection)
+    if (said.at(-1) !== 'close') expect(req.socket.writable).toBe(true)
+  }
+  return said
 }
 
 const healthyEnds: typeof causes = {
@@ -56,7 +79,7 @@ const healthyEnds: typeof causes = {
   'its bus closes': (bus) => ({ onOpen: () => bus.close() }),
 }
 
-describe.each(Object.entries(routes))('the connection of %s', (_, route) => {
+describe.each(Object.entries(routes))('the connection of %s', (name, route) => {
   async function isKept(prepare: (bus: EventBus) => Options | undefined, headers = {}): Promise<boolean> {
     const bus = new EventBus({ maxSubscribers: 1, onDiagnostic() {} })
     const server = await serve(route(bus, prepare(bus) ?? {}), { keepAliveTimeout: 600_000 })
@@ -72,6 +95,22 @@ describe.each(Object.entries(routes))('the connection of %s', (_, route) => {
       expect([await isKept(cause), await isKept(cause, POLL)]).toEqual([false, false])
     },
   )
+
+  if (name === 'serveSse after the head') {
+    it('is kept after a failure, since the close cannot be announced', async () => {
+      expect(await isKept((bus) => void bus.subscribe())).toBe(true)
+    })
+  } else {
+    it.each(Object.entries(failures))(
+      'is closed only with notice after %s, by the first retry',
+      async (_, fail) => {
+        for (const headers of [{}, POLL]) {
+          const bus = new EventBus({ maxSubscribers: 1, onDiagnostic() {} })
+          expect((await announcements(route(bus, fail(bus) ?? {}), headers)).slice(0, 2)).toContain('close')
+        }
+      },
+    )
+  }
 
   it.each(Object.entries(healthyEnds))(
     'is kept after %s, since the server may be healthy',
@@ -93,7 +132,9 @@ it.each([
   ['serveChannels with its own signal', 'an earlier abort'],
 ])('%s says `Connection: close` after %s, so that no request races the close', async (route, cause) => {
   const bus = new EventBus()
-  const server = await serve(routes[route]?.(bus, causes[cause]?.(bus) ?? {}) as RequestListener)
+  const server = await serve(
+    routes[route]?.(bus, { ...causes, ...failures }[cause]?.(bus) ?? {}) as RequestListener,
+  )
   expect((await server.open({ ...keepAlive, path })).headers.get('connection')).toBe('close')
 })
 
@@ -117,6 +158,26 @@ it.each([
 ])('a 503 of a fetch handler with the headers %j says `Connection: %s`', async (headers, expected) => {
   const server = await handle(() => new Response(null, { status: 503, headers }))
   expect((await server.open(keepAlive)).headers.get('connection')).toBe(expected)
+})
+
+it.each([
+  [2, 'close'],
+  [2 ** 20, 'keep-alive'],
+])('a 503 after 2 of %i uploaded bytes says `Connection: %s`', async (length, expected) => {
+  const server = await handle(() => new Response(null, { status: 503, headers: { 'retry-after': '1' } }))
+  const upload = request(server.url(), { method: 'POST', headers: { 'content-length': length } })
+  onTestFinished(() => void upload.destroy())
+  upload.on('error', () => {}).write('{}')
+  expect((await once(upload, 'response'))[0].headers.connection).toBe(expected)
+})
+
+it('the reason of a transport closes its connection only with notice, at the retry', async () => {
+  const said = await announcements((req, res) => {
+    const transport = sseTransport(req, res)
+    transport.close('done')
+    return transport.closed
+  })
+  expect(said).toEqual(['keep-alive', 'close'])
 })
 
 describe('`bus.close()` and `server.close()`', () => {

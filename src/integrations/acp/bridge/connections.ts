@@ -1,4 +1,5 @@
 import { SessionRegistry } from '../../../server/session/index.ts'
+import { withSetback } from '../../../server/stream/body-marks.ts'
 import { Agents } from '../agent/agents.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { Message } from '../messages.ts'
@@ -57,8 +58,9 @@ export class Connections implements BridgeContext {
     const forbidden = checkHostAndOrigin(request, this.settings)
     if (forbidden !== undefined) return textResponse(403, forbidden)
     const hasSlot = this.hasRoomFor(owner) || [...this.#connections.values()].some(mayResume)
+    if (this.signal.aborted) return withSetback(unavailable(TOO_MANY_CONNECTIONS), 'unavailable')
     // No agent is started for a client that has already disconnected.
-    if (this.signal.aborted || !hasSlot || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
+    if (!hasSlot || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
     return undefined
   }
 
