@@ -53,8 +53,14 @@ function findCapture(): () => AsyncContext {
   } catch {
     // Edge runtimes have a `process` whose methods throw.
   }
-  const snapshot = runtime.AsyncLocalStorage?.snapshot
-  return snapshot ? snapshot.bind(runtime.AsyncLocalStorage) : () => callDirectly
+  const snapshot = runtime.AsyncLocalStorage?.snapshot?.bind(runtime.AsyncLocalStorage)
+  if (!snapshot) return () => callDirectly
+  return () => {
+    const enter = snapshot()
+    return contextOf({
+      runInAsyncScope: (callback, _, ...args) => enter<unknown[], never>(callback as never, ...args),
+    })
+  }
 }
 
 /** The caller's async context. It stays in memory for as long as the result does. */

@@ -1,4 +1,4 @@
-import { afterDetached } from './detached-timer.ts'
+import { after } from './timer.ts'
 
 /** A timer that is later than this is taken to be lost. */
 const LOST_MS = 1000
@@ -25,7 +25,7 @@ export class SharedTimer {
     if (leftMs <= 0 && leftMs > -LOST_MS) return
     this.stop()
     const delayMs = Math.max(0, Math.min(ms, leftMs))
-    const cancel = afterDetached(Math.ceil(delayMs), () => {
+    const cancel = after(Math.ceil(delayMs), () => {
       this.#pending = undefined
       this.#callback()
     })

@@ -5,6 +5,6 @@
  * Called by the constructor, since a declared member would change the public types, and a static block would prevent tree shaking.
  */
 export function tagClass({ prototype }: { readonly prototype: object }, value: string): void {
-  if (Object.hasOwn(prototype, Symbol.toStringTag)) return
+  if (!Symbol.toStringTag || Object.hasOwn(prototype, Symbol.toStringTag)) return
   Reflect.defineProperty(prototype, Symbol.toStringTag, { value, configurable: true, writable: true })
 }

@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import { createContext, runInContext } from 'node:vm'
 import { build } from 'esbuild'
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it, vi } from 'vitest'
 import type * as core from '../../src/index.ts'
 
 type Core = typeof core
@@ -57,6 +57,18 @@ describe('the core entry', () => {
     const { EventBus } = imported(sandbox)
     expect(calls).toEqual([])
     expect(typeof EventBus).toBe('function')
+  })
+
+  it('captures no async context at import, and does without one that a Worker refuses to enter', () => {
+    const snapshot = vi.fn(() => () => {
+      throw new Error('Cannot call this AsyncLocalStorage bound function outside of the request')
+    })
+    const { EventBus } = imported({ AsyncLocalStorage: { snapshot }, Error })
+    expect(snapshot).not.toHaveBeenCalled()
+    const bus = new EventBus({ epoch: 'given' })
+    const subscription = bus.subscribe({ filter: () => true })
+    bus.publish({ type: 'said' })
+    expect(subscription.tryNext()).toMatchObject({ type: 'said' })
   })
 
   it('imports where none of these exist', () => {

@@ -1,7 +1,6 @@
 /* The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
 
-import { afterDetached } from '../../util/detached-timer.ts'
-import { settlesWithin } from '../../util/timer.ts'
+import { after, settlesWithin } from '../../util/timer.ts'
 
 /** A renewal may come late. */
 const MIN_TTL_MS = 3000
@@ -46,7 +45,7 @@ export class Renewals {
   }
 
   #renewLater(): void {
-    this.#cancel = afterDetached(Math.floor(this.#ttlMs / RENEWALS_PER_TTL), () => {
+    this.#cancel = after(Math.floor(this.#ttlMs / RENEWALS_PER_TTL), () => {
       void this.#renewNow(false)
       this.#renewLater()
     })

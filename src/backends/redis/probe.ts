@@ -1,6 +1,6 @@
 /* Paces the pings of a subscriber connection, which would otherwise never notice that the network has dropped it. */
 
-import { afterDetached } from '../../util/detached-timer.ts'
+import { after } from '../../util/timer.ts'
 import type { WatchedStream } from './watched-stream.ts'
 
 const SHORTEST_PERIOD_MS = 5000
@@ -29,7 +29,7 @@ export class Probe {
   #schedule(periodMs: number): void {
     this.#cancel()
     this.#periodMs = periodMs
-    this.#cancel = afterDetached(periodMs, () => {
+    this.#cancel = after(periodMs, () => {
       let nextMs = Infinity
       for (const stream of this.#streams.values()) nextMs = Math.min(nextMs, periodOf(stream))
       this.#schedule(nextMs)

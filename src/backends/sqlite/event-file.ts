@@ -5,7 +5,6 @@
 
 import type { BusEvent } from '../../core/event.ts'
 import type { StoredState } from '../../extensions/snapshot/state-keeper.ts'
-import { afterDetached } from '../../util/detached-timer.ts'
 import { createError } from '../../util/errors.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
@@ -491,7 +490,7 @@ export class EventFile {
 
   #dropExpiredIn(ms: number): void {
     this.#cancelExpiry()
-    this.#cancelExpiry = afterDetached(ms, () => {
+    this.#cancelExpiry = after(ms, () => {
       try {
         this.#dropExpired()
       } catch (error) {

@@ -22,12 +22,11 @@ import { checkCloseOptions } from '../../core/options.ts'
 import type { EventRing, RingUsage } from '../../core/ring.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check, checkBus } from '../../util/check.ts'
-import { afterDetached } from '../../util/detached-timer.ts'
 import { asyncDispose, dispose } from '../../util/dispose.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { tagClass } from '../../util/tag-class.ts'
-import { now } from '../../util/timer.ts'
+import { after, now } from '../../util/timer.ts'
 import { WeakValues } from '../../util/weak-values.ts'
 import { HistoryBudget } from './history-budget.ts'
 import { type BusRegistryStats, StatsCollector } from './stats.ts'
@@ -281,7 +280,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   /** One timer serves all buses. It is due no later than the first of them can be idle. */
   #sweepIn(ms: number): void {
     if (this.#isClosed) return
-    this.#cancelSweep ??= afterDetached(ms, () => {
+    this.#cancelSweep ??= after(ms, () => {
       this.#cancelSweep = undefined
       this.#releaseIdle()
     })

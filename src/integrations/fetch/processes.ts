@@ -8,7 +8,7 @@
 
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
-import { afterDetached } from '../../util/detached-timer.ts'
+import { after } from '../../util/timer.ts'
 import type { Run } from './run.ts'
 
 const SIGN_EVERY_MS = 1500
@@ -59,7 +59,7 @@ export class Processes {
     } catch {
       // The bus is away. The next sign tries again.
     }
-    afterDetached(SIGN_EVERY_MS, () => void this.#beat())
+    after(SIGN_EVERY_MS, () => void this.#beat())
   }
 
   #listen(bus: BusLike): BusLike {

@@ -10,9 +10,8 @@
 
 import { EventBus } from '../../core/bus.ts'
 import { freshEpoch } from '../../core/options.ts'
-import { bindContext } from '../../util/async-context.ts'
+import { captureContext } from '../../util/async-context.ts'
 import { Changes } from '../../util/changes.ts'
-import { afterDetached } from '../../util/detached-timer.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
 import { after, now } from '../../util/timer.ts'
 import { type Caller, logIdIn } from './access.ts'
@@ -38,6 +37,8 @@ export class Runs {
   /** The name of this process in the logs. */
   readonly processId = freshEpoch()
   readonly #options: Limits
+  /** That of the route. In a request's context, a timer would keep the request and its body in memory. */
+  readonly #context = captureContext()
   readonly #openLog: OpenLog | undefined
   readonly #runs = new Map<string, Run | Promise<Run>>()
   readonly #used = new Set<Run>()
@@ -57,11 +58,7 @@ export class Runs {
   constructor(options: Limits, open: OpenLog | undefined) {
     this.#options = options
     this.#openLog = open
-    if (open)
-      this.#processes = new Processes(
-        this.processId,
-        bindContext(() => open('processes')),
-      )
+    if (open) this.#processes = new Processes(this.processId, () => this.#context(open, 'processes'))
   }
 
   get readerStallMs(): number {
@@ -260,7 +257,7 @@ export class Runs {
     const { keepMs, maxTotalBytes } = this.#options
     this.#idle.set(
       run,
-      afterDetached(keepMs, () => this.#drop(run)),
+      this.#context(after, keepMs, () => this.#drop(run)),
     )
     if (!run.head) this.#empty.add(run)
     const [oldest] = this.#empty

@@ -13,9 +13,8 @@
  * old process if displacement.ts allows that. Otherwise that has to confirm the close, or the move is refused.
  */
 
-import { afterDetached } from '../../../util/detached-timer.ts'
 import { evictOldest } from '../../../util/evict-oldest.ts'
-import { settlesWithin } from '../../../util/timer.ts'
+import { after, settlesWithin } from '../../../util/timer.ts'
 import { type Message, notification, sessionInResult, sessionOf } from '../messages.ts'
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
@@ -184,7 +183,7 @@ export class Sessions implements SessionHost {
     // Closing a session ends its jobs.
     const keepMs = session.turns.mayHaveJobs ? Math.max(agentGraceMs, maxUnattendedMs) : agentGraceMs
     this.#stopUnusedTimer(session)
-    const stop = afterDetached(canRelease && session.isOpenInAgent ? keepMs : Infinity, () => {
+    const stop = after(canRelease && session.isOpenInAgent ? keepMs : Infinity, () => {
       this.#unused.delete(session)
       if (session.isUnused) this.end(session.id, 'forgotten')
     })

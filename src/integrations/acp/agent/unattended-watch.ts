@@ -1,4 +1,4 @@
-import { afterDetached } from '../../../util/detached-timer.ts'
+import { after } from '../../../util/timer.ts'
 import { Watchdog } from '../../../util/watchdog.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { Sessions } from './sessions.ts'
@@ -17,7 +17,7 @@ export class UnattendedWatch {
     this.#sessions = sessions
     this.#agent = agent
     this.#grace = new Watchdog(agentGraceMs, () => (this.#isWorking ? this.check() : agent.close()))
-    this.#stopLimit = afterDetached(maxUnattendedMs, () => {
+    this.#stopLimit = after(maxUnattendedMs, () => {
       this.#isOverLimit = true
       this.check()
     })

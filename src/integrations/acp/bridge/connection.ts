@@ -13,9 +13,8 @@
  */
 
 import type { SessionRegistry } from '../../../server/session/index.ts'
-import { afterDetached } from '../../../util/detached-timer.ts'
 import { createError } from '../../../util/errors.ts'
-import { now } from '../../../util/timer.ts'
+import { after, now } from '../../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
 import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
@@ -200,7 +199,7 @@ export abstract class Connection implements ClientConnection {
   protected startGrace(ms: number): void {
     this.stopGrace()
     if (this.#state === 'closed') return
-    this.#stopGraceTimer = afterDetached(ms, () => {
+    this.#stopGraceTimer = after(ms, () => {
       this.#isGraceOver = true
       this.closeIfAbandoned()
     })

@@ -18,7 +18,7 @@ import { sizeOf } from '../../../core/encoding-cache.ts'
 import type { Frame } from '../../../core/event.ts'
 import type { ResumableSession, SessionRegistry } from '../../../server/session/index.ts'
 import type { TransportStream } from '../../../server/stream/transport.ts'
-import { afterDetached } from '../../../util/detached-timer.ts'
+import { after } from '../../../util/timer.ts'
 import type { Cursor } from '../../../wire/last-event-id/index.ts'
 import { isRequest, type Message, ownNotification } from '../messages.ts'
 import { undeliverable } from './errors.ts'
@@ -113,7 +113,7 @@ export class AcpStream {
       onClose: (reason) => this.#onClosed(reason),
     })
     // Even without a grace period, the first transport needs time to attach.
-    this.#stopWaiting = afterDetached(graceMs || connectionGraceMs, () => {
+    this.#stopWaiting = after(graceMs || connectionGraceMs, () => {
       onChange('session_expired')
       this.close('expired')
     })
