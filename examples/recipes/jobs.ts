@@ -35,7 +35,7 @@ async function startJob(user: string, res: ServerResponse) {
   const bus = await buses.get(name) // a promise on PostgreSQL and Redis
   if (!server.listening) throw new Error('shutting down')
   const stop = new AbortController()
-  const done = run(bus, stop.signal).catch(console.error)
+  const done = run(name, bus, stop.signal).catch(console.error)
   running.set(name, { stop, done: done.finally(() => running.delete(name)) })
   res.writeHead(201).end(id)
 }
@@ -53,12 +53,16 @@ async function streamJob(name: string, req: IncomingMessage, res: ServerResponse
   else res.writeHead(404).end()
 }
 
-async function run(bus: BusLike, signal: AbortSignal) {
+async function run(name: string, bus: BusLike, signal: AbortSignal) {
+  async function publish(type: string, data: string) {
+    if (bus.closed) bus = await buses.get(name) // the registry closes a persistent bus during a long silence
+    await bus.publish({ type, data })
+  }
   try {
-    for await (const data of generate(signal)) await bus.publish({ type: 'text', data })
-    await bus.publish({ type: 'status', data: 'complete' })
+    for await (const data of generate(signal)) await publish('text', data)
+    await publish('status', 'complete')
   } catch {
-    await bus.publish({ type: 'status', data: signal.aborted ? signal.reason : 'failed' })
+    await publish('status', signal.aborted ? signal.reason : 'failed')
   } finally {
     await bus.end()
   }

@@ -9,7 +9,8 @@ import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 
 export type Write = 'publish' | 'publishEphemeral' | 'end'
 
-const printed = /* @__PURE__ */ new WeakSet<ExtensionPoints>()
+const warnedOfForwarding = /* @__PURE__ */ new WeakSet<ExtensionPoints>()
+const warnedOfDropping = /* @__PURE__ */ new WeakSet<ExtensionPoints>()
 /** The last write of each bus that waits for its successor to open. Later ones must not overtake it. */
 const waiting = /* @__PURE__ */ new WeakMap<ExtensionPoints, Promise<unknown>>()
 
@@ -51,8 +52,15 @@ function apply(
   args: unknown[],
 ): unknown {
   const write = successor?.closed === false && successor[method]
-  if (write) return Reflect.apply(write, successor, args)
-  return method === 'publish' ? dropLatePublish(bus) : undefined
+  if (!write) return method === 'publish' ? dropLatePublish(bus) : undefined
+  // A quiet job cannot be told from a listener that `create` has attached once more.
+  warnOnce(
+    bus,
+    warnedOfForwarding,
+    'a write was forwarded from a bus that its registry closed for idleness. If create() attaches a listener or timer, ' +
+      'stop it when bus.closed is true, or its events repeat. Otherwise, call get() for each use',
+  )
+  return Reflect.apply(write, successor, args)
 }
 
 function copyOrKeep(args: unknown[]): unknown[] {
@@ -78,14 +86,19 @@ function copyPlain(value: unknown): unknown {
 
 /** If `close()` is the cause, clients would resume after a restart and never learn of the event. */
 function dropLatePublish(bus: ExtensionPoints): undefined {
-  if (!bus.wasInterrupted || printed.has(bus)) return
-  printed.add(bus)
-  printUnhandled(
+  if (!bus.wasInterrupted) return
+  warnOnce(
+    bus,
+    warnedOfDropping,
     'an event was dropped because it was published after close(). Close the bus last, when requests and tasks have finished. ' +
       'If a registry has a wrapper of this bus, call get() for each use, since it closes idle ones',
-    undefined,
-    bus.name === undefined ? undefined : `bus ${quoted(bus.name)}`,
   )
+}
+
+function warnOnce(bus: ExtensionPoints, warned: WeakSet<ExtensionPoints>, message: string): void {
+  if (warned.has(bus)) return
+  warned.add(bus)
+  printUnhandled(message, undefined, bus.name === undefined ? undefined : `bus ${quoted(bus.name)}`)
 }
 
 function successorOf(bus: ExtensionPoints): BusLike | PromiseLike<BusLike> | undefined {

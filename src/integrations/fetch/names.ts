@@ -44,7 +44,8 @@ export class Names {
       add: async (entry) => {
         added.push(entry)
         this.#local.set(list, (this.#local.get(list) ?? new Set()).add(entry))
-        log ??= open()
+        // A registry may have closed it for idleness since `prepare`.
+        log = log?.then((bus) => (bus?.closed ? open() : bus)) ?? open()
         await (await log)?.publish({ type: 'run', data: entry })
       },
       close: () => {

@@ -8,14 +8,19 @@ import { collect } from '../../support/garbage.ts'
 type Create = (name: string) => BusLike | Promise<BusLike>
 
 const IDLE_MS = 100
+let jobCount = 0
 
 export function testHeldBuses(start: () => Create | Promise<Create>): void {
   async function idleJob() {
     const create = vi.fn(await start())
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
+    // Each test starts at another time, so that its warning is not rate-limited.
+    vi.advanceTimersByTime(++jobCount * 3_600_000)
+    const print = vi.spyOn(console, 'error').mockImplementation(() => {})
     const onDiagnostic = vi.fn()
     const rooms = new BusRegistry({ create, idleMs: IDLE_MS, maxBuses: 1, onDiagnostic })
     onTestFinished(() => {
+      print.mockRestore()
       vi.useRealTimers()
       return rooms.close()
     })
@@ -34,8 +39,21 @@ export function testHeldBuses(start: () => Create | Promise<Create>): void {
     }
     await held.publish({ type: 'started' })
     await idle()
-    return { create, rooms, held, idle, stored, onDiagnostic }
+    return { create, rooms, held, idle, stored, onDiagnostic, print }
   }
+
+  test.each(['publish', 'publishEphemeral', 'end'] as const)(
+    'warns of a forwarded %s, with both remedies',
+    async (method) => {
+      const { rooms, held, print } = await idleJob()
+      expect(held.closed).toBe(true)
+      await held[method]?.({ type: 'late' })
+      await rooms.close()
+      expect(print.mock.calls).toEqual([
+        [expect.stringMatching(/forwarded.*bus\.closed.*get\(\) for each use.*"job"/)],
+      ])
+    },
+  )
 
   test('loses nothing over several idle periods, even at maxBuses and right before a shutdown', async () => {
     const { rooms, held, idle, stored } = await idleJob()

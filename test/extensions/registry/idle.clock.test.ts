@@ -91,6 +91,20 @@ describe('a held bus whose room takes time to reopen', () => {
     expect(held.publish({ type: 'result' })).toMatchObject({ id: 1 })
   })
 
+  test('warns once of forwarded writes, and still warns of a dropped one', async () => {
+    const { rooms, held } = await idleJob()
+    using print = vi.spyOn(console, 'error').mockImplementation(() => {})
+    for (const type of ['first', 'second', 'dropped']) {
+      await vi.advanceTimersByTimeAsync(120_000)
+      if (type === 'dropped') await rooms.close()
+      held.publish({ type })
+    }
+    expect(print.mock.calls).toEqual([
+      [expect.stringContaining('forwarded')],
+      [expect.stringContaining('dropped')],
+    ])
+  })
+
   test('does not reopen a room that has ended', async () => {
     const { create, held } = await idleJob({ hasEnded: true })
     held.publish({ type: 'late' })

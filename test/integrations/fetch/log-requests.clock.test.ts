@@ -212,6 +212,25 @@ describe('the list of a name', () => {
     expect(buses.filter(({ closed }) => !closed)).toEqual([])
   })
 
+  test('is reopened without a warning if a registry finds it idle during a slow start', async () => {
+    const { calls, handler, open, route } = backend()
+    await vi.advanceTimersByTimeAsync(3_600_000) // past the rate limit of warnings
+    using print = vi.spyOn(console, 'error')
+    const registry = new BusRegistry({ create: open, idleMs: 100 })
+    let opened = 0
+    async function openListsFirst(id: string) {
+      if (++opened === 3) await new Promise((resolve) => setTimeout(resolve, 500))
+      return registry.get(id)
+    }
+    const response = resumable(handler, { open: openListsFirst, ...NAMED })(keyed())
+    await vi.advanceTimersByTimeAsync(10_000)
+    const replayed = await soon(route().replay(keyed(), 'chat'))
+    calls[0]?.write('late')
+    calls[0]?.end()
+    expect(await soon(Promise.all([(await response).text(), replayed.text()]))).toEqual(['late', 'late'])
+    expect(print).not.toHaveBeenCalled()
+  })
+
   test('takes no memory once its runs are over', async () => {
     const names = new Names(undefined)
     await collect()

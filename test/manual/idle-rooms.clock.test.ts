@@ -1,0 +1,77 @@
+/** Recipes that keep a persistent bus never write to it once its registry has closed it. */
+
+import * as events from 'node:events'
+import { readFileSync } from 'node:fs'
+import { expect, test, vi } from 'vitest'
+import * as root from '../../src/index.ts'
+import { useConsole } from '../support/console.ts'
+import { evaluate, printedWith } from '../support/manual/printed.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
+
+const printed = useConsole()
+const idle = () => vi.advanceTimersByTimeAsync(400_000)
+const dataOf = async (bus: root.BusLike) => (await root.readHistory(bus)).events.map(({ data }) => data)
+
+function sqliteRooms() {
+  const file = TestFile.forTest()
+  return new root.BusRegistry({ create: (key) => file.open({}, key) })
+}
+
+test('a room with a source stores each event once, and keeps one listener', async () => {
+  const file = TestFile.forTest()
+  const recipe = evaluate<{ prices: events.EventEmitter; tickers: root.BusRegistry }>(
+    printedWith('guides/rooms.md', 'onPrice'),
+    {
+      'node:events': events,
+      'resumable-bus': root,
+      'resumable-bus/sqlite': { createSqliteBus: () => file.open() },
+    },
+  )
+  using tickers = recipe.tickers
+  for (const price of [1, 2, 3]) {
+    tickers.get('A')
+    recipe.prices.emit('price:A', price)
+    await idle()
+    expect([tickers.size, recipe.prices.listenerCount('price:A')]).toEqual([0, 1])
+  }
+  expect([await dataOf(tickers.get('A')), printed]).toEqual([[1, 2, 3], []])
+})
+
+test.each(['complete', 'failed'])(
+  'a job with long silences stores its output and the status %s',
+  async (status) => {
+    using buses = sqliteRooms()
+    async function* generate() {
+      for (const word of ['one', 'two']) {
+        yield word
+        await idle()
+      }
+      if (status === 'failed') throw new Error('failed')
+    }
+    const source = /^async function run\(.*?^}/ms.exec(printedWith('guides/jobs.md', 'startJob'))
+    const { run } = evaluate<{ run(name: string, bus: root.BusLike, signal: AbortSignal): Promise<void> }>(
+      `import { buses, generate } from 'app'; export ${source}`,
+      { app: { buses, generate } },
+    )
+    await run('job', buses.get('job'), new AbortController().signal)
+    const bus = buses.get('job')
+    expect([await dataOf(bus), bus.ended, printed]).toEqual([['one', 'two', status], true, []])
+  },
+)
+
+test('presence keeps its room open for as long as it announces users', async () => {
+  using rooms = sqliteRooms()
+  const { presenceChannel } = evaluate<{
+    presenceChannel(bus: root.BusLike, user: string): { onOpen(info: object): void; onClose(): void }
+  }>(readFileSync(new URL('../../examples/board/presence.mjs', import.meta.url), 'utf8'), {
+    'resumable-bus': root,
+  })
+  const bus = rooms.get('lobby')
+  const channel = presenceChannel(bus, 'ann')
+  channel.onOpen({ resumed: false })
+  await idle()
+  expect(bus.closed).toBe(false)
+  channel.onClose()
+  await idle()
+  expect([rooms.size, printed]).toEqual([0, []])
+})
