@@ -11,8 +11,8 @@ const shows = (page: Page, text: string) =>
 
 describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
   describe.each(SETUPS)('version $version over $transport', (setup) => {
-    /** The old bridge does not share version 2 agents. */
-    const isShared = bridge === 'current' || setup.version === 1
+    /** The bridge of e65251c does not share version 2 agents. */
+    const isShared = bridge !== 'e65251c' || setup.version === 1
 
     async function startTurn(options?: DeploymentOptions) {
       const site = new Deployment(setup, {

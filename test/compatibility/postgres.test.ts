@@ -16,7 +16,7 @@ import {
   storedIds,
 } from '../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
-import { testSharing, useVersions } from './rolling-deploy.ts'
+import { RELEASES, testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, type Open, replayOf, testBackend, VERSIONS } from './stored-data.ts'
 
 describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
@@ -72,41 +72,48 @@ describeWithDatabases('processes of both versions on PostgreSQL', (databases) =>
   })
 })
 
-describeWithDatabases('a process of e65251c on a PostgreSQL log', (databases) => {
-  const versions = useVersions()
-  async function openOld(url: string, options: object = {}) {
-    const bus = await versions.old.postgres.createPostgresBus({ pool: poolOf(url), key: KEY, ...options })
-    closedAfterTest(bus)
-    return bus
-  }
+for (const release of RELEASES) {
+  describeWithDatabases(`a process of ${release} on a PostgreSQL log`, (databases) => {
+    const versions = useVersions([release])
+    async function openOld(url: string, options: object = {}) {
+      const bus = await versions[release].postgres.createPostgresBus({
+        pool: poolOf(url),
+        key: KEY,
+        ...options,
+      })
+      closedAfterTest(bus)
+      return bus
+    }
 
-  test('keeps its maximum age, which covers the events that it publishes', async () => {
-    const url = await databases.create()
-    await (await node(url, { maxAgeMs: HOUR })).bus.close()
-    const old = await openOld(url)
-    await publish(old, 2)
-    await age(url, '1 hour')
-    await publish(old, 1)
-    await sql(url, 'select resumable_bus.cleanup()')
-    expect(await storedIds(url)).toEqual([3])
-  })
+    test('keeps its maximum age, which covers the events that it publishes', async () => {
+      const url = await databases.create()
+      await (await node(url, { maxAgeMs: HOUR })).bus.close()
+      // A release that has the option removes the limit if it is omitted.
+      const old = await openOld(url, release === 'e65251c' ? {} : { maxAgeMs: HOUR })
+      await publish(old, 2)
+      await age(url, '1 hour')
+      await publish(old, 1)
+      await sql(url, 'select resumable_bus.cleanup()')
+      expect(await storedIds(url)).toEqual([3])
+    })
 
-  test('frees an idempotency key by evicting its event', async () => {
-    const url = await databases.create()
-    const { bus } = await node(url, { maxRingBytes: 200 })
-    const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })
-    await pay()
-    await publish(await openOld(url, { maxRingBytes: 200 }), 10)
-    expect([await pay(), await pay()]).toMatchObject([{ id: 12 }, { id: 12 }])
-  })
+    test('frees an idempotency key by evicting its event', async () => {
+      const url = await databases.create()
+      const { bus } = await node(url, { maxRingBytes: 200 })
+      const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })
+      await pay()
+      await publish(await openOld(url, { maxRingBytes: 200 }), 10)
+      expect([await pay(), await pay()]).toMatchObject([{ id: 12 }, { id: 12 }])
+    })
 
-  test('announces a trim to a client that resumes, and continues the IDs', async () => {
-    const url = await databases.create()
-    const old = await openOld(url)
-    await publish(old, 3)
-    await (await node(url)).bus.trim()
-    const [event] = await publish(old, 1)
-    const follower = await new Follower(old, { lastEventId: 0 }).upTo(event as BusEvent)
-    expect([follower.reasons, follower.events]).toMatchObject([['ring_evicted'], [{ id: 4 }]])
+    test('announces a trim to a client that resumes, and continues the IDs', async () => {
+      const url = await databases.create()
+      const old = await openOld(url)
+      await publish(old, 3)
+      await (await node(url)).bus.trim()
+      const [event] = await publish(old, 1)
+      const follower = await new Follower(old, { lastEventId: 0 }).upTo(event as BusEvent)
+      expect([follower.reasons, follower.events]).toMatchObject([['ring_evicted'], [{ id: 4 }]])
+    })
   })
-})
+}

@@ -7,7 +7,7 @@ import { KEY, node, separateClient } from '../support/redis/bus.ts'
 import { backdate, HOUR, retainedIds } from '../support/redis/history.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { until } from '../support/until.ts'
-import { testSharing, useVersions } from './rolling-deploy.ts'
+import { RELEASES, testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, testBackend, VERSIONS } from './stored-data.ts'
 
 /** Moves the recorded times of a stream back. Only `XINFO` also reports those that are ahead of the clock. */
@@ -65,49 +65,54 @@ describeOnRedis('processes of both versions on Redis', () => {
   })
 })
 
-describeOnRedis('a process of e65251c on Redis', () => {
-  const versions = useVersions()
+for (const release of RELEASES) {
+  describeOnRedis(`a process of ${release} on Redis`, () => {
+    const versions = useVersions([release])
 
-  async function start(options: object = {}) {
-    const server = await RedisServer.start()
-    const shared = { checkIntervalMs: Infinity, ...options }
-    const { bus } = await node(server.url, { maxAgeMs: HOUR, ...shared })
-    const old = await versions.old.redis.createRedisBus({
-      client: separateClient(server.url),
-      key: KEY,
-      ...shared,
+    async function start(options: object = {}) {
+      const server = await RedisServer.start()
+      const shared = { checkIntervalMs: Infinity, ...options }
+      const { bus } = await node(server.url, { maxAgeMs: HOUR, ...shared })
+      const old = await versions[release].redis.createRedisBus({
+        client: separateClient(server.url),
+        key: KEY,
+        ...shared,
+      })
+      onTestFinished(() => old.close())
+      return { server, bus, old }
+    }
+
+    test('is told of a trim, stops replaying those events, and publishes on', async () => {
+      const { bus, old } = await start()
+      const live = new Follower(old)
+      await live.upTo(last(await publish(bus, 3)))
+      await bus.trim()
+      await until(() => old.earliestAvailableId === 4)
+      const resumed = new Follower(old, { lastEventId: 0 })
+      const events = await publish(old, 1)
+      expect(await resumed.upTo(last(events))).toMatchObject({
+        events: [{ id: 4 }],
+        reasons: ['ring_evicted'],
+      })
+      expect((await live.upTo(last(events))).resyncs).toEqual([])
     })
-    onTestFinished(() => old.close())
-    return { server, bus, old }
-  }
 
-  test('is told of a trim, stops replaying those events, and publishes on', async () => {
-    const { bus, old } = await start()
-    const live = new Follower(old)
-    await live.upTo(last(await publish(bus, 3)))
-    await bus.trim()
-    await until(() => old.earliestAvailableId === 4)
-    const resumed = new Follower(old, { lastEventId: 0 })
-    const events = await publish(old, 1)
-    expect(await resumed.upTo(last(events))).toMatchObject({ events: [{ id: 4 }], reasons: ['ring_evicted'] })
-    expect((await live.upTo(last(events))).resyncs).toEqual([])
-  })
+    test('frees an idempotency key by evicting its event', async () => {
+      const { bus, old } = await start({ maxRingBytes: 200 })
+      const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })
+      await pay()
+      await publish(old, 10)
+      expect([await pay(), await pay()]).toMatchObject([{ id: 12 }, { id: 12 }])
+    })
 
-  test('frees an idempotency key by evicting its event', async () => {
-    const { bus, old } = await start({ maxRingBytes: 200 })
-    const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })
-    await pay()
-    await publish(old, 10)
-    expect([await pay(), await pay()]).toMatchObject([{ id: 12 }, { id: 12 }])
+    test('shares a byte limit with a bus that has maxAgeMs, which expires the events of both', async () => {
+      const { server, bus, old } = await start({ maxRingBytes: 200 })
+      for (const writer of [bus, old, bus, old, bus]) await publish(writer, 2)
+      await old.catchUp()
+      const replay = () => replayedIds(old, { lastEventId: 0, epoch: old.epoch })
+      expect([await replay(), await retainedIds(bus)]).toEqual(Array(2).fill([6, 7, 8, 9, 10]))
+      await backdate(server, 9, HOUR)
+      expect([await retainedIds(bus), await replay()]).toEqual([[10], [10]])
+    })
   })
-
-  test('shares a byte limit with a bus that has maxAgeMs, which expires the events of both', async () => {
-    const { server, bus, old } = await start({ maxRingBytes: 200 })
-    for (const writer of [bus, old, bus, old, bus]) await publish(writer, 2)
-    await old.catchUp()
-    const replay = () => replayedIds(old, { lastEventId: 0, epoch: old.epoch })
-    expect([await replay(), await retainedIds(bus)]).toEqual(Array(2).fill([6, 7, 8, 9, 10]))
-    await backdate(server, 9, HOUR)
-    expect([await retainedIds(bus), await replay()]).toEqual([[10], [10]])
-  })
-})
+}

@@ -1,4 +1,4 @@
-/** The package of commit e65251c and the current source side by side, as during a rolling deploy. */
+/** Earlier releases and the current source side by side, as during a rolling deploy. */
 
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
@@ -24,24 +24,37 @@ const current = { acp, core, client, fetch: runs, node, postgres, redis, sqlite,
 type Package = typeof current
 type Open = (version: Package, key: string) => Promise<LogBus>
 
-export const ORDERS = [
-  ['old', 'current'],
-  ['current', 'old'],
-] as const
+/** The oldest release that can run beside this one, and the latest. Each has a `package.tar.gz` in `fixtures`. */
+export const RELEASES = ['e65251c', '795e5b6'] as const
+type Version = (typeof RELEASES)[number] | 'current'
 
-/** Unpacks and imports the old version before the tests. */
-export function useVersions(): Record<'old' | 'current', Package> {
-  const versions = { current, old: {} as Package }
+export const ORDERS = RELEASES.flatMap((release): [Version, Version][] => [
+  [release, 'current'],
+  ['current', release],
+])
+
+/** Unpacks and imports the releases before the tests. */
+export function useVersions(releases: readonly Version[] = RELEASES): Record<Version, Package> {
+  const versions = { current } as Record<Version, Package>
   let folder: string
   beforeAll(async () => {
     // Within `node_modules`, so that Node loads it as it is.
     const cache = join(import.meta.dirname, '../../node_modules/.cache')
     mkdirSync(cache, { recursive: true })
-    folder = mkdtempSync(join(cache, 'e65251c-'))
-    execFileSync('tar', ['-xzf', join(import.meta.dirname, 'fixtures/e65251c/package.tar.gz'), '-C', folder])
-    for (const entry of Object.keys(current)) {
-      const file = join(folder, 'dist', `${entry === 'core' ? 'index' : entry}.js`)
-      Object.assign(versions.old, { [entry]: await import(file) })
+    folder = mkdtempSync(join(cache, 'releases-'))
+    for (const release of releases) {
+      const root = join(folder, release)
+      mkdirSync(root)
+      execFileSync('tar', [
+        '-xzf',
+        join(import.meta.dirname, 'fixtures', release, 'package.tar.gz'),
+        '-C',
+        root,
+      ])
+      for (const entry of Object.keys(current)) {
+        const file = join(root, 'dist', `${entry === 'core' ? 'index' : entry}.js`)
+        versions[release] = { ...versions[release], [entry]: await import(file) }
+      }
     }
   })
   afterAll(() => rmSync(folder, { recursive: true, force: true }))
@@ -92,7 +105,7 @@ export function testSharing(start: () => Promise<Open>): void {
     test('the old one gets a keyed event once, live and replayed, and never its key', async () => {
       const open = await opener()
       const [a, b] = [await open(versions[firstName], 'room'), await open(versions[secondName], 'room')]
-      const [old, bus] = firstName === 'old' ? [a, b] : [b, a]
+      const [old, bus, release] = firstName === 'current' ? [b, a, secondName] : [a, b, firstName]
       const live = new Follower(old)
       for (const data of ['first', 'retry']) {
         await bus.publish({ type: 'paid', data }, { idempotencyKey: 'a' })
@@ -103,7 +116,10 @@ export function testSharing(start: () => Promise<Open>): void {
         { id: 2, v: 1, type: 'said', data: 'first' },
         { id: 3, v: 1, type: 'said', data: 'retry' },
       ]
-      for (const follower of [live, new Follower(await open(versions.old, 'room'), { lastEventId: 0 })]) {
+      for (const follower of [
+        live,
+        new Follower(await open(versions[release], 'room'), { lastEventId: 0 }),
+      ]) {
         await follower.upTo(last(events))
         expect([follower.events, follower.resyncs]).toEqual([events, []])
       }

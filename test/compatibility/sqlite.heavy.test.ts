@@ -6,7 +6,7 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { publishNotes, TestFile } from '../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../support/sqlite/database.ts'
-import { useVersions } from './rolling-deploy.ts'
+import { RELEASES, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, replayOf, testBackend, VERSIONS } from './stored-data.ts'
 
 const maxAgeMs = 3_600_000
@@ -78,11 +78,11 @@ function backdating(ms: number): string {
     UPDATE resumable_bus_logs SET due_at = due_at - ${ms}`
 }
 
-describe('e65251c', () => {
-  const versions = useVersions()
+describe.each(RELEASES)('%s', (release) => {
+  const versions = useVersions([release])
   const openOld = (file: TestFile, options: object = {}) =>
     closedAfterTest(
-      versions.old.sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }),
+      versions[release].sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }),
     ) as SqliteBus
   const pay = (bus: SqliteBus, idempotencyKey: string) =>
     bus.publish({ type: 'paid', data: 1 }, { idempotencyKey })
@@ -98,27 +98,17 @@ describe('e65251c', () => {
     const old = openOld(file)
     publishNotes(old, 4)
     const gap = { type: 'state_resync_required' }
-    expect(await replayOf(old, epoch)).toMatchObject([gap, toId === 3 ? gap : { id: 3 }, { id: 4 }])
+    const emptied = release === 'e65251c' ? [gap] : []
+    expect(await replayOf(old, epoch)).toMatchObject([
+      gap,
+      ...(toId === 3 ? emptied : [{ id: 3 }]),
+      { id: 4 },
+    ])
     expect(old.epoch).toBe(epoch)
     old.close()
 
     const next = file.open({ maxAgeMs })
     expect([next.epoch, next.earliestAvailableId, next.lastEventId]).toEqual([epoch, toId + 1, 4])
-  })
-
-  test('writes events without a time, which count from when the current version next opens the file', () => {
-    const file = TestFile.forTest()
-    file.open({ maxAgeMs })
-    file.close()
-    const old = openOld(file)
-    publishNotes(old, 1, 2)
-    old.close()
-    for (const kept of [[1, 2], []]) {
-      file.close()
-      age(file)
-      file.open({}, 'unrelated')
-      expect(file.notes()).toEqual(kept)
-    }
   })
 
   test('serves keyed events without their keys, and hands the keys back', async () => {
@@ -131,7 +121,7 @@ describe('e65251c', () => {
     const old = openOld(file)
     const frames = await replayOf(old, bus.epoch)
     expect(frames).toEqual(events)
-    expect(frames.map((frame) => versions.old.sse.formatSseFrame(frame)).join()).not.toContain('secret')
+    expect(frames.map((frame) => versions[release].sse.formatSseFrame(frame)).join()).not.toContain('secret')
     publishNotes(old, 4)
     old.close()
     const next = file.open()
@@ -149,6 +139,46 @@ describe('e65251c', () => {
     expect(pay(file.open(), 'secret')?.id).toBe(10)
   })
 
+  test('as a copy that joins, gets a keyed event once, without its key', async () => {
+    const file = TestFile.forTest()
+    const bus = file.open()
+    pay(bus, 'a')
+    const old = openOld(file)
+    for (const key of 'abb') pay(bus, key)
+    expect(await replayOf(old, bus.epoch)).toEqual([1, 2].map((id) => ({ id, v: 1, type: 'paid', data: 1 })))
+  })
+
+  if (release !== 'e65251c') {
+    test.each(['opened the file', 'joins'])('as the copy that %s, shares keys and trims', (role) => {
+      const file = TestFile.forTest()
+      if (role === 'joins') file.open({ maxAgeMs })
+      const old = openOld(file, { maxAgeMs })
+      const bus = file.open({ maxAgeMs })
+      expect([pay(old, 'a'), pay(bus, 'a'), pay(bus, 'b'), pay(old, 'b')].map((event) => event?.id)).toEqual([
+        1, 1, 2, 2,
+      ])
+      bus.trim(1)
+      expect(old.earliestAvailableId).toBe(2)
+    })
+    return
+  }
+
+  // e65251c has no ages, trims or idempotency keys.
+  test('writes events without a time, which count from when the current version next opens the file', () => {
+    const file = TestFile.forTest()
+    file.open({ maxAgeMs })
+    file.close()
+    const old = openOld(file)
+    publishNotes(old, 1, 2)
+    old.close()
+    for (const kept of [[1, 2], []]) {
+      file.close()
+      age(file)
+      file.open({}, 'unrelated')
+      expect(file.notes()).toEqual(kept)
+    }
+  })
+
   test('as the copy that opened the file, makes only keyed publishes fail, until the file is reopened', () => {
     const file = TestFile.forTest()
     const old = openOld(file)
@@ -158,15 +188,6 @@ describe('e65251c', () => {
     old.close()
     file.close()
     expect(pay(file.open(), 'a')?.id).toBe(2)
-  })
-
-  test('as a copy that joins, gets a keyed event once, without its key', async () => {
-    const file = TestFile.forTest()
-    const bus = file.open()
-    pay(bus, 'a')
-    const old = openOld(file)
-    for (const key of 'abb') pay(bus, key)
-    expect(await replayOf(old, bus.epoch)).toEqual([1, 2].map((id) => ({ id, v: 1, type: 'paid', data: 1 })))
   })
 
   test('as the copy that opened the file, makes trim and maxAgeMs fail', () => {

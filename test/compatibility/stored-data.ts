@@ -8,6 +8,7 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import { type BusLike, type Frame, readHistory } from '../../src/index.ts'
 import { resumable } from '../../src/integrations/fetch/index.ts'
 import commit2ddedf8 from './fixtures/2ddedf8/written.json'
+import commit795e5b6 from './fixtures/795e5b6/written.json'
 import d4b5b25 from './fixtures/d4b5b25/written.json'
 import e173b88 from './fixtures/e173b88/written.json'
 import e65251c from './fixtures/e65251c/written.json'
@@ -222,6 +223,7 @@ export const VERSIONS = [
   { version: 'd4b5b25', folder: 'd4b5b25', dump: 'd4b5b25', stored: d4b5b25 },
   { version: '2ddedf8', folder: '2ddedf8', dump: '2ddedf8', stored: commit2ddedf8 },
   { version: 'e173b88', folder: 'e173b88', dump: 'e173b88', stored: e173b88 },
+  { version: '795e5b6', folder: '795e5b6', dump: '795e5b6', stored: commit795e5b6 },
 ]
 
 export function testBackend(
@@ -230,8 +232,9 @@ export function testBackend(
   load: Load,
 ): void {
   testStoredData(stored[backend], load)
-  const withHistory = [d4b5b25, commit2ddedf8, e173b88].find((version) => version === stored)
+  const withKeys = [e173b88, commit795e5b6].find((version) => version === stored)
+  const withHistory = [d4b5b25, commit2ddedf8, withKeys].find((version) => version === stored)
   if (stored === e65251c || withHistory) testRepeatedRequests(stored[backend], load)
   if (withHistory) testHistory(withHistory[backend].history, load)
-  if (stored === e173b88) testKeys(e173b88[backend].keyed, load)
+  if (withKeys) testKeys(withKeys[backend].keyed, load)
 }

@@ -16,6 +16,7 @@ for (const [commit, describeWithServer, server] of [
   ['d4b5b25', describeOnPostgres, PostgresServer],
   ['2ddedf8', describeOnPostgres, PostgresServer],
   ['e173b88', describeOnPostgres, PostgresServer],
+  ['795e5b6', describeOnPostgres, PostgresServer],
 ] as const) {
   describeWithServer(`a program that uses the exports of ${commit}`, () => {
     test.each(FORMATS)('runs as $format without a warning', async ({ format, type }) => {

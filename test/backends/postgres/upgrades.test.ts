@@ -30,6 +30,8 @@ const REVISION_3 = readFileSync(new URL('fixtures/revision-3.sql', import.meta.u
 const REVISION_4 = readFileSync(new URL('fixtures/revision-4.sql', import.meta.url), 'utf8')
 const REVISION_5 = readFileSync(new URL('fixtures/revision-5.sql', import.meta.url), 'utf8')
 const REVISION_6 = readFileSync(new URL('fixtures/revision-6.sql', import.meta.url), 'utf8')
+/** `POSTGRES_SCHEMA_SQL` of commit 795e5b6. */
+const REVISION_7 = readFileSync(new URL('fixtures/revision-7.sql', import.meta.url), 'utf8')
 const REVISIONS = [
   [1, REVISION_1],
   [2, REVISION_2],
@@ -37,6 +39,7 @@ const REVISIONS = [
   [4, REVISION_4],
   [5, REVISION_5],
   [6, REVISION_6],
+  [7, REVISION_7],
 ] as const
 
 const CURRENT_REVISION = Number(/revision constant integer := (\d+)/.exec(POSTGRES_SCHEMA_SQL)?.[1])

@@ -10,6 +10,7 @@ const FOLDERS = {
   d4b5b25: 'consumer-d4b5b25',
   '2ddedf8': 'consumer-2ddedf8',
   e173b88: 'consumer-e173b88',
+  '795e5b6': 'consumer-795e5b6',
 }
 
 export const FORMATS = [
