@@ -44,8 +44,9 @@ export class Database {
   /** That of the first bus, which the connections keep anyway. */
   readonly context = captureContext()
   readonly calls: GroupCommit = new GroupCommit(this)
+  readonly #write: Query = (text, values) => this.writes.run(() => this.query(text, values))
   /** Like `query`, but fails at once during an outage. */
-  readonly renewalQuery: Query = paced((text, values) => this.writes.run(() => this.query(text, values)))
+  readonly renewalQuery: Query = paced(this.#write)
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener
@@ -68,7 +69,7 @@ export class Database {
     this.#listener = new Listener(copyOf(listenPool, 1), this.#requests, readOnly, (delayMs) =>
       this.#cleanup?.runWithin(delayMs),
     )
-    this.#cleanup = readOnly ? undefined : new Cleanup(this.query, this.#listener)
+    this.#cleanup = readOnly ? undefined : new Cleanup(this.#write, this.#listener)
   }
 
   get lacksNotifications(): boolean {

@@ -100,13 +100,16 @@ export class PostgresLog implements Driver {
     }
     // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
     const setsAge = maxAgeMs || (epoch === '' && (await this.#hasRevision(HISTORY_REVISION)))
-    const bounds = await (setsAge
-      ? this.#json<LogBounds>(
-          'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
-          ...values,
-          intervalOf(maxAgeMs),
-        )
-      : this.#json<LogBounds>('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values))
+    const sync = (): Promise<LogBounds> =>
+      setsAge
+        ? this.#json(
+            'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
+            ...values,
+            intervalOf(maxAgeMs),
+          )
+        : this.#json('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values)
+    // Opening may create the log.
+    const bounds = await (epoch === '' ? this.#write(sync) : sync())
     this.#startRenewals()
     if (this.#database.revision < OUTAGE_REVISION) this.#holder = undefined
     else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
@@ -149,7 +152,7 @@ export class PostgresLog implements Driver {
     // An earlier revision can only lock the log, with an append to an epoch that does not exist.
     const call =
       this.#database.revision < OUTAGE_REVISION ? "append($1, '', '', 0, 0, '')" : 'check_writable($1)'
-    await this.#query(`select resumable_bus.${call}`)
+    await this.#write(() => this.#query(`select resumable_bus.${call}`))
   }
 
   async read(afterId: number, toId: number): Promise<LogEntry[]> {
@@ -164,7 +167,7 @@ export class PostgresLog implements Driver {
 
   async trim(epoch: string, toId: number): Promise<'epoch' | 'trimmed'> {
     await this.#requireHistory('trim')
-    return this.#json('select resumable_bus.trim_log($1, $2, $3)', epoch, toId)
+    return this.#write(() => this.#json('select resumable_bus.trim_log($1, $2, $3)', epoch, toId))
   }
 
   broadcast(message: string): Promise<void> {
@@ -181,7 +184,8 @@ export class PostgresLog implements Driver {
 
   async saveState(name: string, { epoch, lastEventId, json }: LogState, seen: LogPosition): Promise<void> {
     const sql = 'select resumable_bus.save_state($1, $2, $3, $4, $5, $6, $7)'
-    await this.#query(sql, checkKey('storeAs', name), epoch, lastEventId, json, seen.lastId, seen.dedupKey)
+    const values = [checkKey('storeAs', name), epoch, lastEventId, json, seen.lastId, seen.dedupKey]
+    await this.#write(() => this.#query(sql, ...values))
   }
 
   async listStates(): Promise<ListedState[]> {
@@ -274,6 +278,10 @@ export class PostgresLog implements Driver {
     return JSON.parse(
       await this.#send((database) => database.calls.run([name, this.#options.key, ...values])),
     )
+  }
+
+  #write<T>(request: () => Promise<T>): Promise<T> {
+    return this.#database.writes.run(request)
   }
 
   /** `$1` is the key. */

@@ -37,7 +37,7 @@ export interface BusRegistryOptions<Made> {
   create?: ((name: string) => Made) | undefined
   /**
    * Milliseconds without subscribers or new events after which a bus is released. An in-memory bus then loses its events,
-   * unless your code still references it. A persistent one is closed, and passes later publishes and `end` to the name's current bus.
+   * unless your code still references it. A persistent one is closed, and passes later publishes and `end` to the name's current bus, with a warning.
    * Default: 300,000. 0 means never, as does `Infinity`.
    */
   idleMs?: number | undefined
@@ -90,7 +90,7 @@ const SWEEPS_PER_IDLE_TIME = 1000
  * A bus with no subscribers or events for `idleMs` is released with its retained events, and a client that reconnects
  * later receives `epoch_reset`. A plain `EventBus` is not closed: while your code references it, it stays usable and
  * `get` returns the same instance. Other buses may hold connections or files, so they are closed and `get` creates a new one. A
- * persistent bus of this package then passes `publish`, `publishEphemeral` and `end` to the new one. Call `get` again for anything else.
+ * persistent bus of this package then passes `publish`, `publishEphemeral` and `end` to the new one, with a warning. Call `get` again for anything else.
  *
  * Closing a bus removes it from the registry immediately.
  *

@@ -171,8 +171,9 @@ async function sendResponse(
   }
 }
 
-function setbackOf({ status, headers, body }: Response, req: NodeRequest): Setback | undefined {
-  const marked = body && initialSetback(body)
+function setbackOf(response: Response, req: NodeRequest): Setback | undefined {
+  const { status, headers, body } = response
+  const marked = initialSetback(response)
   if (marked) return marked
   if (status === 503 && headers.has('retry-after')) return 'failed'
   return body && SELF_PACED in body ? earlierSetback(req) : undefined

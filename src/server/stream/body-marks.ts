@@ -15,17 +15,19 @@ const ON_SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.onSentAwa
 /** The body yields to the event loop during a replay, so its reader need not. That would hold back live events too. */
 export const SELF_PACED: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.selfPaced')
 
-export function markBody(body: ReadableStream, mark: symbol, value: unknown = true): void {
+export function markBody(body: ReadableStream | Response, mark: symbol, value: unknown = true): void {
   Object.defineProperty(body, mark, { value, configurable: true })
 }
 
+/** Marks both, since middleware may put the body into a new response, and `clone` gives the response a new body. */
 export function withSetback(response: Response, setback: Setback | undefined): Response {
-  if (setback && response.body) markBody(response.body, LAST_ON_CONNECTION, setback)
+  if (!setback || !response.body) return response
+  for (const part of [response, response.body]) markBody(part, LAST_ON_CONNECTION, setback)
   return response
 }
 
-export function initialSetback(body: ReadableStream): Setback | undefined {
-  return Reflect.get(body, LAST_ON_CONNECTION)
+export function initialSetback(response: Response): Setback | undefined {
+  return Reflect.get(response, LAST_ON_CONNECTION) ?? Reflect.get(response.body ?? {}, LAST_ON_CONNECTION)
 }
 
 export function markSentAway(body: ReadableStream, setback: Setback): void {

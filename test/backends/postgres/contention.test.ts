@@ -28,11 +28,13 @@ describeOnPostgres('buses that share connections', () => {
         published.push(writers[0]?.bus.publish({ type: 'said' }))
         return (await admin.query("select from pg_stat_activity where wait_event = 'SyncRep'")).rowCount === 1
       }, 'a commit that waits')
+      expect(await pagedIds((await node(url, { pool })).bus)).toEqual([1])
       for (const writer of writers) {
+        published.push(node(url, { pool, key: `new ${published.length}`, timeoutMs: 0 }))
         published.push(writer.bus.publish({ type: 'said' }))
         await bus.catchUp()
       }
-      expect(await pagedIds((await node(url, { pool })).bus)).toEqual([1])
+      expect(await pagedIds(bus)).toEqual([1])
     } finally {
       await requireStandby('')
       await Promise.all(published)

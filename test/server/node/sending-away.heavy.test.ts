@@ -173,6 +173,14 @@ describe.each([
       handler(new Request(url, { method: 'POST', headers: { 'idempotency-key': crypto.randomUUID() } })),
     )
     expect(await isKept(route)).toBe(false)
+    const logged = toNodeHandler(async ({ url }) => {
+      const response = await handler(
+        new Request(url, { method: 'POST', headers: { 'idempotency-key': crypto.randomUUID() } }),
+      )
+      await response.clone().text()
+      return response
+    })
+    expect(await isKept(logged)).toBe(false)
     expect(await isKept(toNodeHandler(() => new Response(null, { status: 503 })))).toBe(true)
   })
 })
