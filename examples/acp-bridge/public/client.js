@@ -7,7 +7,7 @@
  * @property {(isWorking: boolean, stopReason?: string) => void} setWorking May repeat the current state.
  * @property {(title: string, options: object[], signal: AbortSignal) => Promise<object>} askPermission
  * @property {() => void} cancelPermissions
- * @property {(title: string, text: string) => void} addError
+ * @property {(title: string, text: string, action?: { name: string, act: () => void }) => Element} addError
  */
 import { createPeer } from './json-rpc.js'
 
@@ -74,6 +74,8 @@ class Session {
   #loading = Promise.resolve()
   /** Version 1: the view already has this page's prompt, which some agents echo. */
   #skipsEcho = false
+  /** Shown while another agent has the session. Loading would take it from there, so the user decides. */
+  #moveOffer
 
   constructor({ peer, version, setup, id, view }) {
     this.#peer = peer
@@ -87,10 +89,12 @@ class Session {
   /** The bridge sends the history, the state of the turn and pending permission requests. Live updates follow. */
   load() {
     const params = { ...this.#setup, sessionId: this.id }
-    const request = () =>
-      this.#version === 2
+    const request = () => {
+      if (this.#moveOffer) return undefined
+      return this.#version === 2
         ? this.#peer.request('session/resume', { ...params, replayFrom: { type: 'start' } })
         : this.#peer.request('session/load', params)
+    }
     this.#loading = this.#loading.then(request, request)
     return this.#loading
   }
@@ -127,9 +131,12 @@ class Session {
       case '_resumable_bus/history':
         this.#skipsEcho = false
         view.clear()
+        if (this.#moveOffer) this.#offerMove()
         break
       case '_resumable_bus/state_resync_required':
-        if (reason === 'transcript_truncated')
+        if (reason === 'session_reopened') this.#withdrawOffer()
+        if (reason === 'session_moved') this.#offerMove()
+        else if (reason === 'transcript_truncated')
           view.addError('Older messages are missing.', 'The history is too long.')
         else this.load().catch((error) => view.addError('Some messages were lost.', error.message))
         break
@@ -138,6 +145,21 @@ class Session {
         view.addError('The session has expired.', 'Reload the page to continue.')
         break
     }
+  }
+
+  #offerMove(text = 'It was opened on another device.') {
+    const act = () => {
+      this.#withdrawOffer()
+      this.load().catch((error) => this.#offerMove(error.message))
+    }
+    this.#withdrawOffer()
+    this.view.setWorking(false)
+    this.#moveOffer = this.view.addError('This conversation has moved.', text, { name: 'Continue here', act })
+  }
+
+  #withdrawOffer() {
+    this.#moveOffer?.remove()
+    this.#moveOffer = undefined
   }
 
   /** Version 1: the page shows its own prompt, and the response ends the turn. */

@@ -189,7 +189,7 @@ export function createTranscript(root, isReplayed = () => false) {
       body.append(element('b', '', title), ' ', element('span', '', printable(text)))
       mark.append(body)
       if (action) mark.append(createButton(action.name, action.act))
-      add({ root: mark })
+      return add({ root: mark }).root
     },
   }
 }

@@ -4,6 +4,8 @@ import { createAcpWebSocketStream } from 'resumable-bus/acp'
 
 const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const view = document.body.appendChild(document.createElement('pre'))
+const moveButton = Object.assign(document.createElement('button'), { textContent: 'Continue here' })
+moveButton.onclick = () => open().catch(() => view.after(moveButton))
 
 const app = client({ name: 'mine' })
 app.onRequest('session/request_permission', () => ({ outcome: { outcome: 'cancelled' } })) // ask the user
@@ -26,8 +28,12 @@ app.onNotification(
 )
 app.onNotification(
   '_resumable_bus/state_resync_required',
-  (params) => params,
-  () => void open(),
+  (params) => params as { reason: string },
+  ({ params: { reason } }) => {
+    // Loading a moved session takes it from the other device, so the user decides.
+    if (reason === 'session_moved') view.after(moveButton)
+    else if (reason === 'session_reopened' || !moveButton.isConnected) void open()
+  },
 )
 app.onNotification(
   '_resumable_bus/session_expired',
@@ -35,7 +41,7 @@ app.onNotification(
   () => {
     view.replaceChildren()
     report('The agent no longer has that conversation.')
-    void open()
+    if (!moveButton.isConnected) void open()
   },
 )
 
@@ -46,6 +52,7 @@ let opened: Promise<string>
 void open()
 
 function open(): Promise<string> {
+  moveButton.remove()
   opened = loadOrCreate()
   opened.catch(() => report('The conversation could not be opened.'))
   return opened
@@ -72,6 +79,7 @@ function report(problem: string) {
 }
 
 export async function ask(text: string) {
+  if (moveButton.isConnected) throw new Error('This conversation has moved to another device')
   opened = opened.catch(open) // retry after a temporary failure
   const sessionId = await opened
   if (view.ariaBusy === 'true') throw new Error('Wait for the end of the turn') // or the prompt would appear inside its reply

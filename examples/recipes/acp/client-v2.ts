@@ -9,6 +9,8 @@ import { createAcpWebSocketStream } from 'resumable-bus/acp'
 
 const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const view = document.body.appendChild(document.createElement('pre'))
+const moveButton = Object.assign(document.createElement('button'), { textContent: 'Continue here' })
+moveButton.onclick = () => open().catch(() => view.after(moveButton))
 const messages = new Map<string, string>()
 const textOf = (block: ContentBlock) => (ContentBlock.isText(block) ? block.text : '')
 const render = () => view.replaceChildren([...messages.values()].join('\n'))
@@ -31,8 +33,12 @@ app.onNotification(
 )
 app.onNotification(
   '_resumable_bus/state_resync_required',
-  (params) => params,
-  () => void open(),
+  (params) => params as { reason: string },
+  ({ params: { reason } }) => {
+    // Loading a moved session takes it from the other device, so the user decides.
+    if (reason === 'session_moved') view.after(moveButton)
+    else if (reason === 'session_reopened' || !moveButton.isConnected) void open()
+  },
 )
 app.onNotification(
   '_resumable_bus/session_expired',
@@ -40,7 +46,7 @@ app.onNotification(
   () => {
     messages.clear()
     report('The agent no longer has that conversation.')
-    void open()
+    if (!moveButton.isConnected) void open()
   },
 )
 
@@ -51,6 +57,7 @@ let opened: Promise<string>
 void open()
 
 function open(): Promise<string> {
+  moveButton.remove()
   opened = resumeOrCreate()
   opened.catch(() => report('The conversation could not be opened.'))
   return opened
@@ -78,6 +85,7 @@ function report(problem: string) {
 }
 
 export async function ask(text: string) {
+  if (moveButton.isConnected) throw new Error('This conversation has moved to another device')
   opened = opened.catch(open) // retry after a temporary failure
   await agent.request('session/prompt', { sessionId: await opened, prompt: [{ type: 'text', text }] })
 }

@@ -14,6 +14,7 @@ const NOTICES = new Map([
   ['_resumable_bus/session_expired', 'The agent no longer has this conversation. Start a new one.'],
   ['_resumable_bus/cancel_dropped', 'A newer turn has started, and was not canceled.'],
 ])
+const MOVED = 'This conversation has moved to another device. Open it again to continue here.'
 
 const url = process.argv[2]
 if (!url) {
@@ -52,7 +53,8 @@ const showNotices = new TransformStream({
     if (!message.method) pending.delete(message.id)
     const notice = NOTICES.get(message.method)
     if (!notice) return output.enqueue(message)
-    const content = { type: 'text', text: `\n\n[${notice}]\n\n` }
+    const text = message.params?.reason === 'session_moved' ? MOVED : notice
+    const content = { type: 'text', text: `\n\n[${text}]\n\n` }
     const named = message.params?.sessionId
     for (const sessionId of named ? [named] : bridge.sessions) {
       const update = { sessionUpdate: 'agent_message_chunk', messageId: randomUUID(), content }
