@@ -286,6 +286,31 @@ function scenarios(agent: Agent, transport: Transport): void {
     },
   )
 
+  test('moves a session away and back while another waits for a permission', async () => {
+    const own = await deploy({})
+    const [page, asking] = [await start(own), await start(own)]
+    await page.runTurn('say first 3')
+    await asking.prompt('touch say waiting 3')
+    await asking.untilPermission()
+    for (const locked of [page, asking]) locked.unload()
+
+    const editor = await Page.open(own, otherTransport, { isEditor: true })
+    await editor.join(page.sessionId)
+    await editor.runTurn('say second 3')
+    await editor.close()
+
+    const back = await page.reload()
+    await back.runTurn('say third 3')
+    const prompts = ['say first 3', 'say second 3', 'say third 3']
+    expect(prompts.filter((prompt) => own.model.lastRequest.includes(prompt))).toEqual(prompts)
+    expect(restored(back)).toEqual(prompts.flatMap((prompt) => turn(prompt)))
+    expect(own.processes[0]).toBe(agent.name === 'claude' ? 'running' : 'exited')
+    if (agent.name !== 'claude') return
+    const unlocked = await asking.reload()
+    await unlocked.allow()
+    await expectFinished([unlocked], turn('touch say waiting 3'))
+  })
+
   test('leaves no process of an abandoned session', async () => {
     const own = await deploy({ agentGraceMs: 500 })
     const staying = await start(own)

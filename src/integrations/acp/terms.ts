@@ -12,6 +12,8 @@ export interface InitializeTerms {
   readonly connection?: unknown
   /** From the client: a name shared by all its connections, so that the responses to its prompts reach the current one. */
   readonly client?: unknown
+  /** From the client: it reconnects by itself, so no turn should end to make room for it. */
+  readonly reconnect?: unknown
   /** From the bridge, only if the client has its previous agent: the IDs of pending agent requests that name no session. */
   readonly openRequests?: unknown
   /** WebSocket only. From the client: the version of the resume protocol, 1. From the bridge: the secret connection ID. */

@@ -14,7 +14,7 @@
 import { after, settlesWithin } from '../../../util/timer.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import { type Fields, fieldsOf, isRequest, type Message, sessionOf } from '../messages.ts'
-import { updateIn } from '../protocol.ts'
+import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn, withTerms } from '../terms.ts'
 import { retentionOf } from '../updates.ts'
@@ -22,6 +22,7 @@ import { negotiatedVersion, type ProtocolVersion } from '../versions.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
+import { isAutomatic } from './client-request.ts'
 import type { Outcomes } from './outcomes.ts'
 import { AgentPeer } from './peer.ts'
 import { Router } from './router.ts'
@@ -171,6 +172,9 @@ export class Agent implements AgentScope {
     message: Message,
     sessionId = sessionOf(message),
   ): Promise<boolean> {
+    if (sessionId !== undefined && isRequest(message) && ruleOf(message).effect === 'open') {
+      this.sessions.dropStaleCopy(sessionId, isAutomatic(message))
+    }
     const stop = this.#stop
     if (stop) {
       // Anything else was meant for the old process.

@@ -29,6 +29,7 @@ interface Offer {
   /** The client declares `fs` or `terminal`. */
   readonly hasResources: boolean
   readonly previousConnection: unknown
+  readonly isReconnect: boolean
 }
 
 interface RunningAgent {
@@ -65,7 +66,7 @@ export class Agents {
   agentFor({ params }: Message, context: Omit<AgentContext, 'signal'>): Agent | undefined {
     const offer = offerIn(params, context)
     const found = this.#find(offer, (running) => wouldNegotiateSame(running, offer.version))
-    if (!found && !this.#makeRoomFor(offer.owner)) return undefined
+    if (!found && !this.#makeRoomFor(offer)) return undefined
     const running = found ?? this.#create(offer, context)
     this.#join(running, context.connectionId)
     return running.agent
@@ -104,8 +105,8 @@ export class Agents {
     this.#running.add(running)
   }
 
-  /** At a limit, closes one of the owner's agents that is unused or gives way, or else an unused one of another. False if there is none. */
-  #makeRoomFor(owner: string | undefined): boolean {
+  /** At a limit, closes the agent whose loss costs least, among the unused ones and the owner's that give way. False if there is none. */
+  #makeRoomFor({ owner, isReconnect }: Offer): boolean {
     const { maxAgents, maxAgentsPerOwner } = this.#host.settings.limits
     const all = [...this.#running]
     const own = owner === undefined ? [] : all.filter(({ offer }) => offer.owner === owner)
@@ -114,9 +115,10 @@ export class Agents {
     const abandoned = own.filter(({ agent }) => agent.givesWay)
     const [{ agent } = {}] = [
       ...own.filter(({ agent }) => agent.isUnused),
-      ...abandoned.filter(({ agent }) => agent.requests.size === 0),
-      ...abandoned,
+      ...abandoned.filter(({ agent }) => !agent.sessions.displacement.mayHaveWork()),
       ...all.filter(({ agent }) => !isOwnerFull && agent.isUnused),
+      ...abandoned.filter(({ agent }) => !agent.sessions.all.some(({ hasWork }) => hasWork)),
+      ...(isReconnect ? [] : abandoned),
     ]
     for (const client of [...(agent?.clients ?? [])]) client.expire()
     agent?.closeBecause('evicted')
@@ -177,6 +179,7 @@ function offerIn(params: unknown, { request, owner }: Omit<AgentContext, 'signal
     version: versionNumberIn(params),
     hasResources: Boolean(terminal) || Object.values(fieldsOf(fs)).includes(true),
     previousConnection: termsIn(params)?.connection,
+    isReconnect: termsIn(params)?.reconnect === true,
   }
 }
 

@@ -1,11 +1,17 @@
 import type { ErrorCode } from '../../../util/error-code.ts'
 import { errorResponse, type Message } from '../messages.ts'
+import { AUTOMATIC_ID } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
 
 export const AGENT_GONE = 'the agent is no longer running'
 export const SESSION_IN_USE =
   'the session is in use by another agent: close it there first, or disconnect that client. If a turn is still running, try again when it has ended'
 export const SESSION_CLOSED = 'the session is closed'
+
+/** The user did not ask for it, so it must cost no other client or work anything. */
+export function isAutomatic({ id }: Message): boolean {
+  return typeof id === 'string' && id.startsWith(AUTOMATIC_ID)
+}
 
 /** A client's request, until it has a response. */
 export class ClientRequest {

@@ -3,6 +3,7 @@
  *
  * A grace period keeps things only while nobody needs them. So the user's own absent clients give way, and so does work that only
  * waits for them. A connected client, work that is progressing, and history that the agent cannot load again never do.
+ * A client that merely reconnects takes no session from a client, and ends no work.
  */
 
 import { now } from '../../../util/timer.ts'
@@ -41,7 +42,8 @@ export class Displacement {
   }
 
   /** Whether the session may leave this agent for one that opens it. */
-  mayMove(session: LiveSession): boolean {
+  mayMove(session: LiveSession, isAutomatic: boolean): boolean {
+    if (isAutomatic) return session.isUnused && !session.mayHaveWork
     const canReopen = this.#agent.canReplay || this.#agent.supports('session/resume')
     return session.isUnused || (canReopen && !this.#isNeeded(session))
   }
@@ -51,6 +53,25 @@ export class Displacement {
     return (
       this.#host.forwarded.senders.every((client) => this.isAbsent(client)) &&
       this.#sessions().every((session) => session.id === movingId || this.#mayEnd(session))
+    )
+  }
+
+  /** Whether stopping the process could end a turn or a job, besides those of the session that moves. */
+  mayHaveWork(movingId?: string): boolean {
+    return this.#sessions().some((session) => session.id !== movingId && session.mayHaveWork)
+  }
+
+  /** Whether the process may be replaced at the request of one of its own clients, who then open their sessions again. */
+  get mayRestart(): boolean {
+    const isProgressing = (session: LiveSession) => session.hasWork && !this.#waitsForClient(session)
+    return !this.#host.forwarded.mayCreateSession && !this.#sessions().some(isProgressing)
+  }
+
+  /** Whether the end of the client's connection would end a turn. */
+  hasWorkOf(client: ClientConnection): boolean {
+    if (this.#agent.outlivesClients) return false
+    return this.#sessions().some(
+      ({ hasWork, participants }) => hasWork && participants.all.every((other) => other === client),
     )
   }
 

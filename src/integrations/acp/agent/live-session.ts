@@ -88,6 +88,11 @@ export class LiveSession implements OpenedSession {
     return this.isBusy || this.isOpening || this.#host.forwarded.isForking(this.id)
   }
 
+  /** Also true if a tool may have left a job running that the agent does not report. */
+  get mayHaveWork(): boolean {
+    return this.hasWork || this.turns.mayHaveJobs
+  }
+
   get isUnused(): boolean {
     return this.participants.all.length === 0 && !this.hasWork
   }
@@ -178,7 +183,7 @@ export class LiveSession implements OpenedSession {
   }
 
   #startTurn(request: ClientRequest): Promise<boolean> {
-    this.#lastWork = originOf(request, Date.now())
+    this.#workStarted(originOf(request, Date.now()))
     this.turns.start(request)
     this.#wasBusy = true
     return this.#host.forwarded.send(request, (response) => {
@@ -193,6 +198,11 @@ export class LiveSession implements OpenedSession {
       this.#resumeQueue()
       this.#workChanged()
     })
+  }
+
+  #workStarted(origin: WorkOrigin): void {
+    if (!this.#lastWork) this.#host.outdateCopies(this.id)
+    this.#lastWork = origin
   }
 
   #workChanged(): void {
@@ -253,7 +263,7 @@ export class LiveSession implements OpenedSession {
       this.turns.prompter?.send(message, this.id)
       return true
     }
-    if (!wasRunning && this.turns.isRunning) this.#lastWork = { at: Date.now() }
+    if (!wasRunning && this.turns.isRunning) this.#workStarted({ at: Date.now() })
     if (rule.retention !== 'current') {
       const mayBeLate = this.#host.forwarded.mayReplayLate(this.id)
       if (mayBeLate && !this.#lateReplay.accepts(!this.isOpening && !this.isBusy)) return true

@@ -23,7 +23,13 @@ import { termsIn } from '../terms.ts'
 import { SUBAGENT } from '../updates.ts'
 import type { RequestedHistory } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
-import { AGENT_GONE, type ClientRequest, SESSION_CLOSED, SESSION_IN_USE } from './client-request.ts'
+import {
+  AGENT_GONE,
+  type ClientRequest,
+  isAutomatic,
+  SESSION_CLOSED,
+  SESSION_IN_USE,
+} from './client-request.ts'
 import type { SessionHistory } from './history.ts'
 import type { Participants } from './participants.ts'
 import type { Claim, SessionHost } from './session-host.ts'
@@ -118,9 +124,9 @@ export class SessionOpener {
     if (!this.isLive && termsIn(request.message.params)?.liveOnly) {
       request.fail('session_expired', 'the agent cannot open a stored session', RPC_METHOD_NOT_FOUND)
     } else if (!this.isLive) {
-      const claim = this.#host.claim(this.#session.id)
+      const claim = this.#host.claim(this.#session.id, isAutomatic(request.message))
       if (claim !== 'refused') return this.#openInAgent(request, history, claim)
-      request.fail('session_in_use', SESSION_IN_USE)
+      request.respond(inUseResponse(request))
     } else if (this.#needsAgent(request, history)) return this.#openInAgent(request, history, 'granted')
     else if (history !== 'custom') this.#openFromTranscript(request, history)
     else request.fail('invalid_argument', 'unsupported replayFrom', RPC_INVALID_PARAMS)
@@ -228,22 +234,28 @@ export class SessionOpener {
       if (this.#opening) session.deliverAgentRequests()
     })
     if (typeof claim === 'string') return this.#forward(opening, claim)
-    void claim.then(async (outcome) => {
-      if (this.#opening !== opening) request.fail('closed', SESSION_CLOSED)
-      else if (outcome === 'refused') this.#agentResponded(opening, inUseResponse())
-      else if (this.#host.agent.peer.state !== 'open' || !(await this.#forward(opening, outcome))) {
-        request.fail('agent_gone', AGENT_GONE)
-      }
-    })
+    void this.#forwardAfter(opening, claim)
     return Promise.resolve(true)
+  }
+
+  async #forwardAfter(opening: Opening, claim: Claim | Promise<Claim>): Promise<void> {
+    const { request } = opening
+    const outcome = await claim
+    if (this.#opening !== opening) request.fail('closed', SESSION_CLOSED)
+    else if (outcome === 'refused') this.#agentResponded(opening, inUseResponse(request))
+    else if (this.#host.agent.peer.state !== 'open' || !(await this.#forward(opening, outcome))) {
+      request.fail('agent_gone', AGENT_GONE)
+    }
   }
 
   #forward(opening: Opening, claim: Claim): Promise<boolean> {
     return this.#host.forwarded.send(opening.request, (received) => {
       const isLocked = claim === 'closed-elsewhere' && isUnspecific(received.error)
-      const response = isLocked ? inUseResponse(received.error) : received
-      if (this.#opening === opening) this.#agentResponded(opening, response)
-      else opening.request.respond(response)
+      const response = isLocked ? inUseResponse(opening.request, received.error) : received
+      if (this.#opening !== opening) return void opening.request.respond(response)
+      const forced = isLocked && this.#host.forceClaim(this.#session.id, isAutomatic(opening.request.message))
+      if (forced) void this.#forwardAfter(opening, forced)
+      else this.#agentResponded(opening, response)
     })
   }
 
@@ -312,8 +324,13 @@ export class SessionOpener {
   }
 }
 
-function inUseResponse(cause?: unknown): Message {
-  return errorResponse(null, SESSION_IN_USE, { code: 'session_in_use', cause })
+/** `needsUser` ends a client's retries, behind which the user's own request would wait. */
+function inUseResponse({ message }: ClientRequest, cause?: unknown): Message {
+  return errorResponse(null, SESSION_IN_USE, {
+    code: 'session_in_use',
+    cause,
+    ...(isAutomatic(message) && { needsUser: true }),
+  })
 }
 
 /** ACP has no error code for a locked session. */

@@ -10,7 +10,8 @@
  * | `stopped` | The agent's process stops | No |
  *
  * A session is open in one agent at a time. Some agents keep a lock or a cached copy even after `session/close`, so a move stops the
- * old process if displacement.ts allows that. Otherwise that has to confirm the close, or the move is refused.
+ * old process if displacement.ts allows that. Otherwise that has to confirm the close, or the move is refused. If its other sessions
+ * may have work, it is spared until the new agent meets a lock, or the session returns after a turn elsewhere.
  */
 
 import { evictOldest } from '../../../util/evict-oldest.ts'
@@ -19,12 +20,14 @@ import { type Message, notification, sessionInResult, sessionOf } from '../messa
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { retentionOf } from '../updates.ts'
+import { AGENT_RESTARTED } from '../wire.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest } from './client-request.ts'
 import { Displacement } from './displacement.ts'
 import type { ForwardedRequests } from './forwarded-requests.ts'
+import { LeftCopies } from './left-copies.ts'
 import { LiveSession } from './live-session.ts'
 import type { Claim, SessionHost } from './session-host.ts'
 
@@ -51,6 +54,7 @@ export class Sessions implements SessionHost {
   readonly #ended = new Map<string, StateInAgent>()
   /** Sessions that another agent took over. */
   readonly #moved = new RecentIds()
+  readonly #copies = new LeftCopies()
   /** A client has logged in or configured a provider, which a new process would not know. */
   #isConfigured = false
 
@@ -97,6 +101,7 @@ export class Sessions implements SessionHost {
       session.isOpenInAgent = true
       this.#stopUnusedTimer(session)
       this.#ended.delete(sessionId)
+      this.#copies.delete(sessionId)
     } else if (effect === 'end') {
       this.end(sessionId, 'confirmed', client)
       if (request.method === 'session/close') return
@@ -204,9 +209,23 @@ export class Sessions implements SessionHost {
     return this.#moved.has(sessionId) || this.#ownersSiblings.some((other) => other.get(sessionId)?.isLive)
   }
 
-  claim(sessionId: string): Claim | Promise<Claim> {
-    const holders = this.#siblings().filter((other) => other.#holds(sessionId))
-    if (!holders.every((other) => other.#canGiveUp(sessionId))) return 'refused'
+  /** To be called before a request to open a session is routed. Stops this process if it may have a stale copy, and can stop. */
+  dropStaleCopy(sessionId: string, isAutomatic: boolean): void {
+    const copy = this.#copies.stale(sessionId)
+    if (!copy || this.agent.peer.state !== 'open' || this.#active(sessionId)) return
+    const { displacement } = this
+    const mayStop =
+      copy.wasSpared && !isAutomatic ? displacement.mayRestart : this.#canStopFor(sessionId, true)
+    if (mayStop && this.#canTake(sessionId, isAutomatic)) this.#stopProcess()
+  }
+
+  outdateCopies(sessionId: string): void {
+    for (const other of this.#siblings()) other.#copies.outdate(sessionId)
+  }
+
+  claim(sessionId: string, isAutomatic: boolean): Claim | Promise<Claim> {
+    if (this.#copies.stale(sessionId)?.wasSpared || !this.#canTake(sessionId, isAutomatic)) return 'refused'
+    const holders = this.#holdersOf(sessionId)
     const closing = this.#ended.get(sessionId)
     const waits = holders.map((other) => other.#giveUp(sessionId))
     if (typeof closing === 'object') waits.push(closing)
@@ -217,8 +236,25 @@ export class Sessions implements SessionHost {
       if (running.length === 0) return 'granted'
       return running.every((other) => other.#ended.get(sessionId) === 'closed')
         ? 'closed-elsewhere'
-        : 'refused'
+        : (this.forceClaim(sessionId, isAutomatic) ?? 'refused')
     })
+  }
+
+  forceClaim(sessionId: string, isAutomatic: boolean): Claim | Promise<Claim> | undefined {
+    const holders = this.#holdersOf(sessionId).filter(({ agent }) => agent.peer.state === 'open')
+    const mayStop = (other: Sessions) =>
+      !other.#active(sessionId) && other.#canStopFor(sessionId, isAutomatic)
+    if (holders.length === 0 || !holders.every(mayStop)) return undefined
+    for (const other of holders) other.#stopProcess()
+    return this.claim(sessionId, isAutomatic)
+  }
+
+  #holdersOf(sessionId: string): Sessions[] {
+    return this.#siblings().filter((other) => other.#holds(sessionId))
+  }
+
+  #canTake(sessionId: string, isAutomatic: boolean): boolean {
+    return this.#holdersOf(sessionId).every((other) => other.#canGiveUp(sessionId, isAutomatic))
   }
 
   /** Without an owner, other agents may belong to someone else. */
@@ -237,38 +273,45 @@ export class Sessions implements SessionHost {
     return session && (session.isOpenInAgent || session.hasWork) ? session : undefined
   }
 
-  #canGiveUp(sessionId: string): boolean {
+  #canGiveUp(sessionId: string, isAutomatic: boolean): boolean {
     const { agent } = this
     if (agent.peer.state !== 'open') return true
     const session = this.#active(sessionId)
-    if (session && !this.displacement.mayMove(session)) return false
-    return (
-      agent.supports('session/close') ||
-      this.#ended.get(sessionId) === 'closed' ||
-      this.#canStopFor(sessionId)
-    )
+    if (session && !this.displacement.mayMove(session, isAutomatic)) return false
+    return this.#canClose(sessionId) || this.#canStopFor(sessionId, isAutomatic)
   }
 
-  #canStopFor(sessionId: string): boolean {
-    return (!this.#isConfigured || this.displacement.areAllAbsent) && this.displacement.mayStop(sessionId)
+  #canClose(sessionId: string): boolean {
+    return this.agent.supports('session/close') || this.#ended.get(sessionId) === 'closed'
   }
 
-  /** A connection stays if it loses neither a session nor a login with the process. */
+  #canStopFor(sessionId: string, sparesWork: boolean): boolean {
+    const { displacement } = this
+    if (sparesWork && displacement.mayHaveWork(sessionId)) return false
+    return (!this.#isConfigured || displacement.areAllAbsent) && displacement.mayStop(sessionId)
+  }
+
+  /** A connection ends if it loses a login, or a session while its client is absent. The client restores both when it reconnects. */
   #stopProcess(): void {
-    const { agent } = this
-    const showsSession = (client: ClientConnection) =>
-      this.all.some(({ id }) => this.#active(id)?.participants.has(client))
-    const displaced = [...agent.clients].filter((client) => this.#isConfigured || showsSession(client))
+    const { agent, displacement } = this
+    const displaced = new Set(this.#isConfigured ? agent.clients : [])
+    for (const { participants, history } of this.all.filter(({ id }) => this.#active(id))) {
+      for (const client of participants.all) {
+        if (displacement.isAbsent(client)) displaced.add(client)
+        else if (!displaced.has(client)) history.requireResync(client, AGENT_RESTARTED)
+      }
+    }
     agent.stopProcess()
     for (const client of displaced) client.expire()
   }
 
   /** Resolves when the process has stopped, or has responded to `session/close`. */
   async #giveUp(sessionId: string): Promise<void> {
-    const { peer } = this.agent
+    const { peer, initializeResult } = this.agent
     this.#moved.add(sessionId)
     this.end(sessionId, 'moved')
-    if (peer.state === 'open' && this.#canStopFor(sessionId)) this.#stopProcess()
+    if (peer.state === 'open' && this.#canStopFor(sessionId, this.#canClose(sessionId))) this.#stopProcess()
+    else this.#copies.add(sessionId, this.#canStopFor(sessionId, false), initializeResult)
     await (peer.state === 'open' ? this.#ended.get(sessionId) : peer.stopped)
   }
 
@@ -326,6 +369,7 @@ export class Sessions implements SessionHost {
   /** A new process has none of the old one's sessions. */
   processReplaced(): void {
     this.#ended.clear()
+    this.#copies.clear()
   }
 
   /** The agent is gone. */

@@ -219,6 +219,11 @@ export abstract class Connection implements ClientConnection {
     return this.#agent.sessions.displacement.mayExpire(this)
   }
 
+  /** A turn would end with it. */
+  get carriesWork(): boolean {
+    return this.#agent.sessions.displacement.hasWorkOf(this)
+  }
+
   expire(): void {
     this.close(this.#state === 'draining' ? 'agent_gone' : 'expired')
   }

@@ -3,6 +3,7 @@ import { withSetback } from '../../../server/stream/body-marks.ts'
 import { Agents } from '../agent/agents.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { Message } from '../messages.ts'
+import { termsIn } from '../terms.ts'
 import { BRIDGE_CLOSED } from '../wire.ts'
 import type { Caller } from './authorize.ts'
 import type { BridgeContext, Connection, ConnectionOptions } from './connection.ts'
@@ -40,10 +41,11 @@ export class Connections implements BridgeContext {
     return !this.#isFull || this.#displaceableBy(owner) !== undefined
   }
 
-  #displaceableBy(owner: string | undefined): Connection | undefined {
-    return [...this.#connections.values()].find(
+  #displaceableBy(owner: string | undefined, isReconnect = false): Connection | undefined {
+    const absent = [...this.#connections.values()].filter(
       (connection) => connection.owner === owner && connection.givesWay,
     )
+    return absent.find(({ carriesWork }) => !carriesWork) ?? (isReconnect ? undefined : absent[0])
   }
 
   get #isFull(): boolean {
@@ -64,13 +66,15 @@ export class Connections implements BridgeContext {
     return undefined
   }
 
-  /** Creates a connection, which `hasRoomFor` must allow. Returns undefined if it needs a new agent and the limits allow none. */
+  /** Creates a connection, which `hasRoomFor` must allow. Returns undefined if the limits leave no room for it or its agent. */
   open<Opened extends Connection>(
     Transport: new (options: ConnectionOptions) => Opened,
     id: string,
     { request, owner }: Caller,
     initialize: Message,
   ): Opened | undefined {
+    const isReconnect = termsIn(initialize.params)?.reconnect === true
+    if (this.#isFull && !this.#displaceableBy(owner, isReconnect)) return undefined
     const findAgent = () => this.#agents.agentFor(initialize, { connectionId: id, request, owner })
     let agent = findAgent()
     if (agent && this.#isFull) this.#displaceableBy(owner)?.expire()

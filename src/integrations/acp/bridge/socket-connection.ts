@@ -82,8 +82,9 @@ export class SocketConnection extends Connection {
   }
 
   override expire(): void {
-    // A silent client that wakes up must reconnect, and not take the connection's end for its agent's.
-    if (this.#socket?.isSilent) this.#socket.close(CLOSE.interrupted)
+    // A client that is still there must reconnect, and not take the connection's end for its agent's.
+    if (this.#socket?.isSilent || (this.isAttached && this.state === 'open'))
+      this.#socket?.close(CLOSE.interrupted)
     super.expire()
   }
 

@@ -34,6 +34,8 @@ const MISSED_PINGS = 2
 
 /** What a socket of `ws` adds. A standard one cannot ping. */
 interface Pingable {
+  /** `ws` has no public way to report a part of a message. */
+  readonly _socket?: { readonly bytesRead: number } | null
   ping?(): void
   on?(type: 'pong', listener: () => void): unknown
 }
@@ -49,6 +51,7 @@ export class ServerSocket {
   /** Errors that were sent since the send buffer was last empty. */
   #unreadErrors = 0
   #unansweredPings = 0
+  #bytesRead: number | undefined
   #listener: ((message: Message) => void) | undefined
 
   constructor(webSocket: ServerWebSocket, limits: BridgeSettings['limits']) {
@@ -71,6 +74,10 @@ export class ServerSocket {
   /** To be called at every heartbeat. */
   ping(): void {
     const socket = this.webSocket as Pingable
+    // Pongs wait behind an upload, whose bytes show the client's presence just as well.
+    const bytesRead = socket._socket?.bytesRead
+    if (bytesRead !== this.#bytesRead) this.#setUnansweredPings(0)
+    this.#bytesRead = bytesRead
     if (!socket.ping || this.isSilent) return
     socket.ping()
     if (socket.on) this.#setUnansweredPings(this.#unansweredPings + 1)

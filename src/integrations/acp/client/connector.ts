@@ -96,7 +96,12 @@ export class Connector {
   /** The user's `initialize`, with the client's name and the ID of the previous connection, whose agent it wants back. */
   #nextInitialize(): Message {
     const { params } = this.#initializeRequest
-    const terms = { ...termsIn(params), connection: this.#saved.connection, client: this.#clientName }
+    const terms = {
+      ...termsIn(params),
+      connection: this.#saved.connection,
+      client: this.#clientName,
+      ...(this.#connection && { reconnect: true }),
+    }
     return { ...this.#initializeRequest, params: withTerms(params, terms) }
   }
 

@@ -28,8 +28,12 @@ export function isRetryable(error: unknown): boolean {
   if (code === AUTHENTICATION_REQUIRED || code === RPC_METHOD_NOT_FOUND || code === RPC_INVALID_PARAMS)
     return false
   // The transport has already retried the other HTTP statuses that are temporary.
-  const { status = 409 } = fieldsOf(data)
-  return status === 409
+  const { status = 409, needsUser } = fieldsOf(data)
+  return status === 409 && !needsUser
+}
+
+export function isInUse(error: unknown): boolean {
+  return fieldsOf(fieldsOf(error).data).code === 'session_in_use'
 }
 
 export function hasInvalidParams(error: unknown): boolean {

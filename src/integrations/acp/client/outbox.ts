@@ -12,6 +12,7 @@
 import { after } from '../../../util/timer.ts'
 import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { withTerms } from '../terms.ts'
+import { AUTOMATIC_ID } from '../wire.ts'
 import type { IncomingRequests } from './agent-requests.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
@@ -112,7 +113,7 @@ export class Outbox {
   request(method: string, params: object, maxHttpRetries?: number): Promise<Message | undefined> {
     const { connector, requests } = this.#parts
     const { connection } = connector
-    const message = { jsonrpc: '2.0', id: `resumable-bus ${++this.#ownRequestCount}`, method, params }
+    const message = { jsonrpc: '2.0', id: `${AUTOMATIC_ID}${++this.#ownRequestCount}`, method, params }
     return new Promise((resolve) => {
       const request = requests.add(message, (response) => resolve(connection?.isLost ? undefined : response))
       this.#sendRequest(message, request, { maxHttpRetries }).then((isDone) => {

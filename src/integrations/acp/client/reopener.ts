@@ -5,6 +5,7 @@
  * | Outcome | Notification | `stream.sessions` |
  * |---|---|---|
  * | The session is open | `state_resync_required`, reason `session_reopened` | keeps it |
+ * | Another agent is using it | `state_resync_required`, reason `session_moved` | keeps it |
  * | It may be possible later | `state_resync_required`, reason `reopen_failed` | keeps it |
  * | It needs a login after a logout | the same, and then `session_expired` | keeps it |
  * | The agent no longer has it | `session_expired` | drops it |
@@ -19,7 +20,7 @@ import type { IncomingRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
-import { isRetryable, isSessionGone, requiresAuthentication } from './open-errors.ts'
+import { isInUse, isRetryable, isSessionGone, requiresAuthentication } from './open-errors.ts'
 import type { PendingRequests } from './pending-requests.ts'
 import type { OpenSessions } from './sessions.ts'
 import { closeStreamIfUnused } from './unused-stream.ts'
@@ -38,7 +39,7 @@ interface ReopenerParts {
 
 type Outcome =
   | { readonly reason: 'session_reopened' | typeof SESSION_EXPIRED }
-  | { readonly reason: 'reopen_failed'; readonly error?: unknown }
+  | { readonly reason: 'reopen_failed' | 'session_moved'; readonly error?: unknown }
 
 interface Reopening {
   readonly done: Promise<void>
@@ -104,7 +105,7 @@ export class Reopener {
         error: createError('reopen_failed', 'the session was not reopened', { cause: error }),
       }
       const mayRetry = isRetryable(error) && (await retries.wait(failure, signal))
-      if (!mayRetry) return { reason: 'reopen_failed', error }
+      if (!mayRetry) return { reason: isInUse(error) ? 'session_moved' : 'reopen_failed', error }
       if (signal.aborted || connection?.isLost || !this.#isCurrent(session, retries)) return undefined
     }
   }

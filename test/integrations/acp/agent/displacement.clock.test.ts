@@ -136,6 +136,87 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(agents.processes.map(({ signal }) => signal.aborted)).toEqual([true, false, false])
   })
 
+  test("at maxAgents, another user's idle agent goes before a turn that waits", async () => {
+    const { site, agents, prompt, vanish, arrive } = await twoChats(setup, { limits: { maxAgents: 2 } })
+    await (await site.connect({ query: '?bob' })).close()
+    await prompt('s0')
+    agents.ask('s0')
+    await vanish()
+    expect(await arrive('?other')).toBe(200)
+    expect(agents.processes.map(({ signal }) => signal.aborted)).toEqual([false, true, false])
+  })
+
+  test.each(LIMITS)('at %s, a client that reconnects ends no turn', async (limit) => {
+    const { site, agents, editor, vanish } = await twoChats(setup, { limits: { [limit]: 1 } })
+    await vanish()
+    const other = await site.create({ query: '?other', clientCapabilities: { terminal: true } })
+    void other.request('session/prompt', { sessionId: 's2', prompt: [textBlock('go')] })
+    await flush()
+    agents.ask('s2')
+    await flush()
+    other.network.goOffline()
+    editor.network.goOnline()
+    await passSeconds(3)
+    expect([agents.holdersOf('s2'), [...agents.waiting]]).toEqual([['?other'], ['s2']])
+  })
+
+  describe('a chat that returns, after a turn elsewhere, to a process that was spared', () => {
+    async function movedAway(before?: (scene: Awaited<ReturnType<typeof twoChats>>) => unknown) {
+      const scene = await twoChats(setup, {}, { loadSession: true, sessionCapabilities: { close: {} } })
+      const { site, agents, editor, prompt, vanish } = scene
+      agents.keeps = 'a copy'
+      await before?.(scene)
+      await prompt('s1')
+      agents.ask('s1')
+      await vanish()
+      const other = await site.connect({ query: '?other' })
+      await openWith(other, { sessionId: 's0' })
+      void other.request('session/prompt', { sessionId: 's0', prompt: [textBlock('away')] })
+      await flush()
+      agents.turns.get('s0')?.()
+      await flush()
+      await other.close()
+      editor.network.goOnline()
+      await passSeconds(3)
+      expect([scene.isStopped(), [...agents.waiting]]).toEqual([false, ['s1']])
+      return scene
+    }
+
+    test('gets a new process, in which the client reopens its other chat', async () => {
+      const { agents, editor, prompt, isStopped } = await movedAway()
+      expect(await openWith(editor, { sessionId: 's0' })).toHaveProperty('result')
+      await prompt('s0')
+      expect([isStopped(), agents.holdersOf('s1'), agents.violations]).toEqual([true, [''], []])
+      expect(editor.resyncReasons).toEqual(['session_moved', 'session_reopened'])
+    })
+
+    test('is refused while the other chat is progressing', async () => {
+      const { editor, isStopped } = await movedAway()
+      editor.select('yes')
+      await flush()
+      expect([(await openWith(editor, { sessionId: 's0' })).error.data.code, isStopped()]).toEqual([
+        'session_in_use',
+        false,
+      ])
+    })
+
+    test('makes a client that has logged in reconnect, which restores the login and both chats', async () => {
+      const login = setup.version === 1 ? 'authenticate' : 'auth/login'
+      const { agents, editor, prompt } = await movedAway(({ editor }) =>
+        editor.request(login, { methodId: 'key' }),
+      )
+      agents.needsLogin = true
+      void openWith(editor, { sessionId: 's0' })
+      await passSeconds(5)
+      await prompt('s0')
+      expect([agents.stored.get('s0'), agents.holdersOf('s1'), agents.violations]).toEqual([
+        ['away', 'go'],
+        [''],
+        [],
+      ])
+    })
+  })
+
   test('work in another chat keeps the process running', async () => {
     const { prompt, vanish, openElsewhere, isStopped } = await twoChats(setup)
     await prompt('s1')
@@ -208,7 +289,7 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
 })
 
 describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
-  test('a move stops a process that has run a tool, since it may cache the closed session', async () => {
+  test('a move spares a process in which another chat has run a tool, since that may have left a job', async () => {
     const capabilities = { loadSession: true, sessionCapabilities: { close: {} } }
     const { agents, prompt, update, vanish, openElsewhere, isStopped } = await twoChats(
       setup,
@@ -219,7 +300,7 @@ describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
     update('s1', { sessionUpdate: 'tool_call', toolCallId: 'b', title: 'Build' })
     agents.turns.get('s1')?.()
     await vanish()
-    expect([await openElsewhere('s0'), isStopped()]).toEqual(['opened', true])
+    expect([await openElsewhere('s0'), isStopped()]).toEqual(['opened', false])
   })
 
   test('nobody gives way to a client that another limit refuses', async () => {

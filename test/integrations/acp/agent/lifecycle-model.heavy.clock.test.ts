@@ -6,14 +6,16 @@
  */
 
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { Deployment, flush, pass, SETUPS } from '../support/deployment.ts'
 import { textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
-import { openWith } from '../support/scenes.ts'
+import { openWith, passSeconds } from '../support/scenes.ts'
 import { StoringAgents } from '../support/storing-agents.ts'
 
+/** The bridge relies on its `session/close`. */
+const CLAUDE = '@agentclientprotocol/claude-agent-acp'
 const GRACE_MS = 1000
 const WAIT_MS = 600
 
@@ -139,7 +141,7 @@ test.each(SETUPS)(
     fakeClock()
     await fc.assert(
       fc.asyncProperty(fc.array(STEP, { maxLength: 50, size: 'max' }), async (steps) => {
-        const agents = new StoringAgents(setup.version)
+        const agents = Object.assign(new StoringAgents(setup.version), { name: CLAUDE })
         const site = new Deployment(setup, { connectAgent: agents.connect, agentGraceMs: GRACE_MS })
         await run(site, agents, steps).finally(() => site.close())
       }),
@@ -148,3 +150,89 @@ test.each(SETUPS)(
   },
   120_000,
 )
+
+const CHATS = ['s0', 's1'] as const
+const VISIT = fc.record({
+  device: fc.nat(1),
+  chat: fc.constantFrom(...CHATS),
+  action: fc.constantFrom('wake', 'read', 'say', 'ask'),
+  outlastsGrace: fc.boolean(),
+})
+type Visit = typeof VISIT extends fc.Arbitrary<infer Value> ? Value : never
+
+/** Each device is online only for its visits. A device that wakes is not touched. */
+async function visit(site: Deployment, agents: StoringAgents, visits: Visit[]): Promise<void> {
+  const devices = [await site.create({ query: '?phone' }), await site.connect({ query: '?laptop' })]
+  await devices[0]?.create()
+  await flush()
+  for (const { network } of devices) network.goOffline()
+  const waiting = () => CHATS.filter((id) => agents.waiting.has(id) && agents.holdersOf(id).length > 0)
+  for (const { device, chat, action, outlastsGrace } of visits) {
+    const page = devices[device] as Page
+    const before = waiting()
+    if (outlastsGrace) await passSeconds(4)
+    page.network.goOnline()
+    await passSeconds(1)
+    expect(waiting(), 'after a reconnect').toEqual(before)
+    if (action !== 'wake') {
+      const holdsOn = agents.processes.some(({ query, signal, open, closed }) => {
+        if (signal.aborted || agents.keeps === 'nothing') return false
+        if (query !== page.options.query)
+          return agents.keeps === 'a lock' && (open.has(chat) || closed.has(chat))
+        return (
+          !open.has(chat) && (closed.get(chat)?.length ?? Infinity) < (agents.stored.get(chat)?.length ?? 0)
+        )
+      })
+      expect(await openWith(page, { sessionId: chat })).toHaveProperty('result')
+      await flush()
+      if (!holdsOn)
+        expect(waiting(), 'after opening a chat').toEqual(
+          expect.arrayContaining(before.filter((id) => id !== chat)),
+        )
+    }
+    if ((action === 'say' || action === 'ask') && !agents.turns.has(chat)) {
+      void page.request('session/prompt', { sessionId: chat, prompt: [textBlock('go')] })
+      await flush()
+      if (action === 'ask') agents.ask(chat)
+      else agents.turns.get(chat)?.()
+      await flush()
+    }
+    page.network.goOffline()
+    await flush()
+    expect(agents.violations).toEqual([])
+  }
+}
+
+const step = (device: number, chat: Visit['chat'], action: Visit['action']): Visit => ({
+  device,
+  chat,
+  action,
+  outlastsGrace: false,
+})
+const AWAY_AND_BACK = [step(0, 's1', 'ask'), step(1, 's0', 'say'), step(0, 's0', 'say')]
+const WAKING = [step(1, 's0', 'ask'), step(0, 's0', 'wake')]
+
+describe.each(SETUPS)('two devices with two chats, in version $version over $transport', (setup) => {
+  test.each(['nothing', 'a lock', 'a copy'] as const)(
+    "no reconnect ends a turn, and only a lock or a stale copy ends another chat's, if closing leaves %s",
+    async (keeps) => {
+      fakeClock()
+      await fc.assert(
+        fc.asyncProperty(fc.array(VISIT, { maxLength: 10, size: 'max' }), async (visits) => {
+          const agents = Object.assign(
+            new StoringAgents(setup.version),
+            { keeps },
+            keeps === 'nothing' && { name: CLAUDE },
+          )
+          const site = new Deployment(setup, {
+            connectAgent: agents.connect,
+            sessionGraceMs: 3000,
+            connectionGraceMs: 3000,
+          })
+          await visit(site, agents, visits).finally(() => site.close())
+        }),
+        { numRuns: Number(process.env.FC_NUM_RUNS ?? 10), examples: [[AWAY_AND_BACK], [WAKING]] },
+      )
+    },
+  )
+})

@@ -32,7 +32,7 @@ describe.each([
       client.terminate()
       server.close()
     })
-    await once(client, 'open')
+    const [[tcpSocket]] = await Promise.all([once(server, 'connection'), once(client, 'open')])
     const params = { protocolVersion: version, _meta: { 'resumable-bus': terms } }
     for (const [id, method] of ['initialize', 'session/new'].entries()) {
       client.send(JSON.stringify({ jsonrpc: '2.0', id, method, params }))
@@ -43,7 +43,7 @@ describe.each([
       const { error } = await openWith(await site.connect({ query: '?other' }), { sessionId: 's0' })
       return error?.data.code ?? 'opened'
     }
-    return { site, client, accepted: [...sockets.clients][0] as WebSocket, openElsewhere }
+    return { site, client, tcpSocket, accepted: [...sockets.clients][0] as WebSocket, openElsewhere }
   }
 
   test('gives way after two missed pongs', async () => {
@@ -60,6 +60,16 @@ describe.each([
     client.resume()
     await once(accepted, 'pong')
     vi.advanceTimersByTime(2000)
+    expect(await openElsewhere()).toBe('session_in_use')
+  })
+
+  test('stays connected while a message is arriving', async () => {
+    const { client, tcpSocket, openElsewhere } = await asleep()
+    for (let beat = 0; beat < 5; beat++) {
+      client.send(' ', { fin: false })
+      await once(tcpSocket, 'data')
+      vi.advanceTimersByTime(HEARTBEAT_MS)
+    }
     expect(await openElsewhere()).toBe('session_in_use')
   })
 

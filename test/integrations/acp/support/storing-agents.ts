@@ -8,6 +8,8 @@ interface AgentProcess {
   readonly query: string
   /** The prompts of each open session. */
   readonly open: Map<string, string[]>
+  /** The prompts of each session when it was closed. */
+  readonly closed: Map<string, string[]>
   readonly signal: AbortSignal
   isLoggedIn?: boolean
   send(message: Message): void
@@ -29,6 +31,9 @@ export class StoringAgents {
   /** How many loads and resumes have arrived. */
   openCount = 0
   needsLogin = false
+  /** What a process keeps of a session that it has closed. */
+  keeps: 'nothing' | 'a lock' | 'a copy' = 'nothing'
+  name = 'storing'
   readonly #version: Version
   #sessionCount = 0
 
@@ -53,7 +58,7 @@ export class StoringAgents {
   readonly connect = ({ signal, request }: AgentContext): MessageStream => {
     let output: ReadableStreamDefaultController<Message>
     const send = (message: Message) => signal.aborted || output.enqueue({ jsonrpc: '2.0', ...message })
-    const process = { query: new URL(request.url).search, open: new Map(), signal, send }
+    const process = { query: new URL(request.url).search, open: new Map(), closed: new Map(), signal, send }
     this.processes.push(process)
     return {
       readable: new ReadableStream({
@@ -69,12 +74,14 @@ export class StoringAgents {
     if (method === 'session/cancel' && this.waiting.delete(params.sessionId))
       this.turns.get(params.sessionId)?.()
     if (id === undefined || method === undefined || this.ignored.has(method)) return
-    const { open, send } = process
+    const { open, closed, send } = process
     const sessionId = method === 'session/new' ? `s${this.#sessionCount++}` : params.sessionId
     const stored = this.stored.get(sessionId)
     if (method === 'initialize') {
       const fields =
-        this.#version === 2 ? { capabilities: { session: {} } } : { agentCapabilities: this.capabilities }
+        this.#version === 2
+          ? { capabilities: { session: {} }, info: { name: this.name } }
+          : { agentCapabilities: this.capabilities, agentInfo: { name: this.name } }
       send({ id, result: { protocolVersion: this.#version, ...fields } })
     } else if (method === 'authenticate' || method === 'auth/login') {
       process.isLoggedIn = true
@@ -87,6 +94,7 @@ export class StoringAgents {
       send({ id, result: { sessionId } })
     } else if (method === 'session/close' || method === 'session/delete') {
       if (this.turns.has(sessionId)) this.violations.push(`${sessionId} was closed during work`)
+      closed.set(sessionId, open.get(sessionId) ?? [])
       open.delete(sessionId)
       if (method === 'session/delete') this.stored.delete(sessionId)
       send({ id, result: {} })
@@ -96,12 +104,19 @@ export class StoringAgents {
         this.violations.push(`${sessionId} has a stale context`)
       for (const prompts of [stored, open.get(sessionId)]) prompts?.push(params.prompt[0].text)
       this.#startTurn(process, id, sessionId)
-    } else {
+    } else if (this.#isLockedFor(process, sessionId)) send({ id, error: { code: -32603, message: 'Locked' } })
+    else {
       this.openCount++
-      if (!open.has(sessionId)) open.set(sessionId, [...stored])
+      const copy = this.keeps === 'a copy' ? closed.get(sessionId) : undefined
+      if (!open.has(sessionId)) open.set(sessionId, copy ?? [...stored])
       if (this.holdersOf(sessionId).length > 1) this.violations.push(`${sessionId} is open twice`)
       send({ id, result: {} })
     }
+  }
+
+  #isLockedFor(process: AgentProcess, sessionId: string): boolean {
+    const others = this.processes.filter((other) => other !== process && !other.signal.aborted)
+    return this.keeps === 'a lock' && others.some(({ closed }) => closed.has(sessionId))
   }
 
   #startTurn({ send }: AgentProcess, id: unknown, sessionId: string): void {
