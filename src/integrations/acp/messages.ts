@@ -29,10 +29,12 @@ export const OWN_METHODS = '_resumable_bus/'
 /** The result that ACP requires if a turn is canceled before the user has decided. */
 const CANCELLED_PERMISSION = { outcome: { outcome: 'cancelled' } }
 
-const RPC_REQUEST_CANCELLED = -32_800
+export const RPC_REQUEST_CANCELLED = -32_800
 export const RPC_INTERNAL_ERROR = -32_603
 export const RPC_INVALID_REQUEST = -32_600
 export const RPC_METHOD_NOT_FOUND = -32_601
+export const RPC_AUTHENTICATION_REQUIRED = -32_000
+export const RPC_RESOURCE_NOT_FOUND = -32_002
 export const RPC_INVALID_PARAMS = -32_602
 
 export function isMessage(value: unknown): value is Message {

@@ -12,7 +12,7 @@ export interface InitializeTerms {
   readonly connection?: unknown
   /** From the client: a name shared by all its connections, so that the responses to its prompts reach the current one. */
   readonly client?: unknown
-  /** From the client: it reconnects by itself, so no turn should end to make room for it. */
+  /** From the client: it reconnects by itself, so no work should end to make room for it. */
   readonly reconnect?: unknown
   /** From the bridge, only if the client has its previous agent: the IDs of pending agent requests that name no session. */
   readonly openRequests?: unknown

@@ -25,6 +25,3 @@ export const LOGGED_OUT = 'logged_out'
 
 /** Starts the ID of each request that a client sends without its user, as to reopen a session after a reconnect. */
 export const AUTOMATIC_ID = 'resumable-bus '
-
-/** The reason of a resync: the session ended with the agent's process, while the connection continues. */
-export const AGENT_RESTARTED = 'agent_restarted'

@@ -13,7 +13,7 @@
 
 import { after, settlesWithin } from '../../../util/timer.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
-import { type Fields, fieldsOf, isRequest, type Message, sessionOf } from '../messages.ts'
+import { type Fields, fieldsOf, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn, withTerms } from '../terms.ts'
@@ -176,7 +176,8 @@ export class Agent implements AgentScope {
       this.sessions.dropStaleCopy(sessionId, isAutomatic(message))
     }
     const stop = this.#stop
-    if (stop) {
+    // The new process may need a response before it can open a session.
+    if (stop && !isResponse(message)) {
       // Anything else was meant for the old process.
       if (!stop.restarted && !isRequest(message)) return true
       stop.backlog++
@@ -248,7 +249,7 @@ export class Agent implements AgentScope {
   }
 
   #closePeer(): void {
-    this.sessions.endAll()
+    this.sessions.endAll(this.#stop !== undefined)
     this.requests.cancelAll()
     this.#peer.close()
   }
@@ -282,8 +283,9 @@ export class Agent implements AgentScope {
     this.#peer = this.#createPeer()
     const stopTimer = after(settings.openTimeoutMs, () => this.closeBecause('frozen'))
     const response = await this.#startPeer().catch((): Message => ({}))
+    if ('result' in response && this.version === version) await this.sessions.reopenCarriedOver()
+    else this.close()
     stopTimer()
-    if (!('result' in response) || this.version !== version) this.close()
   }
 
   async #start(message: Message): Promise<Initialized> {

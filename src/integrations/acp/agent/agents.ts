@@ -113,12 +113,13 @@ export class Agents {
     const isOwnerFull = own.length >= maxAgentsPerOwner
     if (!isOwnerFull && all.length < maxAgents) return true
     const abandoned = own.filter(({ agent }) => agent.givesWay)
+    const withWork = isReconnect ? [] : abandoned
     const [{ agent } = {}] = [
       ...own.filter(({ agent }) => agent.isUnused),
       ...abandoned.filter(({ agent }) => !agent.sessions.displacement.mayHaveWork()),
       ...all.filter(({ agent }) => !isOwnerFull && agent.isUnused),
-      ...abandoned.filter(({ agent }) => !agent.sessions.all.some(({ hasWork }) => hasWork)),
-      ...(isReconnect ? [] : abandoned),
+      ...withWork.filter(({ agent }) => !agent.sessions.all.some(({ hasWork }) => hasWork)),
+      ...withWork,
     ]
     for (const client of [...(agent?.clients ?? [])]) client.expire()
     agent?.closeBecause('evicted')

@@ -61,17 +61,19 @@ export class Displacement {
     return this.#sessions().some((session) => session.id !== movingId && session.mayHaveWork)
   }
 
-  /** Whether the process may be replaced at the request of one of its own clients, who then open their sessions again. */
+  /** Whether the process may be replaced for one of its own clients. The new one opens the idle sessions of those who are connected. */
   get mayRestart(): boolean {
-    const isProgressing = (session: LiveSession) => session.hasWork && !this.#waitsForClient(session)
-    return !this.#host.forwarded.mayCreateSession && !this.#sessions().some(isProgressing)
+    return (
+      !this.#host.forwarded.mayCreateSession &&
+      this.#sessions().every((session) => (session.hasWork ? this.#mayEnd(session) : this.#agent.canReplay))
+    )
   }
 
-  /** Whether the end of the client's connection would end a turn. */
+  /** Whether the end of the client's connection could end a turn or a job. */
   hasWorkOf(client: ClientConnection): boolean {
     if (this.#agent.outlivesClients) return false
     return this.#sessions().some(
-      ({ hasWork, participants }) => hasWork && participants.all.every((other) => other === client),
+      ({ mayHaveWork, participants }) => mayHaveWork && participants.all.every((other) => other === client),
     )
   }
 

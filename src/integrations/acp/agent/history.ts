@@ -23,7 +23,7 @@ export type ResyncReason =
   | 'transcript_truncated'
   | 'history_available'
   | 'session_moved'
-  | 'agent_restarted'
+  | 'session_reopened'
   | 'session_closed'
 
 export class SessionHistory {

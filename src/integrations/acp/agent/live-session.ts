@@ -73,6 +73,11 @@ export class LiveSession implements OpenedSession {
     return this.#opener.isLive
   }
 
+  /** What opens it again as it is. */
+  get params(): Fields {
+    return this.#opener.params
+  }
+
   /** A request to open it is with the agent. */
   get isOpening(): boolean {
     return this.#opener.requester !== undefined

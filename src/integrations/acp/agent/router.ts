@@ -214,6 +214,7 @@ export class Router {
     const { clients } = this.#agent
     this.#subagents.observe(call)
     const session = this.sessions.getOrCreate(this.#carrierOf(named))
+    if (this.sessions.isCarriedOver(session) && !isRequest(call)) return undefined
     const { id, participants } = session
     this.#progressed(session)
     this.sessions.observeOutput(session, call)

@@ -14,10 +14,11 @@ import {
   type Fields,
   fieldsOf,
   type Message,
-  RPC_INTERNAL_ERROR,
+  RPC_AUTHENTICATION_REQUIRED,
   RPC_INVALID_PARAMS,
-  RPC_INVALID_REQUEST,
   RPC_METHOD_NOT_FOUND,
+  RPC_REQUEST_CANCELLED,
+  RPC_RESOURCE_NOT_FOUND,
 } from '../messages.ts'
 import { termsIn } from '../terms.ts'
 import { SUBAGENT } from '../updates.ts'
@@ -94,6 +95,10 @@ export class SessionOpener {
 
   get isLive(): boolean {
     return this.#result !== undefined
+  }
+
+  get params(): Fields {
+    return this.#settings.params
   }
 
   /** The client whose request is with the agent, if there is one. */
@@ -250,7 +255,7 @@ export class SessionOpener {
 
   #forward(opening: Opening, claim: Claim): Promise<boolean> {
     return this.#host.forwarded.send(opening.request, (received) => {
-      const isLocked = claim === 'closed-elsewhere' && isUnspecific(received.error)
+      const isLocked = claim === 'closed-elsewhere' && mayBeLock(received.error)
       const response = isLocked ? inUseResponse(opening.request, received.error) : received
       if (this.#opening !== opening) return void opening.request.respond(response)
       const forced = isLocked && this.#host.forceClaim(this.#session.id, isAutomatic(opening.request.message))
@@ -333,10 +338,16 @@ function inUseResponse({ message }: ClientRequest, cause?: unknown): Message {
   })
 }
 
+const OTHER_CAUSES: readonly unknown[] = [
+  RPC_AUTHENTICATION_REQUIRED,
+  RPC_REQUEST_CANCELLED,
+  RPC_INVALID_PARAMS,
+  RPC_METHOD_NOT_FOUND,
+  RPC_RESOURCE_NOT_FOUND,
+]
+
 /** ACP has no error code for a locked session. */
-function isUnspecific(error: unknown): boolean {
+function mayBeLock(error: unknown): boolean {
   const { code, data } = fieldsOf(error)
-  return (
-    (code === RPC_INTERNAL_ERROR || code === RPC_INVALID_REQUEST) && fieldsOf(data).code !== 'open_timeout'
-  )
+  return code !== undefined && !OTHER_CAUSES.includes(code) && fieldsOf(data).code !== 'open_timeout'
 }

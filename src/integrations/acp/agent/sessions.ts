@@ -20,7 +20,6 @@ import { type Message, notification, sessionInResult, sessionOf } from '../messa
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { retentionOf } from '../updates.ts'
-import { AGENT_RESTARTED } from '../wire.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
@@ -54,6 +53,8 @@ export class Sessions implements SessionHost {
   readonly #ended = new Map<string, StateInAgent>()
   /** Sessions that another agent took over. */
   readonly #moved = new RecentIds()
+  /** The sessions that outlive their process, until the next one has opened them. */
+  readonly #carriedOver = new Set<LiveSession>()
   readonly #copies = new LeftCopies()
   /** A client has logged in or configured a provider, which a new process would not know. */
   #isConfigured = false
@@ -214,8 +215,8 @@ export class Sessions implements SessionHost {
     const copy = this.#copies.stale(sessionId)
     if (!copy || this.agent.peer.state !== 'open' || this.#active(sessionId)) return
     const { displacement } = this
-    const mayStop =
-      copy.wasSpared && !isAutomatic ? displacement.mayRestart : this.#canStopFor(sessionId, true)
+    const isFree = !displacement.mayHaveWork() && (copy.wasSpared || !this.#isConfigured)
+    const mayStop = displacement.mayRestart && (isFree || (copy.wasSpared && !isAutomatic))
     if (mayStop && this.#canTake(sessionId, isAutomatic)) this.#stopProcess()
   }
 
@@ -295,10 +296,10 @@ export class Sessions implements SessionHost {
   #stopProcess(): void {
     const { agent, displacement } = this
     const displaced = new Set(this.#isConfigured ? agent.clients : [])
-    for (const { participants, history } of this.all.filter(({ id }) => this.#active(id))) {
-      for (const client of participants.all) {
+    for (const session of this.all.filter(({ id }) => this.#active(id))) {
+      for (const client of session.participants.all) {
         if (displacement.isAbsent(client)) displaced.add(client)
-        else if (!displaced.has(client)) history.requireResync(client, AGENT_RESTARTED)
+        else if (!displaced.has(client)) this.#carriedOver.add(session)
       }
     }
     agent.stopProcess()
@@ -335,6 +336,7 @@ export class Sessions implements SessionHost {
       }
       this.#stopUnusedTimer(session)
       this.#sessions.delete(sessionId)
+      this.#carriedOver.delete(session)
       session.close()
     }
     if (this.#ended.get(sessionId) !== 'open') return
@@ -362,8 +364,33 @@ export class Sessions implements SessionHost {
   }
 
   /** The process is about to stop. */
-  endAll(): void {
-    for (const { id } of this.all) this.end(id, 'stopped')
+  endAll(willRestart: boolean): void {
+    for (const session of this.all) {
+      if (!willRestart || !this.#carriedOver.has(session)) this.end(session.id, 'stopped')
+    }
+  }
+
+  /** Its clients have the history that the new process is replaying. */
+  isCarriedOver(session: LiveSession): boolean {
+    return this.#carriedOver.has(session)
+  }
+
+  /** To be called when a new process has started. */
+  async reopenCarriedOver(): Promise<void> {
+    const { agent } = this
+    const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
+    for (const session of this.#carriedOver) {
+      const isOpen = await agent.peer.request(method, {
+        mcpServers: [],
+        ...session.params,
+        sessionId: session.id,
+      })
+      if (!this.#carriedOver.delete(session)) continue
+      if (!isOpen) this.end(session.id, 'confirmed')
+      // The new process may have other modes and options, which only its own response to a client can tell.
+      session.history.dropTranscript()
+      for (const client of session.participants.all) session.history.requireResync(client, 'session_reopened')
+    }
   }
 
   /** A new process has none of the old one's sessions. */

@@ -219,7 +219,7 @@ export abstract class Connection implements ClientConnection {
     return this.#agent.sessions.displacement.mayExpire(this)
   }
 
-  /** A turn would end with it. */
+  /** A turn or a job could end with it. */
   get carriesWork(): boolean {
     return this.#agent.sessions.displacement.hasWorkOf(this)
   }

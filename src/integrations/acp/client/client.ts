@@ -78,6 +78,7 @@ export class AcpClient {
       onMessage: (message, session) => this.#receive(message, session),
       onSessionEnd: (session, error) => this.#sessionEnded(session, error),
       onLost: (unacknowledged) => this.#connectionLost(unacknowledged),
+      isUserWaiting: () => this.#requests.hasUnsent,
       onNewAgent: () => this.#agentRequests.cancelAll(),
       onReconnected: (openRequests) => this.#reconnected(openRequests),
     })

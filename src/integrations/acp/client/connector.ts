@@ -17,6 +17,7 @@ const MAX_FAILED_CONNECTIONS = 4
 
 interface ConnectorListener extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd'> {
   onLost(unacknowledged: readonly Message[]): void
+  isUserWaiting(): boolean
   /** Called before the first message of an agent that replaces the previous one. */
   onNewAgent(): void
   /** `openRequests`: the IDs of the agent's pending requests that belong to no session. Undefined if the agent is a new one. */
@@ -100,7 +101,7 @@ export class Connector {
       ...termsIn(params),
       connection: this.#saved.connection,
       client: this.#clientName,
-      ...(this.#connection && { reconnect: true }),
+      ...(this.#connection && !this.#listener.isUserWaiting() && { reconnect: true }),
     }
     return { ...this.#initializeRequest, params: withTerms(params, terms) }
   }
@@ -132,7 +133,7 @@ export class Connector {
     // Without a cause the bridge was closed, and its successor needs a moment to start.
     const failure = { error: cause, hasWorked, isUrgent: hasWorked && cause !== undefined }
     if (!(await this.#retries.wait(failure, signal))) throw repeatedlyLost(cause)
-    const connected = await this.#transport.reconnect(this.#nextInitialize(), signal)
+    const connected = await this.#transport.reconnect(() => this.#nextInitialize(), signal)
     const error = this.#whyUnusable(connected.response)
     if (error) {
       void connected.connection.close()

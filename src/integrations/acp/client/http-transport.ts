@@ -38,7 +38,7 @@ export function httpTransport(settings: ClientSettings): Transport {
   return {
     async connect(initialize, signal) {
       try {
-        return await postInitialize(settings, initialize, signal, { mayRetry: wasNeverSent })
+        return await postInitialize(settings, () => initialize, signal, { mayRetry: wasNeverSent })
       } catch (error) {
         throw explainConnectError(error, isCrossOrigin(settings.url))
       }
@@ -50,17 +50,23 @@ export function httpTransport(settings: ClientSettings): Transport {
 
 async function postInitialize(
   settings: ClientSettings,
-  initialize: Message,
+  initialize: () => Message,
   signal: AbortSignal,
   retries: Pick<RequestRules, 'mayRetry' | 'hasNotFoundGrace'>,
 ): Promise<Connected> {
-  const request = { method: 'POST', headers: {}, body: JSON.stringify(initialize) }
+  const request = {
+    method: 'POST',
+    headers: {},
+    get body() {
+      return JSON.stringify(initialize())
+    },
+  }
   const rules = { ...retries, timeoutMs: INITIALIZE_TIMEOUT_MS, signal, wantsText: true }
   const { headers, text } = await sendUntilAccepted(request, settings, rules)
   const id = headers.get(CONNECTION_HEADER)
   if (!id && isCrossOrigin(settings.url)) throw connectionIdHidden()
   const response: unknown = id && JSON.parse(text)
-  if (!id || !isMessage(response) || keyOf(response.id) !== keyOf(initialize.id)) {
+  if (!id || !isMessage(response) || keyOf(response.id) !== keyOf(initialize().id)) {
     throw createError('not_initialized', 'initialize received no response')
   }
   return { connection: new ClientHttpConnection(id, settings, signal), response }

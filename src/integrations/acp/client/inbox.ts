@@ -13,7 +13,7 @@ import {
 import { ruleOf, updateIn } from '../protocol.ts'
 import { Subagents } from '../subagents.ts'
 import { retentionOf } from '../updates.ts'
-import { AGENT_RESTARTED, HISTORY, LOGGED_OUT } from '../wire.ts'
+import { HISTORY, LOGGED_OUT } from '../wire.ts'
 import type { IncomingRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
 import type { Connector } from './connector.ts'
@@ -107,10 +107,7 @@ export class Inbox {
     else if (session !== undefined) {
       // The user has this history, and is told to load it afterwards in case some is missing.
       if (reopener.whenReopened(session) && isPartOfReplay(message)) return
-      if (method === `${OWN_METHODS}state_resync_required`) {
-        if (fieldsOf(params).reason === AGENT_RESTARTED) return void reopener.reopen(session, false)
-        if (this.#isRepeatedGap(session, params)) return
-      }
+      if (method === `${OWN_METHODS}state_resync_required` && this.#isRepeatedGap(session, params)) return
       if (method === `${OWN_METHODS}turn`) requests.reattach(fieldsOf(params).prompts)
       if (!reopener.whenReopened(session)) sessions.updated(session)
       const update = updateIn(message)

@@ -1,9 +1,12 @@
 /* What the JSON-RPC error of a `session/load` or `session/resume` request says about the session. */
 
-import { fieldsOf, RPC_INVALID_PARAMS, RPC_METHOD_NOT_FOUND } from '../messages.ts'
-
-const AUTHENTICATION_REQUIRED = -32_000
-const RESOURCE_NOT_FOUND = -32_002
+import {
+  fieldsOf,
+  RPC_AUTHENTICATION_REQUIRED,
+  RPC_INVALID_PARAMS,
+  RPC_METHOD_NOT_FOUND,
+  RPC_RESOURCE_NOT_FOUND,
+} from '../messages.ts'
 
 /** Gemini CLI reports an unknown session as an internal error, with one of these texts in `data.details`. */
 const GEMINI_UNKNOWN_SESSION = /^(Invalid session identifier|No previous sessions found)/
@@ -14,7 +17,7 @@ const GEMINI_UNKNOWN_SESSION = /^(Invalid session identifier|No previous session
  */
 export function isSessionGone(error: unknown, method: unknown, agentStoresSessions: boolean): boolean {
   const { code, data } = fieldsOf(error)
-  if (code === RESOURCE_NOT_FOUND) return true
+  if (code === RPC_RESOURCE_NOT_FOUND) return true
   if (code === RPC_METHOD_NOT_FOUND) return !agentStoresSessions
   // Older agents use it for an unknown ID. For `session/resume`, it means a wrong `cwd` or cursor.
   if (code === RPC_INVALID_PARAMS) return method === 'session/load'
@@ -25,7 +28,7 @@ export function isSessionGone(error: unknown, method: unknown, agentStoresSessio
 /** Whether the same request may succeed a little later, without the user's help. */
 export function isRetryable(error: unknown): boolean {
   const { code, data } = fieldsOf(error)
-  if (code === AUTHENTICATION_REQUIRED || code === RPC_METHOD_NOT_FOUND || code === RPC_INVALID_PARAMS)
+  if (code === RPC_AUTHENTICATION_REQUIRED || code === RPC_METHOD_NOT_FOUND || code === RPC_INVALID_PARAMS)
     return false
   // The transport has already retried the other HTTP statuses that are temporary.
   const { status = 409, needsUser } = fieldsOf(data)
@@ -41,5 +44,5 @@ export function hasInvalidParams(error: unknown): boolean {
 }
 
 export function requiresAuthentication(error: unknown): boolean {
-  return fieldsOf(error).code === AUTHENTICATION_REQUIRED
+  return fieldsOf(error).code === RPC_AUTHENTICATION_REQUIRED
 }

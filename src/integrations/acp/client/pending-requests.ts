@@ -51,6 +51,11 @@ export class PendingRequests {
     return request
   }
 
+  /** A request of the user has yet to reach the bridge. */
+  get hasUnsent(): boolean {
+    return [...this.#requests.values()].some(({ state, onResponse }) => state === 'sending' && !onResponse)
+  }
+
   of(session: string): PendingRequest[] {
     return [...this.#requests.values()].filter((request) => request.session === session)
   }

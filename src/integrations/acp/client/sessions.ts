@@ -1,5 +1,5 @@
 import { type Fields, fieldsOf } from '../messages.ts'
-import { SESSION_PARAMS } from '../protocol.ts'
+import { paramsToReopen } from '../protocol.ts'
 import type { SavedState } from './saved-state.ts'
 
 /** The sessions that a client has opened, with the parameters for reopening them. Keeps `stream.sessions` up to date. */
@@ -42,13 +42,7 @@ export class OpenSessions {
   }
 
   opened(session: string, params: unknown): void {
-    const sticky = Object.entries(this.#params.get(session) ?? {}).filter(
-      ([name]) => SESSION_PARAMS[name] === 'sticky',
-    )
-    const given = Object.entries(fieldsOf(params)).filter(
-      ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
-    )
-    this.#params.set(session, Object.fromEntries([...sticky, ...given]))
+    this.#params.set(session, paramsToReopen(this.#params.get(session) ?? {}, params))
     this.#inUse.add(session)
     this.used(session)
     this.updated(session)

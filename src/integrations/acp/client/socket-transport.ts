@@ -60,9 +60,9 @@ export class ClientSocketTransport implements Transport {
     return this.#connected(outcome, signal)
   }
 
-  async reconnect(initialize: Message, signal: AbortSignal): Promise<Connected> {
+  async reconnect(initialize: () => Message, signal: AbortSignal): Promise<Connected> {
     for (;;) {
-      const opened = await this.open(withResumeOffer(initialize), INITIALIZE_TIMEOUT_MS, signal)
+      const opened = await this.open(() => withResumeOffer(initialize()), INITIALIZE_TIMEOUT_MS, signal)
       const { message } = fieldsOf(opened.response.error)
       if (message !== NOT_INITIALIZED) return this.#connected(opened, signal)
       void opened.socket.close()
@@ -82,7 +82,7 @@ export class ClientSocketTransport implements Transport {
    * `lost` is the socket that the new one replaces.
    */
   async open(
-    first: Message,
+    first: () => Message,
     timeoutMs: number,
     signal: AbortSignal,
     lost?: ClientSocket,
@@ -93,7 +93,7 @@ export class ClientSocketTransport implements Transport {
       await this.#waitToRetry({ error, hasWorked: true }, signal)
     }
     for (;;) {
-      const outcome = await this.#attempt(first, timeoutMs, signal)
+      const outcome = await this.#attempt(first(), timeoutMs, signal)
       if (!('error' in outcome)) return outcome
       await this.#waitToRetry(outcome, signal)
     }
@@ -254,7 +254,12 @@ class ClientSocketConnection implements Connection {
     const request = { jsonrpc: '2.0', id: RESUME_METHOD, method: RESUME_METHOD, params }
     const { connectTimeoutMs } = this.#transport.settings
     try {
-      const { socket, response } = await this.#transport.open(request, connectTimeoutMs, this.#signal, lost)
+      const { socket, response } = await this.#transport.open(
+        () => request,
+        connectTimeoutMs,
+        this.#signal,
+        lost,
+      )
       const { received } = fieldsOf(response.result)
       const isKnown = this.#unacknowledged.acknowledge(received)
       if (isKnown && this.#state === 'open') {

@@ -146,19 +146,25 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect(agents.processes.map(({ signal }) => signal.aborted)).toEqual([false, true, false])
   })
 
-  test.each(LIMITS)('at %s, a client that reconnects ends no turn', async (limit) => {
-    const { site, agents, editor, vanish } = await twoChats(setup, { limits: { [limit]: 1 } })
-    await vanish()
-    const other = await site.create({ query: '?other', clientCapabilities: { terminal: true } })
-    void other.request('session/prompt', { sessionId: 's2', prompt: [textBlock('go')] })
-    await flush()
-    agents.ask('s2')
-    await flush()
-    other.network.goOffline()
-    editor.network.goOnline()
-    await passSeconds(3)
-    expect([agents.holdersOf('s2'), [...agents.waiting]]).toEqual([['?other'], ['s2']])
-  })
+  test.each(LIMITS)(
+    'at %s, a client that reconnects ends no turn, until its user asks for a chat',
+    async (limit) => {
+      const { site, agents, editor, vanish } = await twoChats(setup, { limits: { [limit]: 1 } })
+      await vanish()
+      const other = await site.create({ query: '?other', clientCapabilities: { terminal: true } })
+      void other.request('session/prompt', { sessionId: 's2', prompt: [textBlock('go')] })
+      await flush()
+      agents.ask('s2')
+      await flush()
+      other.network.goOffline()
+      editor.network.goOnline()
+      await passSeconds(3)
+      expect([agents.holdersOf('s2'), [...agents.waiting]]).toEqual([['?other'], ['s2']])
+      const opened = openWith(editor, { sessionId: 's0' })
+      await passSeconds(20)
+      expect(await opened).toHaveProperty('result')
+    },
+  )
 
   describe('a chat that returns, after a turn elsewhere, to a process that was spared', () => {
     async function movedAway(before?: (scene: Awaited<ReturnType<typeof twoChats>>) => unknown) {
@@ -179,21 +185,26 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       editor.network.goOnline()
       await passSeconds(3)
       expect([scene.isStopped(), [...agents.waiting]]).toEqual([false, ['s1']])
-      return scene
+      async function finishOther() {
+        editor.select('yes')
+        await flush()
+        agents.turns.get('s1')?.()
+        await flush()
+      }
+      return { ...scene, finishOther }
     }
 
-    test('gets a new process, in which the client reopens its other chat', async () => {
-      const { agents, editor, prompt, isStopped } = await movedAway()
+    test('gets a new process, which also opens the other chat', async () => {
+      const { agents, editor, prompt, isStopped, finishOther } = await movedAway()
+      await finishOther()
       expect(await openWith(editor, { sessionId: 's0' })).toHaveProperty('result')
       await prompt('s0')
       expect([isStopped(), agents.holdersOf('s1'), agents.violations]).toEqual([true, [''], []])
       expect(editor.resyncReasons).toEqual(['session_moved', 'session_reopened'])
     })
 
-    test('is refused while the other chat is progressing', async () => {
+    test('is refused while the other chat waits for a connected user', async () => {
       const { editor, isStopped } = await movedAway()
-      editor.select('yes')
-      await flush()
       expect([(await openWith(editor, { sessionId: 's0' })).error.data.code, isStopped()]).toEqual([
         'session_in_use',
         false,
@@ -202,9 +213,10 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
 
     test('makes a client that has logged in reconnect, which restores the login and both chats', async () => {
       const login = setup.version === 1 ? 'authenticate' : 'auth/login'
-      const { agents, editor, prompt } = await movedAway(({ editor }) =>
+      const { agents, editor, prompt, finishOther } = await movedAway(({ editor }) =>
         editor.request(login, { methodId: 'key' }),
       )
+      await finishOther()
       agents.needsLogin = true
       void openWith(editor, { sessionId: 's0' })
       await passSeconds(5)

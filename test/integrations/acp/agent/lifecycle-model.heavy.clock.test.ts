@@ -170,10 +170,12 @@ async function visit(site: Deployment, agents: StoringAgents, visits: Visit[]): 
   for (const { device, chat, action, outlastsGrace } of visits) {
     const page = devices[device] as Page
     const before = waiting()
-    if (outlastsGrace) await passSeconds(4)
+    if (outlastsGrace) await pass(21_000)
     page.network.goOnline()
-    await passSeconds(1)
+    // A client gives up on connections that keep ending within ten seconds.
+    await passSeconds(12)
     expect(waiting(), 'after a reconnect').toEqual(before)
+    let isOpen = false
     if (action !== 'wake') {
       const holdsOn = agents.processes.some(({ query, signal, open, closed }) => {
         if (signal.aborted || agents.keeps === 'nothing') return false
@@ -183,14 +185,23 @@ async function visit(site: Deployment, agents: StoringAgents, visits: Visit[]): 
           !open.has(chat) && (closed.get(chat)?.length ?? Infinity) < (agents.stored.get(chat)?.length ?? 0)
         )
       })
-      expect(await openWith(page, { sessionId: chat })).toHaveProperty('result')
+      const { error } = await openWith(page, { sessionId: chat })
+      // The process cannot drop its stale copy while this device shows the other chat's turn.
+      if (error)
+        expect([error.data.code, agents.keeps, holdsOn, before.length > 0]).toEqual([
+          'session_in_use',
+          'a copy',
+          true,
+          true,
+        ])
+      isOpen = !error
       await flush()
       if (!holdsOn)
         expect(waiting(), 'after opening a chat').toEqual(
           expect.arrayContaining(before.filter((id) => id !== chat)),
         )
     }
-    if ((action === 'say' || action === 'ask') && !agents.turns.has(chat)) {
+    if (isOpen && action !== 'read' && !agents.turns.has(chat)) {
       void page.request('session/prompt', { sessionId: chat, prompt: [textBlock('go')] })
       await flush()
       if (action === 'ask') agents.ask(chat)
@@ -226,8 +237,9 @@ describe.each(SETUPS)('two devices with two chats, in version $version over $tra
           )
           const site = new Deployment(setup, {
             connectAgent: agents.connect,
-            sessionGraceMs: 3000,
-            connectionGraceMs: 3000,
+            retryMs: 500,
+            sessionGraceMs: 20_000,
+            connectionGraceMs: 20_000,
           })
           await visit(site, agents, visits).finally(() => site.close())
         }),
