@@ -8,6 +8,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { fakeClock } from '../../../support/http/surfaces.ts'
+import { PROPERTY_TIMEOUT, runs } from '../../../support/runs.ts'
 import { Deployment, flush, pass, SETUPS } from '../support/deployment.ts'
 import { textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
@@ -145,7 +146,7 @@ test.each(SETUPS)(
         const site = new Deployment(setup, { connectAgent: agents.connect, agentGraceMs: GRACE_MS })
         await run(site, agents, steps).finally(() => site.close())
       }),
-      { numRuns: Number(process.env.FC_NUM_RUNS ?? 25) },
+      runs(25),
     )
   },
   120_000,
@@ -243,8 +244,9 @@ describe.each(SETUPS)('two devices with two chats, in version $version over $tra
           })
           await visit(site, agents, visits).finally(() => site.close())
         }),
-        { numRuns: Number(process.env.FC_NUM_RUNS ?? 10), examples: [[AWAY_AND_BACK], [WAKING]] },
+        { ...runs(10), examples: [[AWAY_AND_BACK], [WAKING]] },
       )
     },
+    PROPERTY_TIMEOUT,
   )
 })
