@@ -283,9 +283,9 @@ export class Agent implements AgentScope {
     this.#peer = this.#createPeer()
     const stopTimer = after(settings.openTimeoutMs, () => this.closeBecause('frozen'))
     const response = await this.#startPeer().catch((): Message => ({}))
+    stopTimer()
     if ('result' in response && this.version === version) await this.sessions.reopenCarriedOver()
     else this.close()
-    stopTimer()
   }
 
   async #start(message: Message): Promise<Initialized> {

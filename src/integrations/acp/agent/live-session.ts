@@ -73,11 +73,6 @@ export class LiveSession implements OpenedSession {
     return this.#opener.isLive
   }
 
-  /** What opens it again as it is. */
-  get params(): Fields {
-    return this.#opener.params
-  }
-
   /** A request to open it is with the agent. */
   get isOpening(): boolean {
     return this.#opener.requester !== undefined
@@ -132,6 +127,11 @@ export class LiveSession implements OpenedSession {
     if (!this.isOpening) return this.#opener.open(request)
     this.#queue.push(request)
     return true
+  }
+
+  /** See `SessionOpener`. */
+  restore(): Promise<boolean> {
+    return this.#opener.restore()
   }
 
   /** A queued request to open the session waits for two timeouts at most, however many others are ahead of it. */

@@ -97,10 +97,6 @@ export class SessionOpener {
     return this.#result !== undefined
   }
 
-  get params(): Fields {
-    return this.#settings.params
-  }
-
   /** The client whose request is with the agent, if there is one. */
   get requester(): ClientConnection | undefined {
     return this.#opening?.request.client
@@ -135,6 +131,28 @@ export class SessionOpener {
     } else if (this.#needsAgent(request, history)) return this.#openInAgent(request, history, 'granted')
     else if (history !== 'custom') this.#openFromTranscript(request, history)
     else request.fail('invalid_argument', 'unsupported replayFrom', RPC_INVALID_PARAMS)
+    return true
+  }
+
+  /** Opens the session in a new process, with the mode and options that its clients show. Resolves with whether it is open. */
+  async restore(): Promise<boolean> {
+    const { agent } = this.#host
+    const { peer } = agent
+    const send = (method: string, params: object) =>
+      peer.request(method, { ...params, sessionId: this.#session.id })
+    const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
+    if (!(await send(method, { mcpServers: [], ...this.#settings.params }))) return false
+    const { modes, configOptions } = this.#result ?? {}
+    const { currentModeId: modeId } = fieldsOf(modes)
+    if (modeId !== undefined) await send('session/set_mode', { modeId })
+    for (const option of Array.isArray(configOptions) ? configOptions : []) {
+      const { id, configId = id, currentValue: value } = fieldsOf(option)
+      await send('session/set_config_option', {
+        configId,
+        value,
+        type: typeof value === 'boolean' ? 'boolean' : 'id',
+      })
+    }
     return true
   }
 

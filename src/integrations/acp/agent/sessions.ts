@@ -36,6 +36,9 @@ const MAX_UNUSED_SESSIONS = 16
 /** How many ended sessions are remembered, in case another agent opens them. */
 const MAX_ENDED_SESSIONS = 10_000
 
+/** How long every request may wait for a new process to open the sessions of the old one. */
+const REOPEN_MS = 30_000
+
 type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
 
 /** The state of an ended session in the agent's process. A promise is a pending `session/close`. */
@@ -377,20 +380,19 @@ export class Sessions implements SessionHost {
 
   /** To be called when a new process has started. */
   async reopenCarriedOver(): Promise<void> {
-    const { agent } = this
-    const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
-    for (const session of this.#carriedOver) {
-      const isOpen = await agent.peer.request(method, {
-        mcpServers: [],
-        ...session.params,
-        sessionId: session.id,
-      })
-      if (!this.#carriedOver.delete(session)) continue
-      if (!isOpen) this.end(session.id, 'confirmed')
-      // The new process may have other modes and options, which only its own response to a client can tell.
-      session.history.dropTranscript()
-      for (const client of session.participants.all) session.history.requireResync(client, 'session_reopened')
-    }
+    await Promise.all([...this.#carriedOver].map((session) => this.#reopen(session)))
+  }
+
+  async #reopen(session: LiveSession): Promise<void> {
+    const restored = session.restore()
+    const isOpen =
+      (await settlesWithin(Math.min(REOPEN_MS, this.agent.settings.openTimeoutMs), restored)) &&
+      (await restored)
+    if (!this.#carriedOver.delete(session)) return
+    if (!isOpen) return this.end(session.id, 'closed')
+    // The new process may have other modes and options, which only its own response to a client can tell.
+    session.history.dropTranscript()
+    for (const client of session.participants.all) session.history.requireResync(client, 'session_reopened')
   }
 
   /** A new process has none of the old one's sessions. */

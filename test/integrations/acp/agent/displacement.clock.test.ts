@@ -203,6 +203,26 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       expect(editor.resyncReasons).toEqual(['session_moved', 'session_reopened'])
     })
 
+    test('leaves the other chat its options', async () => {
+      const { agents, editor, finishOther } = await movedAway()
+      await finishOther()
+      await editor.request('session/set_config_option', { sessionId: 's1', configId: 'mode', value: 'plan' })
+      await openWith(editor, { sessionId: 's0' })
+      expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
+    })
+
+    test('opens although the new process never opens the other chat', async () => {
+      const { agents, editor, finishOther } = await movedAway()
+      await finishOther()
+      agents.ignored.add('session/load').add('session/resume')
+      const opened = openWith(editor, { sessionId: 's0' })
+      await flush()
+      agents.ignored.clear()
+      await passSeconds(31)
+      expect(await opened).toHaveProperty('result')
+      expect(editor.resyncReasons).toContain('session_closed')
+    })
+
     test('is refused while the other chat waits for a connected user', async () => {
       const { editor, isStopped } = await movedAway()
       expect([(await openWith(editor, { sessionId: 's0' })).error.data.code, isStopped()]).toEqual([

@@ -12,6 +12,8 @@ interface AgentProcess {
   readonly closed: Map<string, string[]>
   readonly signal: AbortSignal
   isLoggedIn?: boolean
+  /** The last mode or option that was set. */
+  setting?: unknown
   send(message: Message): void
 }
 
@@ -88,6 +90,9 @@ export class StoringAgents {
       send({ id, result: {} })
     } else if (this.needsLogin && !process.isLoggedIn) {
       send({ id, error: { code: -32000, message: 'Authentication required' } })
+    } else if (method === 'session/set_config_option') {
+      process.setting = params.value
+      send({ id, result: { configOptions: [{ id: params.configId, currentValue: params.value }] } })
     } else if (method === 'session/new') {
       this.stored.set(sessionId, [])
       open.set(sessionId, [])
