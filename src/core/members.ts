@@ -5,8 +5,8 @@ export type Members = Readonly<Record<string, unknown>>
  * `toJSON`, since an ORM's row has every column among its own properties, including the hidden ones. Throws what `toJSON` throws.
  */
 export function membersOf(event: object): Members {
-  const { toJSON } = event as Members
-  if (typeof toJSON !== 'function' || isPlain(event)) return event as Members
+  const toJSON = 'toJSON' in event && !isPlain(event) && event.toJSON
+  if (typeof toJSON !== 'function') return event as Members
   const json = toJSON.call(event, '')
   return typeof json === 'object' && json !== null && !Array.isArray(json) ? json : {}
 }

@@ -103,10 +103,11 @@ export function openTransport(
       if (source.endReason) return
       if (reason !== undefined) {
         if (UNAVAILABLE_REASONS.includes(reason)) pump.sendAway('unavailable')
+        else if (!FINAL_REASONS.includes(reason)) pump.sendAway('failed')
         const frame = { v: 1, type: 'stream_error', data: { error: reason, code: reason } }
         void write(() => `event: stream_error\ndata: ${JSON.stringify(frame)}\n\n`)
       }
-      source.endReason = reason === undefined || FINAL_REASONS.includes(reason) ? 'ended' : 'error'
+      source.endReason = reason === 'bus_closed' ? 'closed' : 'ended'
       if (closeTimeoutMs < Infinity) pump.limitStall(closeTimeoutMs)
       pump.wake()
     },

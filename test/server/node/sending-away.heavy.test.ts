@@ -147,7 +147,7 @@ describe.each([
     ['backend_unavailable', false],
     ['draining', false],
     ['shutdown', false],
-    ['bus_closed', true],
+    ['bus_closed', isKept === keepsSocket],
     ['done', true],
     ['gone', true],
     ['session_taken_over', true],
