@@ -60,7 +60,7 @@ export default [
           offered: rate,
           isHeadline: rate === BUSY,
         })),
-        { title: `An unrelated request at ${BUSY} events/s`, ...bystander, isHeadline: true },
+        { title: `An unrelated request at ${BUSY} events/s`, ...bystander },
       ].map((row) => ({ ...row, subject: bus, baselines: peers })),
       {
         title: `p99 latency at ${BUSY} events/s, against that at ${QUIET}`,

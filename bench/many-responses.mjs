@@ -15,7 +15,7 @@ import { offerResponses, RESPONSE_SECONDS, ROUND_TRIP_MS, requestedTokens } from
 import { generateTokens } from './harness/token-model.mjs'
 import { peakResidentMb, temporaryDatabase } from './harness/tools.mjs'
 
-/** The number of responses to which the goals apply. */
+/** The number of responses in the headline. */
 const TYPICAL = 100
 const TTL_MS = 600_000
 
@@ -54,35 +54,33 @@ function onEachBackend(name, fields) {
 function rowsFor(responses) {
   const load = `${responses.toLocaleString('en')} responses at once`
   const isHeadline = responses === TYPICAL
-  const goal = (limit) => (isHeadline ? ` (goal: at most ${limit})` : '')
   const ofWrapper = { subject: wrapper.redis, baselines: [peer, wrapper.sqlite, wrapper.postgres] }
   const ofBuses = { subject: buses.postgres, baselines: [buses.redis, buses.sqlite] }
   return [
     {
-      title: `${load}, \`resumable\` on Redis, first byte${goal('3× resumable-stream')}`,
+      title: `${load}, \`resumable\` on Redis, first byte`,
       ...firstByte,
       ...ofWrapper,
       offered: responses,
       isHeadline,
     },
     {
-      title: `${load}, \`resumable\` on Redis, CPU of Node.js per token${goal('1.3× resumable-stream')}`,
+      title: `${load}, \`resumable\` on Redis, CPU of Node.js per token`,
       ...cpu,
       ...ofWrapper,
-      isHeadline,
     },
     { title: '… median latency', ...latency, ...ofWrapper },
     { title: '… peak resident memory', ...memory, ...ofWrapper },
-    { title: `… scripts${goal(0.15)}`, ...requests, subject: wrapper.redis },
+    { title: '… scripts', ...requests, subject: wrapper.redis },
     {
-      title: `${load}, \`resumable\` on PostgreSQL, first byte${goal('5×')}`,
+      title: `${load}, \`resumable\` on PostgreSQL, first byte`,
       ...firstByte,
       subject: wrapper.postgres,
       baselines: [peer],
     },
     { title: '… commits', ...requests, subject: wrapper.postgres },
     {
-      title: `${load}, a bus for each on PostgreSQL, median latency${goal('8× Redis')}`,
+      title: `${load}, a bus for each on PostgreSQL, median latency`,
       ...latency,
       ...ofBuses,
     },

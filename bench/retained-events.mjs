@@ -24,7 +24,6 @@ export default {
       subject: one,
       pick: live,
       baselines: [bare],
-      isHeadline: true,
     },
     { title: '… resident memory', subject: one, pick: ({ rss }) => rss, baselines: [bare] },
     {

@@ -27,7 +27,7 @@ const shape = (options, ...rows) => ({
   sampling: { rounds: 1, warmups: 1, samples: 5 },
   options: { clients: 1000, rate: UNPACED, ...options },
   prepare,
-  rows: rows.map((row) => ({ subject: plain, isHeadline: true, ...row })),
+  rows: rows.map((row) => ({ subject: plain, ...row })),
 })
 
 export default [

@@ -1,6 +1,5 @@
 /**
- * Reduces a row's samples to medians. A ratio is the median over pairs of samples from the same pass, which is more stable
- * than the ratio of two medians when machine speed drifts.
+ * Reduces a row's samples to medians and quartiles.
  * @param {import('./benchmark.mjs').Row} row
  * @param {Map<import('./benchmark.mjs').Contender, unknown[]>} samples
  */
@@ -14,16 +13,11 @@ export function summarize(
     return values
   }
 
-  const own = valuesOf(subject)
   return {
     title,
     ...presentation,
-    ...distribution(own),
-    baselines: baselines.map((baseline) => {
-      const values = valuesOf(baseline)
-      const ratios = own.map((value, i) => value / values[i])
-      return { name: baseline.name, ...distribution(values), ratio: distribution(ratios).median }
-    }),
+    ...distribution(valuesOf(subject)),
+    baselines: baselines.map((baseline) => ({ name: baseline.name, ...distribution(valuesOf(baseline)) })),
   }
 }
 
