@@ -31,6 +31,13 @@ const VALKEY_TESTS = [
   'test/backends/redis/{announcements,cluster,failover,hosts,idempotency-keys,late-batches,max-age,pages,read-only,refusals,sentinel,trimming}.test.ts',
 ]
 
+/** They repeat at scale what other files test, so one version of Node.js is enough. */
+const LOAD_TESTS = [
+  'test/conformance/crowds-*.test.ts',
+  'test/backends/sqlite/large-log.heavy.test.ts',
+  'test/server/node/channel-memory.heavy.test.ts',
+]
+
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */
 const LONG_TESTS =
   /\/test\/(conformance\/postgres|backends\/redis\/cluster|hosts\/(install|next)|demo\/live\.|server\/node\/channel-memory|package\/(readme|types))/
@@ -82,8 +89,13 @@ const INTEGRATION_GROUP = { sequence: { groupOrder: 2 } }
 export default defineConfig({
   plugins: [scripts],
   test: {
-    exclude: ['**/node_modules/**'],
+    exclude: ['**/node_modules/**', ...(process.env.WITHOUT_LOAD_TESTS ? LOAD_TESTS : [])],
     silent: 'passed-only',
+    reporters: [
+      process.env.npm_lifecycle_event === 'test' ? 'minimal' : 'default',
+      ...(process.env.CI ? ['./test/support/slowest-files.ts'] : []),
+      ...(process.env.GITHUB_ACTIONS ? ['github-actions'] : []),
+    ],
     // Tests spend about a third of their time waiting for sockets, timers and child processes.
     maxWorkers: availableParallelism() + 1,
     // Files share their worker and its modules: a new process for each takes longer than most files.

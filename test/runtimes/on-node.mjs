@@ -42,6 +42,7 @@ const env = {
   POSTGRES_SERVER: install('postgres-18', '.servers/postgres-18/bin/postgres', postgresFolder()),
   REDIS_URL: '',
   DATABASE_URL: '',
+  WITHOUT_LOAD_TESTS: args.length === 0 ? '1' : '',
 }
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--project=unit*', '--project=server*', ...args]
 process.exitCode = spawnSync(node, vitest, { cwd: root, env, stdio: 'inherit' }).status ?? 1
