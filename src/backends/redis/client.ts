@@ -4,7 +4,7 @@ import { wrongType } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 
 interface Duplicable {
-  /** The settings of the client. Buses whose clients have equal settings share their connections. */
+  /** The settings of the client. Pass one client to all buses: separate clients may not share connections, even with equal settings. */
   readonly options?: object | undefined
   /** Returns an unconnected copy. The bus opens its own connections with it. */
   duplicate(overrides?: object): RedisClient
