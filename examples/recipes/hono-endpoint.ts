@@ -1,4 +1,4 @@
-// Manual: docs/integrations/frameworks.md
+// Manual: docs/integrations/own-endpoint.md
 import { Hono } from 'hono'
 import { streamSSE } from 'hono/streaming'
 import { type BusLike, followBus } from 'resumable-bus'

@@ -46,8 +46,7 @@ function stopJob(name: string, res: ServerResponse) {
 }
 
 async function streamJob(name: string, req: IncomingMessage, res: ServerResponse) {
-  // peek() never creates a bus, but it misses that of a running job that has been silent for minutes.
-  // On a persistent backend, look up the job in your database, and always call get().
+  // Unlike get(), peek() does not create a bus for an unknown ID. A running job always needs its bus.
   const bus = await (running.has(name) ? buses.get(name) : buses.peek(name))
   if (bus) void serveSse(bus, req, res)
   else res.writeHead(404).end()

@@ -1,4 +1,4 @@
-// Manual: docs/guides/live-state.md
+// Manual: docs/guides/snapshots.md
 import type { BusLike } from 'resumable-bus'
 import { createProjection } from 'resumable-bus/state'
 

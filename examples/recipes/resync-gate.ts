@@ -1,4 +1,4 @@
-// Manual: docs/guides/live-state.md
+// Manual: docs/reference/client.md
 import { createServer } from 'node:http'
 import type { StateResyncRequired } from 'resumable-bus'
 import { EventBus } from 'resumable-bus'

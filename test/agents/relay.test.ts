@@ -13,7 +13,7 @@ import { AGENTS, type Agent, SKIPPED } from './programs.ts'
 const TIMEOUT_MS = 240_000
 const TWELVE_HOURS = 12 * 60 * 60 * 1000
 
-/** From docs/guides/acp.md. */
+/** From docs/guides/acp-sessions.md. */
 const FOR_EDITORS: Partial<AcpBridgeOptions> = {
   sessionGraceMs: TWELVE_HOURS,
   connectionGraceMs: TWELVE_HOURS,

@@ -1,21 +1,19 @@
-/** The dashboard of docs/guides/live-state.md, as it stands there: two servers on Redis, and a React page in Chromium. */
+/** The dashboard of examples/recipes: two servers on Redis, and a React page in Chromium. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { cp, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { build } from 'esbuild'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
 import { copyPrograms, link, ROOT, usePackedProject } from '../package/support/project.ts'
-import { fencesOf, snippetsOf } from '../package/support/readme.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { separateClient } from '../support/redis/bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
 import { describeInBrowser, faultsOf, launchBrowser } from './browser.ts'
 
-const PAGE = 'docs/guides/live-state.md'
 const PATIENCE = { timeout: 30_000 }
 
 describeOnRedis('the dashboard of the manual', () => {
@@ -30,13 +28,8 @@ describeOnRedis('the dashboard of the manual', () => {
       browser = await launchBrowser()
       await link(project(), 'redis', '@redis', 'react', 'react-dom')
       await copyPrograms(project(), 'test/package/programs')
-      const files = snippetsOf(fencesOf(PAGE, await readFile(join(ROOT, PAGE), 'utf8')))
-      for (const { file, text } of files) {
-        const path = join(project().directory, file)
-        await mkdir(dirname(path), { recursive: true })
-        await writeFile(path, text)
-        if (file.endsWith('/server.ts')) folder = dirname(path)
-      }
+      folder = join(project().directory, 'dashboard')
+      await cp(join(ROOT, 'examples/recipes/dashboard'), folder, { recursive: true })
       await writeFile(join(folder, 'jobs.ts'), printedWith('guides/live-state.md', '// jobs.ts'))
       const shared = { bundle: true, format: 'esm', jsx: 'automatic', absWorkingDir: folder } as const
       await build({ ...shared, entryPoints: ['page.tsx'], outfile: 'page.js' })

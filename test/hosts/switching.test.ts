@@ -1,4 +1,4 @@
-/** Unmodified clients of hand-written routes, on the routes of docs/guides/switching.md. */
+/** Unmodified clients of hand-written routes, on the routes of docs/guides/switching.md and docs/integrations/htmx.md. */
 
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
@@ -25,7 +25,7 @@ async function listen(handler: RequestListener): Promise<string> {
 }
 
 async function startRoute(options: Parameters<typeof serveSse>[3], page = '') {
-  const bus = new EventBus()
+  const bus = new EventBus({ ringSize: 3 })
   onTestFinished(() => bus.close())
   let stream: ServerResponse | undefined
   let failures = 0
@@ -59,7 +59,7 @@ async function startRoute(options: Parameters<typeof serveSse>[3], page = '') {
     publish(4)
     await eventually(read).toEqual(received)
   }
-  return { url, disconnectOnce }
+  return { url, bus, disconnectOnce, drop: () => stream?.destroy() }
 }
 
 describeOnNode24('clients of a route that has switched', () => {
@@ -93,31 +93,65 @@ describeOnNode24('clients of a route that has switched', () => {
     })
     afterAll(() => browser?.close())
 
-    async function check(body: string, outage?: { badGateways: number; received?: number[] }): Promise<void> {
+    const HTMX_2 = {
+      scripts: ['htmx.org/dist/htmx.min.js', 'htmx-ext-sse/sse.js'],
+      options: { event: true, greeting: { data: 'connected' }, heartbeatEvent: { data: 'ping' } },
+    }
+    const HTMX_4 = { scripts: ['htmx4/dist/htmx.min.js', 'htmx4/dist/ext/hx-sse.js'], options: {} }
+    const rowOf = (step: number) => `<li class="row">\n\n${step}\n</li>`
+    const markupOf = async (page: string) =>
+      (await fencesIn(page)).find(({ language }) => language === 'html')?.text ?? ''
+
+    async function check(
+      { scripts, options }: typeof HTMX_4,
+      body: string,
+      outage?: { badGateways: number; received?: number[] },
+    ) {
       let head = '<!doctype html>'
-      for (const file of ['htmx.org/dist/htmx.min.js', 'htmx-ext-sse/sse.js']) {
+      for (const file of scripts) {
         const code = await readFile(new URL(`node_modules/${file}`, import.meta.url), 'base64')
         head += `<script src="data:text/javascript;base64,${code}"></script>`
       }
-      const { url, disconnectOnce } = await startRoute(
-        { data: 'text', event: true, greeting: { data: 'connected' }, heartbeatEvent: { data: 'ping' } },
-        head + body,
-      )
+      const { url, bus, disconnectOnce, drop } = await startRoute({ data: 'text', ...options }, head + body)
       const page = await browser.newPage()
       onTestFinished(() => page.close())
       await page.goto(url)
       const read = async () => (await page.locator('li.row').allTextContents()).map(Number)
-      await disconnectOnce((step) => `<li class="row">\n\n${step}\n</li>`, read, outage)
+      await disconnectOnce(rowOf, read, outage)
+      function loseRow5() {
+        drop()
+        for (const step of [5, 6, 7, 8]) bus.publish({ type: 'row', data: rowOf(step) })
+      }
+      const shown = async () => (await page.locator('li').allInnerTexts()).join()
+      return { page, bus, drop, loseRow5, shown }
     }
 
-    test('gets every event once across a dropped connection', () => check(PLAIN))
+    test('version 2 gets every event once across a dropped connection', () => check(HTMX_2, PLAIN))
 
-    test('loses events after a 502, as the guide says', () =>
-      check(PLAIN, { badGateways: 1, received: [1, 4] }))
+    test('version 2 loses events after a 502, as the guide says', () =>
+      check(HTMX_2, PLAIN, { badGateways: 1, received: [1, 4] }))
 
-    test("gets every event once after a 502 with the guide's markup", async () => {
-      const fences = await fencesIn('docs/guides/switching.md')
-      await check(fences.find(({ text }) => text.includes('sse-connect'))?.text ?? '', { badGateways: 2 })
+    test("version 2 resumes after a 502 and reloads after a gap with the guide's markup", async () => {
+      const { page, loseRow5 } = await check(HTMX_2, await markupOf('docs/guides/switching.md'), {
+        badGateways: 2,
+      })
+      const reloaded = page.waitForEvent('load')
+      loseRow5()
+      await reloaded
     })
+
+    test.each(['connected', 'disconnected'])(
+      'version 4 resumes after a 502, and shows a gap and an end while %s',
+      async (state) => {
+        const markup = await markupOf('docs/integrations/htmx.md')
+        const { bus, drop, loseRow5, shown } = await check(HTMX_4, markup, { badGateways: 2 })
+        const rows = '1,2,3,4,Some rows are missing,6,7,8'
+        loseRow5()
+        await eventually(shown).toBe(rows)
+        if (state === 'disconnected') drop()
+        bus.end()
+        await eventually(shown).toBe(`${rows},Finished`)
+      },
+    )
   })
 })

@@ -1,4 +1,4 @@
-/** The endpoint of docs/start/sse.md, as printed. */
+/** The endpoint of docs/integrations/own-endpoint.md, as printed. */
 
 import type { RequestListener } from 'node:http'
 import { expect, test } from 'vitest'
@@ -9,7 +9,7 @@ import * as sse from '../../src/wire/sse/index.ts'
 import { evaluate, printedWith } from '../support/manual/printed.ts'
 
 const { createHandler } = evaluate<{ createHandler(bus: EventBus): RequestListener }>(
-  printedWith('start/sse.md', 'createHandler'),
+  printedWith('integrations/own-endpoint.md', 'createHandler'),
   { 'resumable-bus/last-event-id': lastEventId, 'resumable-bus/sse': sse },
 )
 

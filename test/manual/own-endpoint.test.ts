@@ -1,4 +1,4 @@
-/** The endpoint of docs/integrations/frameworks.md, as printed. test/package/readme.test.ts runs its `checkEndpoint`. */
+/** The endpoint of docs/integrations/own-endpoint.md, as printed. test/package/readme.test.ts runs its `checkEndpoint`. */
 
 import * as hono from 'hono'
 import * as streaming from 'hono/streaming'
@@ -12,7 +12,7 @@ import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
 
 const { createApp } = evaluate<{ createApp(bus: root.BusLike): hono.Hono }>(
-  printedWith('integrations/frameworks.md', 'streamSSE').replace(/^await checkEndpoint.*/m, ''),
+  printedWith('integrations/own-endpoint.md', 'streamSSE').replace(/^await checkEndpoint.*/m, ''),
   {
     hono,
     'hono/streaming': streaming,

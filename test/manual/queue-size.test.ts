@@ -1,4 +1,4 @@
-/** The route of docs/start/sse.md whose clients choose their queue size, as printed. */
+/** The route of docs/reference/client.md whose clients choose their queue size, as printed. */
 
 import { expect, test } from 'vitest'
 import { EventBus } from '../../src/index.ts'
@@ -6,7 +6,7 @@ import * as web from '../../src/server/web/index.ts'
 import { evaluate, printedWith } from '../support/manual/printed.ts'
 
 const { events } = evaluate<{ events(bus: EventBus, request: Request): Response }>(
-  printedWith('start/sse.md', "get('maxQueued')"),
+  printedWith('reference/client.md', "get('maxQueued')"),
   { 'resumable-bus/web': web },
 )
 

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { copyFile, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import ts from 'typescript'
@@ -74,6 +74,8 @@ const HOST_FILES = [
   'docs-production-security-md/logout.ts',
 ]
 
+const DASHBOARD = ['server.ts', 'page.tsx']
+
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))
 const snippets = snippetsOf(fences).filter(
@@ -89,12 +91,15 @@ beforeAll(async () => {
     await writeFile(sourceOf(snippet), snippet.text)
     if (snippet.run !== 'no') await writeFile(programOf(snippet), await runnable(snippet))
   }
-  // The dashboard tells its reader to copy this file from the top of its page.
-  await writeFile(
-    join(project().directory, 'docs-guides-live-state-md/jobs.ts'),
-    printedWith('guides/live-state.md', '// jobs.ts'),
-  )
+  // The dashboard and the components of this page both import the jobs.ts at its top.
+  for (const file of DASHBOARD)
+    await copyFile(join(ROOT, 'examples/recipes/dashboard', file), besideJobs(file))
+  await writeFile(besideJobs('jobs.ts'), printedWith('guides/live-state.md', '// jobs.ts'))
 })
+
+function besideJobs(file: string): string {
+  return join(project().directory, 'docs-guides-live-state-md', file)
+}
 
 function sourceOf({ file }: Snippet): string {
   return join(project().directory, file)
@@ -137,7 +142,7 @@ describe('the manual', () => {
   test('has code that compiles against the built package', () => {
     const faults = compile({
       directory: project().directory,
-      files: snippets.map(sourceOf),
+      files: [...snippets.map(sourceOf), ...DASHBOARD.map(besideJobs)],
       resolution: 'node16',
       nodeTypes: true,
       options: {

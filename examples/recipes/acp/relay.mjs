@@ -1,5 +1,5 @@
 // Connects an editor that speaks ACP over stdio to a bridge: ACP_TOKEN=<token> node relay.mjs <url>
-// Manual: docs/guides/acp.md
+// Manual: docs/guides/acp-sessions.md
 import { randomUUID } from 'node:crypto'
 import { Readable, Writable } from 'node:stream'
 import { ndJsonStream } from '@agentclientprotocol/sdk'

@@ -1,5 +1,5 @@
 // page.tsx
-// Manual: docs/guides/live-state.md
+// Manual: docs/guides/snapshots.md
 import { useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
 import { createStore } from 'resumable-bus/state'

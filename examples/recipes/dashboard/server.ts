@@ -1,5 +1,5 @@
 // server.ts
-// Manual: docs/guides/live-state.md
+// Manual: docs/guides/snapshots.md
 import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
