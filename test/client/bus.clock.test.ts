@@ -2,14 +2,8 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectBus, type SseOptions } from '../../src/client/index.ts'
 import type { Frame } from '../../src/index.ts'
 import { type Notation, notationOf } from '../support/bus/frames.ts'
-import {
-  controlText,
-  cursorText,
-  eventText,
-  fakeServer,
-  pass,
-  snapshotText,
-} from '../support/client/server.ts'
+import { controlText, cursorText, eventText, fakeServer, snapshotText } from '../support/client/server.ts'
+import { pass } from '../support/clock.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

@@ -6,7 +6,7 @@ import { type ChannelSource, type SseStreamOptions, sseResponse } from '../../sr
 import { faultyFetch } from '../../src/testing/index.ts'
 import { formatSseFrame } from '../../src/wire/sse/index.ts'
 import { range } from '../support/bus/frames.ts'
-import { pass } from '../support/client/server.ts'
+import { pass } from '../support/clock.ts'
 import { ChannelSite, Recording } from '../support/http/channels.ts'
 
 let bus: EventBus

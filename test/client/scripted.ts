@@ -2,7 +2,8 @@
 
 import { afterEach, beforeEach, vi } from 'vitest'
 import { type ConnectBusOptions, connectBus, type SseRetry } from '../../src/client/index.ts'
-import { type FakeExchange, fakeServer, pass } from '../support/client/server.ts'
+import { type FakeExchange, fakeServer } from '../support/client/server.ts'
+import { pass } from '../support/clock.ts'
 import { Recording } from '../support/http/channels.ts'
 
 export const ENDPOINT = 'http://test/'

@@ -8,7 +8,7 @@ import { type ChannelSource, channelsResponse, sseResponse } from '../../src/ser
 import { faultPlans, faultyFetch } from '../../src/testing/index.ts'
 import { publish } from '../support/bus/bus.ts'
 import { range } from '../support/bus/frames.ts'
-import { pass } from '../support/client/server.ts'
+import { pass } from '../support/clock.ts'
 import { buffering, type Handler } from '../support/http/channels.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { ENDPOINT, REPLAYED, Script, useClockWithoutJitter } from './scripted.ts'

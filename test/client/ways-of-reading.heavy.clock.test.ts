@@ -8,7 +8,7 @@ import { EventBus, type Frame } from '../../src/index.ts'
 import { type ChannelSource, channelsResponse, sseResponse } from '../../src/server/web/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
 import { range } from '../support/bus/frames.ts'
-import { pass } from '../support/client/server.ts'
+import { pass } from '../support/clock.ts'
 import { buffering, type Handler, Recording } from '../support/http/channels.ts'
 
 beforeEach(() => void vi.useFakeTimers())

@@ -6,6 +6,7 @@ import { hooksOf } from '../../src/bus-internals/hooks.ts'
 import { EventBus, readHistory } from '../../src/index.ts'
 import { checkBus } from '../../src/testing/index.ts'
 import { complete, DONE, range } from '../support/bus/frames.ts'
+import { pass } from '../support/clock.ts'
 import { type LogFaults, MemoryServer } from '../support/log/memory-log.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
@@ -27,8 +28,6 @@ const maxAgeMs = 10 * MINUTE
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
 afterEach(() => void vi.useRealTimers())
-
-const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
 
 interface Subject {
   readonly bus: ConformingBus

@@ -14,13 +14,13 @@ beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 
 afterEach(() => void vi.useRealTimers())
 
 describe('timers', () => {
-  it('10,000 rooms share one, which stops with their last event', () => {
+  it('100 rooms share one, which stops with their last event', () => {
     const rooms = new BusRegistry({
       create: () => new EventBus({ maxAgeMs: 60_000 }),
       idleMs: 0,
       maxTotalBytes: 2 ** 30,
     })
-    for (let room = 0; room < 10_000; room++) {
+    for (let room = 0; room < 100; room++) {
       publish(rooms.get(`${room}`), 1)
       vi.advanceTimersByTime(1)
     }

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
 import { complete, EPOCH, range } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import { collect } from '../../support/garbage.ts'
 import {
   failAll,
@@ -8,7 +9,6 @@ import {
   follow,
   holdReply,
   open,
-  pass,
   QuietServer,
   readAll,
   settle,
@@ -98,7 +98,7 @@ test('a page is freed by a trim, a new epoch, close, or 30 seconds without use',
     return { ...node, event: await replayOne(node.bus) }
   }
   const unused = await replayed()
-  await pass(10_000)
+  await passWithTurns(10_000)
   const [kept, trimmed, replaced, closed] = await Promise.all([
     replayed(),
     replayed(),
@@ -108,7 +108,7 @@ test('a page is freed by a trim, a new epoch, close, or 30 seconds without use',
   trimmed.server.trimTo(3)
   replaced.server.replace('other')
   await Promise.all([trimmed.bus.catchUp(), replaced.bus.catchUp(), closed.bus.close()])
-  await pass(21_000)
+  await passWithTurns(21_000)
   await collect()
   const isAlive = [kept, unused, trimmed, replaced, closed].map(({ event }) => event.deref() !== undefined)
   expect(isAlive).toEqual([true, false, false, false, false])
@@ -119,7 +119,7 @@ test('expired events leave memory, also while the log cannot be reached', async 
   const { bus, log } = await open({ maxAgeMs: 5000 }, new QuietServer(3))
   const events = [await replayOne(bus), new WeakRef((await bus.publish(TICK)) as object)]
   failAll(log.sync, failure('rejected'))
-  await pass(6000)
+  await passWithTurns(6000)
   await collect()
   expect(events.map((event) => event.deref())).toEqual([undefined, undefined])
 })

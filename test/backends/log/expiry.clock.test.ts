@@ -3,7 +3,8 @@
 import { expect, test, vi } from 'vitest'
 import { effectiveTtl, Renewals, TTL_RULE } from '../../../src/backends/log/expiry.ts'
 import { readOptions } from '../../../src/util/read-options.ts'
-import { never, outcomeOf, pass, useFakeClock } from './scripted-log.ts'
+import { passWithTurns } from '../../support/clock.ts'
+import { never, outcomeOf, useFakeClock } from './scripted-log.ts'
 
 useFakeClock()
 
@@ -25,7 +26,7 @@ test('a log is renewed three times per time to live, also after a failure', asyn
     throw new Error('down')
   })
   expect([renewals.start(), renewals.start()]).toEqual([true, false])
-  await pass(6000)
+  await passWithTurns(6000)
   expect(times).toEqual([2000, 4000, 6000])
   await renewals.stop()
 })
@@ -42,7 +43,7 @@ test('only the renewal at the stop is marked as the last', async () => {
   const renew = vi.fn(async (_isLast: boolean) => {})
   const renewals = new Renewals(3000, renew)
   renewals.start()
-  await pass(1000)
+  await passWithTurns(1000)
   await renewals.stop()
   expect(renew.mock.calls).toEqual([[false], [true]])
 })
@@ -51,9 +52,9 @@ test('stopping waits a second for a silent server', async () => {
   const renewals = new Renewals(3000, never)
   renewals.start()
   const stopping = outcomeOf(renewals.stop())
-  await pass(999)
+  await passWithTurns(999)
   expect(stopping).toStrictEqual({})
-  await pass(1)
+  await passWithTurns(1)
   expect(stopping).toStrictEqual({ value: undefined })
 })
 

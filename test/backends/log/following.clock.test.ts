@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { LogEntry, LogFollower } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { complete, DONE, EPOCH, range, resync } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import {
   failAll,
   failure,
@@ -9,7 +10,6 @@ import {
   holdReply,
   open,
   outcomeOf,
-  pass,
   QuietServer,
   readAll,
   settle,
@@ -187,10 +187,10 @@ describe('sync', () => {
     for (let round = 0; round < 2; round++) {
       const times = failAll(log.sync, failure('unknown'))
       follower.onChange()
-      await pass(3500)
+      await passWithTurns(3500)
       expect(times).toEqual([0, 100, 300, 700, 1500, 2500, 3500])
       log.sync.mockImplementation(real.sync)
-      await pass(1000)
+      await passWithTurns(1000)
     }
     expect(reports).toEqual([])
   })
@@ -221,7 +221,7 @@ describe('sync', () => {
     const error = failure('fatal')
     const times = failAll(log.sync, error)
     follower.onChange()
-    await pass(5000)
+    await passWithTurns(5000)
     expect([times, reports]).toEqual([[0], [{ type: 'backend_unavailable', error }]])
   })
 })
@@ -445,10 +445,10 @@ describe('the first reader of an idle bus', () => {
     [100, [complete(0), 1, 2]],
     [101, [1, 2, complete(2, 2)]],
   ])('has the missed events in its replay if the last sync is over 100 ms old (%i)', async (ms, expected) => {
-    await pass(1000)
+    await passWithTurns(1000)
     const { bus, server } = await open({}, new QuietServer(), PAUSED)
     server.write(2)
-    await pass(ms)
+    await passWithTurns(ms)
     expect(await readAll(bus.subscribe({ lastEventId: 0 }))).toEqual(expected)
     server.write(1)
     expect(await readAll(bus.subscribe({ lastEventId: 2 }))).toEqual([complete(0), 3])
@@ -457,14 +457,14 @@ describe('the first reader of an idle bus', () => {
   test('gets the missed events without a cursor', async () => {
     const { bus, server } = await open({}, new QuietServer(1), PAUSED)
     server.write(2)
-    await pass(1000)
+    await passWithTurns(1000)
     expect(await readAll(bus.subscribe())).toEqual([2, 3])
   })
 
   test('is a projection that is ready with the missed events', async () => {
     const { bus, log, server } = await open({}, new QuietServer(), PAUSED)
     server.write(2)
-    await pass(1000)
+    await passWithTurns(1000)
     const reply = holdReply(log.read)
     const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1 })
     const ready = outcomeOf(count.ready.then(() => count.value))
@@ -483,16 +483,16 @@ describe('the safety check', () => {
   test.each([100, 1000, 1500, 3000])('comes every %i ms exactly', async (ms) => {
     const { checks } = await checked(ms)
     for (const count of [0, 1]) {
-      await pass(ms - 1)
+      await passWithTurns(ms - 1)
       expect(checks).toHaveLength(count)
-      await pass(1)
+      await passWithTurns(1)
       expect(checks).toHaveLength(count + 1)
     }
   })
 
   test('covers at most 10 buses in 100 ms', async () => {
     const buses = await Promise.all(range(1, 12).map(() => checked(100)))
-    await pass(100)
+    await passWithTurns(100)
     expect(buses.map(({ checks }) => checks.length)).toEqual([...Array(10).fill(1), 0, 0])
   })
 
@@ -502,13 +502,13 @@ describe('the safety check', () => {
     await first.subscription.return()
     const third = await checked(500)
     expect(vi.getTimerCount()).toBe(1)
-    await pass(500)
+    await passWithTurns(500)
     expect([first, second, third].map(({ checks }) => checks.length)).toEqual([0, 1, 1])
     await second.subscription.return()
     await third.subscription.return()
     expect(vi.getTimerCount()).toBe(0)
     const fourth = await checked(500)
-    await pass(500)
+    await passWithTurns(500)
     expect(fourth.checks).toHaveLength(1)
   })
 

@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import { range } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import {
   failAll,
   failure,
@@ -7,7 +8,6 @@ import {
   holdReply,
   open,
   outcomeOf,
-  pass,
   QuietServer,
   settle,
   TICK,
@@ -35,12 +35,12 @@ describe.each(['fatal', 'rejected', 'unknown'] as const)('a lasting failure (%s)
       follow(bus.subscribe({ lastEventId: 0, signal: client.signal }))
       for (let n = 0; n < 3; n++) {
         void bus.publish(TICK)
-        await pass(5000)
+        await passWithTurns(5000)
         expect(healthOf(node)).toEqual(DOWN)
       }
       client.abort()
       log[method].mockImplementation(real[method] as never)
-      await pass(11_000)
+      await passWithTurns(11_000)
       expect(healthOf(node)).toEqual(RECOVERED)
     },
   )
@@ -50,7 +50,7 @@ test('a silent backend is reported', async () => {
   const node = await open()
   const release = holdReply(node.log.sync)
   node.follower.onChange()
-  await pass(25_000)
+  await passWithTurns(25_000)
   expect(healthOf(node)).toEqual(DOWN)
   await release()
   expect(healthOf(node)).toEqual(RECOVERED)
@@ -62,12 +62,12 @@ test('an outage continues if writes recover while reads still fail', async () =>
   for (const method of [log.append, log.read]) failAll(method, failure('fatal'))
   follow(bus.subscribe({ lastEventId: 0 }))
   void bus.publish(TICK)
-  await pass(5000)
+  await passWithTurns(5000)
   log.append.mockImplementation(real.append)
-  await pass(11_000)
+  await passWithTurns(11_000)
   expect(healthOf(node)).toEqual(DOWN)
   log.read.mockImplementation(real.read)
-  await pass(11_000)
+  await passWithTurns(11_000)
   expect(healthOf(node)).toEqual(RECOVERED)
 })
 
@@ -76,10 +76,10 @@ test('an end that is refused is an outage, until the driver finds the log writab
   const node = await open({}, new QuietServer(), { checkWritable })
   node.log.end.mockRejectedValue(failure('fatal'))
   await expect(node.bus.end()).rejects.toThrow('fatal')
-  await pass(15_000)
+  await passWithTurns(15_000)
   expect(healthOf(node)).toEqual(DOWN)
   checkWritable.mockResolvedValue(undefined)
-  await pass(1000)
+  await passWithTurns(1000)
   expect(healthOf(node)).toEqual(RECOVERED)
 })
 
@@ -92,11 +92,11 @@ test.each(['sync', 'read', 'append'] as const)(
       if (method === 'append') void bus.publish(TICK)
       else follow(bus.subscribe({ lastEventId: 0 }))
     }
-    await pass(2000)
+    await passWithTurns(2000)
     const [recovering, closing] = nodes
     void closing.bus.close({ drain: false })
     recovering.log[method].mockImplementation(recovering.real[method] as never)
-    await pass(11_000)
+    await passWithTurns(11_000)
     expect([healthOf(recovering), vi.getTimerCount()]).toEqual([RECOVERED, 0])
   },
 )
@@ -107,12 +107,12 @@ test.each(['sync', 'read'] as const)('buses whose %s keeps failing take turns to
     failAll(log[method], failure('rejected'))
     follow(bus.subscribe({ lastEventId: 0 }))
   }
-  await pass(7000)
+  await passWithTurns(7000)
   for (const { log } of nodes) log[method].mockClear()
-  await pass(3000)
+  await passWithTurns(3000)
   expect(nodes.reduce((sum, { log }) => sum + log[method].mock.calls.length, 0)).toBeLessThan(nodes.length)
   for (const { log, real } of nodes) log[method].mockImplementation(real[method] as never)
-  await pass(2000)
+  await passWithTurns(2000)
   expect(nodes.map(healthOf)).toEqual(nodes.map(() => RECOVERED))
 })
 

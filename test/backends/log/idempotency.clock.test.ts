@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import {
   driverOf,
   failure,
@@ -8,7 +9,6 @@ import {
   never,
   open,
   outcomeOf,
-  pass,
   QuietServer,
   settle,
   TICK,
@@ -32,7 +32,7 @@ describe('a driver without appendWithKeys', () => {
     expect(outcomes).toMatchObject([REFUSED])
     expect(reports).toMatchObject([{ type: 'event_rejected', reason: 'not_stored', ...REFUSED }])
     expect(bus.stats().backendAvailable).toBe(true)
-    await pass(60_000)
+    await passWithTurns(60_000)
     expect(reports.filter(({ type }) => type.startsWith('backend_'))).toEqual([])
     expect(server.data.lastId).toBe(0)
   })
@@ -75,7 +75,7 @@ describe('a driver whose appendWithKeys returns nonsense', () => {
     const appendWithKeys = async () => (++calls < 1000 ? result : never())
     const { bus } = await open({ timeoutMs: 1000 }, server, { appendWithKeys })
     const outcomes = start(bus, 'a')
-    await pass(60_000)
+    await passWithTurns(60_000)
     expect(calls).toBeLessThan(20)
     outcomes.push(...start(bus, undefined))
     await settle()
@@ -127,6 +127,6 @@ test('a key is free if the log is replaced after the lookup, although the new lo
   await settle()
   server.replace('other', 3)
   await release()
-  await pass(1000)
+  await passWithTurns(1000)
   expect(outcomes).toMatchObject([stored(4)])
 })

@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { createLogBus, type LogFollower } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { DONE, EPOCH } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import {
   driverOf,
   failAll,
@@ -11,7 +12,6 @@ import {
   never,
   open,
   outcomeOf,
-  pass,
   QuietServer,
   readAll,
   settle,
@@ -58,9 +58,9 @@ describe('opening', () => {
     const { log } = driverOf(new QuietServer())
     log.sync.mockImplementation(never)
     const opening = outcomeOf(createLogBus(log, { timeoutMs: 500 }))
-    await pass(499)
+    await passWithTurns(499)
     expect(opening).toEqual({})
-    await pass(1)
+    await passWithTurns(1)
     expect(opening.error).toMatchObject({
       message: 'opening the bus was not confirmed by the backend within 500 ms',
     })
@@ -85,7 +85,7 @@ describe('catchUp', () => {
     const cause = failure('unknown')
     follower.onUnavailable(cause)
     const outcome = outcomeOf(bus.catchUp())
-    await pass(500)
+    await passWithTurns(500)
     expect(outcome.error).toMatchObject({ code: 'backend_unavailable', cause })
     follower.onAvailable()
     await settle()
@@ -100,7 +100,7 @@ describe('catchUp', () => {
     await bus.catchUp()
     log.sync.mockImplementation(never)
     const outcome = outcomeOf(bus.catchUp())
-    await pass(500)
+    await passWithTurns(500)
     expect(outcome.error).toMatchObject({ code: 'backend_unavailable' })
     expect(outcome.error).not.toHaveProperty('cause')
   })
@@ -112,7 +112,7 @@ describe('catchUp', () => {
     follower.onChange()
     await settle()
     const outcome = outcomeOf(bus.catchUp())
-    await pass(500)
+    await passWithTurns(500)
     expect(outcome.error).toMatchObject({ cause })
   })
 
@@ -127,9 +127,9 @@ describe('catchUp', () => {
     const { bus, log } = await open({ timeoutMs: 50 })
     const reply = holdReply(log.sync)
     const outcome = outcomeOf(bus.catchUp())
-    await pass(50)
+    await passWithTurns(50)
     await reply()
-    await pass(5000)
+    await passWithTurns(5000)
     expect([Object.keys(outcome), log.sync.mock.calls.length]).toEqual([['error'], 1])
   })
 
@@ -165,7 +165,7 @@ describe('an outage', () => {
     await settle()
     server.kill()
     await reply()
-    await pass(100)
+    await passWithTurns(100)
     expect([await published, reports]).toMatchObject([{ id: 1 }, [{ type: 'backend_unavailable' }]])
   })
 
@@ -175,6 +175,21 @@ describe('an outage', () => {
     await bus.publish(TICK).catch(() => {})
     await bus.catchUp()
     expect(reports).toMatchObject([{ type: 'backend_unavailable' }])
+  })
+
+  test('puts a rejected append first in a new batch, even if unread events were trimmed', async () => {
+    const { bus, log, server } = await open()
+    log.append.mockRejectedValueOnce(failure('rejected'))
+    outcomeOf(bus.publish({ type: 'tick', data: 'a' }))
+    await settle()
+    outcomeOf(bus.publish({ type: 'tick', data: 'b' }))
+    server.write(3)
+    server.trimTo(3)
+    await passWithTurns(100)
+    const batches = log.append.mock.calls.map(([batch]) => batch)
+    const sent = batches.map(({ events }) => events.map((json) => JSON.parse(json).data))
+    expect(sent).toEqual([['a'], ['a', 'b']])
+    expect(batches[1]).toMatchObject({ isRepeat: false, afterId: 3 })
   })
 })
 
@@ -219,7 +234,7 @@ describe('end', () => {
     const { bus, log, server } = await open()
     server.replace('next')
     void bus.end()
-    await pass(1000)
+    await passWithTurns(1000)
     expect([bus.ended, log.end.mock.calls]).toEqual([true, [[EPOCH], ['next']]])
   })
 })
@@ -283,7 +298,7 @@ describe('close', () => {
     await settle()
     follower.onUnavailable(failure('unknown'))
     follower.onAvailable()
-    await pass(5000)
+    await passWithTurns(5000)
     expect([bus.lastEventId, bus.stats().ringBytes, log.sync.mock.calls, reports]).toEqual([1, 0, [], []])
   })
 
@@ -338,7 +353,7 @@ describe('a stored state', () => {
     const cause = failure('unknown')
     const times = failAll(log.loadState, cause)
     const loading = outcomeOf(bus.loadState('count'))
-    await pass(5000)
+    await passWithTurns(5000)
     expect([times, loading.error]).toMatchObject([[0, 100, 300], { code: 'backend_unavailable', cause }])
   })
 
@@ -377,7 +392,7 @@ describe('a stored state', () => {
     const reply = holdReply(log.saveState)
     await createProjection(bus, { ...COUNT, storeAs: 'count' }).ready
     await bus.publish(TICK)
-    await pass(5000)
+    await passWithTurns(5000)
     expect(log.saveState).toHaveBeenCalledOnce()
     await bus.publish(TICK)
     const closing = bus.close()

@@ -5,7 +5,7 @@ import { failure, follow, never, QuietServer, settle, TICK, useFakeClock } from 
 useFakeClock()
 
 /** In steps, since a turn of the event loop for each of so many timers would be slow. */
-async function pass(ms: number): Promise<void> {
+async function passInSteps(ms: number): Promise<void> {
   await settle()
   for (let left = ms; left > 0; left -= 500) {
     vi.advanceTimersByTime(500)
@@ -40,7 +40,7 @@ type Room = Awaited<ReturnType<typeof brokenRoom>>
 
 async function brokenRooms(count: number, methods: readonly Method[], error: Error): Promise<Room[]> {
   const rooms = await Promise.all(Array.from({ length: count }, () => brokenRoom(methods, error)))
-  await pass(12_000)
+  await passInSteps(12_000)
   return rooms
 }
 
@@ -53,13 +53,13 @@ describe.each(['fatal', 'rejected'] as const)('a lasting failure (%s)', { timeou
     async (methods) => {
       const rooms = await brokenRooms(100, methods, failure(kind))
       const before = requestsOf(rooms)
-      await pass(10_000)
+      await passInSteps(10_000)
       expect(requestsOf(rooms) - before).toBeLessThanOrEqual(60)
       expect(availableOf(rooms)).toBe(0)
 
       const repaired = rooms.slice(10, 90)
       for (const room of repaired) room.state = 'working'
-      await pass(4000)
+      await passInSteps(4000)
       expect([availableOf(repaired), availableOf(rooms)]).toEqual([80, 80])
     },
   )
@@ -68,9 +68,9 @@ describe.each(['fatal', 'rejected'] as const)('a lasting failure (%s)', { timeou
 test('a silent probe delays no other', async () => {
   const rooms = await brokenRooms(20, ['read'], failure('fatal'))
   for (const room of rooms) room.state = 'silent'
-  await pass(2000)
+  await passInSteps(2000)
   for (const room of rooms) room.state = 'working'
-  await pass(1000)
+  await passInSteps(1000)
   expect(availableOf(rooms)).toBe(16)
 })
 
@@ -78,7 +78,7 @@ test('a brief fault does not wait behind lasting ones', async () => {
   await brokenRooms(100, ['sync'], failure('rejected'))
   const rooms = await brokenRooms(1, ['sync'], failure('rejected'))
   for (const room of rooms) room.state = 'working'
-  await pass(1000)
+  await passInSteps(1000)
   expect(availableOf(rooms)).toBe(1)
 })
 
@@ -86,13 +86,13 @@ test('a backend does not wait behind one with another error', async () => {
   const rooms = await brokenRooms(3, ['sync'], new Error('timeout'))
   await brokenRooms(100, ['sync'], new Error('denied'))
   for (const room of rooms) room.state = 'working'
-  await pass(1000)
+  await passInSteps(1000)
   expect(availableOf(rooms)).toBe(3)
 })
 
 test('closed buses are not probed', async () => {
   const rooms = await brokenRooms(5, ['sync', 'append'], failure('rejected'))
   await Promise.all(rooms.map(({ bus }) => bus.close()))
-  await pass(2000)
+  await passInSteps(2000)
   expect(vi.getTimerCount()).toBe(0)
 })

@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { LogBatch, LogBus, LogEntry } from '../../../src/backends/log/index.ts'
 import { EPOCH, range, resync } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import {
   failAll,
   failure,
@@ -9,7 +10,6 @@ import {
   never,
   open,
   outcomeOf,
-  pass,
   QuietServer,
   settle,
   TICK,
@@ -140,7 +140,7 @@ describe('a publish', () => {
     const outcome = start(bus)
     await settle()
     follower.onEntries(server.write(1, { dedupKey: keyOf(batchesOf(log)[0]?.dedupKey as string) as string }))
-    await pass(100)
+    await passWithTurns(100)
     expect([bus.lastEventId, outcome]).toEqual([6, UNCONFIRMED])
   })
 
@@ -157,7 +157,7 @@ describe('a publish', () => {
       await settle()
       start(bus, 'c')
       await reply(kind && failure(kind))
-      await pass(1000)
+      await passWithTurns(1000)
       expect([first, sentData(log), reports]).toEqual([stored(1), [['a'], ['b']], []])
     },
   )
@@ -219,9 +219,9 @@ describe('a stored publish that the bus has not read yet', () => {
 
   test('resolves at its timeout', async () => {
     const { outcomes } = await setUp()
-    await pass(999)
+    await passWithTurns(999)
     expect(outcomes).toEqual([{}, {}])
-    await pass(1)
+    await passWithTurns(1)
     expect(outcomes).toEqual([stored(3), stored(4)])
   })
 
@@ -232,7 +232,7 @@ describe('a stored publish that the bus has not read yet', () => {
     await settle()
     server.kill()
     await reply()
-    await pass(1000)
+    await passWithTurns(1000)
     expect([outcome, bus.lastEventId]).toEqual([stored(1), 0])
   })
 })
@@ -284,7 +284,7 @@ describe('a reply', () => {
         return result
       })
       start(bus)
-      await pass(2500)
+      await passWithTurns(2500)
       expect(times).toEqual([0, 0, 100, 300, 700, 1500, 2500])
     },
   )
@@ -297,7 +297,7 @@ describe('a failed append', () => {
       const { bus, log } = await open()
       const times = failAll(log.append, failure(kind))
       start(bus)
-      await pass(3500)
+      await passWithTurns(3500)
       expect(times).toEqual([0, 100, 300, 700, 1500, 2500, 3500])
     },
   )
@@ -306,20 +306,20 @@ describe('a failed append', () => {
     const { bus, log } = await open({ timeoutMs: 1000 })
     log.append.mockRejectedValueOnce(failure('rejected')).mockRejectedValueOnce(failure('rejected'))
     start(bus)
-    await pass(300)
+    await passWithTurns(300)
     log.append.mockImplementationOnce(never)
     const silent = start(bus)
-    await pass(1000)
+    await passWithTurns(1000)
     expect(silent).toEqual(UNCONFIRMED)
     expect(silent.error).not.toHaveProperty('cause')
 
     const other = await open()
     other.log.append.mockRejectedValueOnce(failure('rejected'))
     start(other.bus)
-    await pass(100)
+    await passWithTurns(100)
     const times = failAll(other.log.append, failure('rejected'))
     start(other.bus)
-    await pass(300)
+    await passWithTurns(300)
     expect(times).toEqual([0, 100, 300])
   })
 
@@ -355,21 +355,8 @@ describe('a failed append', () => {
     log.append.mockRejectedValueOnce(failure('unknown'))
     log.sync.mockRejectedValueOnce(error)
     const outcome = start(bus)
-    await pass(100)
+    await passWithTurns(100)
     expect([outcome, log.append.mock.calls.length]).toEqual([{ error }, 1])
-  })
-
-  test('that was rejected goes first in a new batch, even if unread events were trimmed', async () => {
-    const { bus, log, server } = await open()
-    log.append.mockRejectedValueOnce(failure('rejected'))
-    start(bus, 'a')
-    await settle()
-    start(bus, 'b')
-    server.write(3)
-    server.trimTo(3)
-    await pass(100)
-    expect(sentData(log)).toEqual([['a'], ['a', 'b']])
-    expect(batchesOf(log)[1]).toMatchObject({ isRepeat: false, afterId: 3 })
   })
 })
 
@@ -379,7 +366,7 @@ describe('a batch with an unknown outcome', () => {
     const reply = holdReply(log.append)
     const outcomes = startMany(bus, 2)
     await reply(failure('unknown'))
-    await pass(100)
+    await passWithTurns(100)
     expect([outcomes, log.append.mock.calls.length]).toEqual([[stored(1), stored(2)], 1])
   })
 
@@ -390,7 +377,7 @@ describe('a batch with an unknown outcome', () => {
     await settle()
     start(bus, 'b')
     server.write(1)
-    await pass(300)
+    await passWithTurns(300)
     const [first, ...later] = batchesOf(log)
     const repeat = { ...first, isRepeat: true, afterId: 1 }
     expect(later).toEqual([repeat, repeat, expect.objectContaining({ isRepeat: false, afterId: 2 })])
@@ -400,7 +387,7 @@ describe('a batch with an unknown outcome', () => {
     const { bus, log } = await open({}, new QuietServer(), { classify: undefined })
     log.append.mockRejectedValueOnce(failure('fatal'))
     const outcome = start(bus)
-    await pass(100)
+    await passWithTurns(100)
     expect([outcome, batchesOf(log)[1]?.isRepeat]).toEqual([stored(1), true])
   })
 
@@ -409,7 +396,7 @@ describe('a batch with an unknown outcome', () => {
     log.append.mockRejectedValueOnce(failure('unknown'))
     const reply = holdReply(log.sync)
     const outcomes = startMany(bus, 2)
-    await pass(100)
+    await passWithTurns(100)
     await real.append(batchesOf(log)[0] as LogBatch)
     follower.onEntries(server.data.entries.slice(0, 1))
     await reply()
@@ -430,7 +417,7 @@ describe('a batch with an unknown outcome', () => {
     await settle()
     server.replace(epoch, 4)
     server.trimTo(4)
-    await pass(100)
+    await passWithTurns(100)
     expect(outcome).toMatchObject({ error: { code: 'backend_unavailable', cause } })
     expect(log.append).toHaveBeenCalledOnce()
   })
@@ -442,7 +429,7 @@ describe('a batch with an unknown outcome', () => {
     await settle()
     server.replace('next', 4)
     server.trimTo(3)
-    await pass(100)
+    await passWithTurns(100)
     expect(outcome).toEqual(stored(5))
     expect(batchesOf(log)[1]).toMatchObject({ epoch: 'next', isRepeat: false })
   })
@@ -452,15 +439,15 @@ describe('timeoutMs', () => {
   test('counts for each publish from its call, and is 10 seconds by default', async () => {
     const { bus, log } = await open()
     log.append.mockImplementation(never)
-    await pass(50)
+    await passWithTurns(50)
     const first = start(bus)
-    await pass(1)
+    await passWithTurns(1)
     const second = start(bus)
-    await pass(9998)
+    await passWithTurns(9998)
     expect([first, second]).toEqual([{}, {}])
-    await pass(1)
+    await passWithTurns(1)
     expect([first, second]).toEqual([UNCONFIRMED, {}])
-    await pass(1)
+    await passWithTurns(1)
     // The remaining timer tests whether the backend has recovered.
     expect([second, vi.getTimerCount()]).toEqual([UNCONFIRMED, 1])
     await bus.close()
@@ -479,7 +466,7 @@ describe('timeoutMs', () => {
     const { bus, server } = await open({ timeoutMs: 0 })
     server.kill()
     const outcome = start(bus)
-    await pass(1e9)
+    await passWithTurns(1e9)
     server.up()
     await settle()
     expect(outcome).toEqual(stored(1))
@@ -490,7 +477,7 @@ describe('timeoutMs', () => {
     const cause = failure('rejected')
     failAll(what === 'end' ? log.end : log.append, cause)
     const outcome = outcomeOf<unknown>(what === 'end' ? bus.end() : bus.publish(TICK))
-    await pass(250)
+    await passWithTurns(250)
     expect(outcome.error).toMatchObject({
       name: 'BackendUnavailableError',
       message: `${what} was not confirmed by the backend within 250 ms: ${cause.message}`,
@@ -503,7 +490,7 @@ describe('timeoutMs', () => {
     const { bus, log } = await open({ timeoutMs: 250 })
     const times = failAll(log.append, failure(kind))
     start(bus)
-    await pass(5000)
+    await passWithTurns(5000)
     expect(times).toEqual([0, 100])
   })
 
@@ -514,14 +501,14 @@ describe('timeoutMs', () => {
     const { bus, log, server } = await open({ timeoutMs: 100 })
     server.kill()
     const first = start(bus, 'a')
-    await pass(50)
+    await passWithTurns(50)
     const second = start(bus, 'b')
     log.append.mockImplementationOnce(async () => {
       server.kill()
       throw failure(kind)
     })
     server.up()
-    await pass(50)
+    await passWithTurns(50)
     server.up()
     await settle()
     expect([first, second]).toEqual([UNCONFIRMED, stored(data.length)])

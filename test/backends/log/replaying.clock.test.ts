@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { LogBusOptions, SharedLog } from '../../../src/backends/log/index.ts'
 import { BusRegistry, type SubscribeOptions, type Subscription } from '../../../src/index.ts'
 import { complete, DONE, EPOCH, range, resync } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import {
   failAll,
   failure,
@@ -11,7 +12,6 @@ import {
   never,
   open,
   outcomeOf,
-  pass,
   QuietServer,
   readAll,
   settle,
@@ -107,10 +107,10 @@ describe('a replay', () => {
     const { bus, log, real } = await openAfter(1, { timeoutMs: 200 })
     const times = failAll(log.read, failure('unknown'))
     const frames = follow(bus.subscribe({ lastEventId: 0 }))
-    await pass(3500)
+    await passWithTurns(3500)
     expect([times, frames]).toEqual([[0, 100, 300, 700, 1500, 2500, 3500], []])
     log.read.mockImplementation(real.read)
-    await pass(1000)
+    await passWithTurns(1000)
     expect(frames).toEqual([1, complete(1, 1)])
   })
 
@@ -431,7 +431,7 @@ describe('a replay that is left', () => {
       await reply(failure('unknown'))
       expect(vi.getTimerCount()).toBe(0)
     }
-    await pass(5000)
+    await passWithTurns(5000)
     expect(log.read).toHaveBeenCalledOnce()
   })
 

@@ -31,12 +31,6 @@ export async function settle(): Promise<void> {
   for (let n = 0; n < 6; n++) await turn()
 }
 
-export async function pass(ms: number): Promise<void> {
-  await settle()
-  await vi.advanceTimersByTimeAsync(ms)
-  await settle()
-}
-
 /** An error that the driver classifies as `kind`. */
 export const failure = (kind: LogErrorKind) => Object.assign(new Error(`a failure (${kind})`), { kind })
 

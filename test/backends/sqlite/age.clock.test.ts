@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, readHistory } from '../../../src/index.ts'
 import { range } from '../../support/bus/frames.ts'
+import { pass } from '../../support/clock.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
 import { failing, TestDatabase } from '../../support/sqlite/database.ts'
 
@@ -13,7 +14,6 @@ const counting = { initial: 0, reduce: (count: number) => count + 1, storeAs: 'c
 // One clock for all tests, since deadlines share a timer.
 beforeAll(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
 afterAll(() => void vi.useRealTimers())
-const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
 
 async function spyOnConsole() {
   // An error is printed at most once a minute.

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { readHistory } from '../../../src/index.ts'
 import { range } from '../../support/bus/frames.ts'
+import { pass } from '../../support/clock.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
@@ -15,7 +16,6 @@ const counting = { initial: 0, reduce: (count: number) => count + 1, storeAs: 'c
 // One clock for all tests, since deadlines share a timer.
 beforeAll(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
 afterAll(() => void vi.useRealTimers())
-const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
 
 test('the option adds no statement to a publish, and no statement or timer to an idle room', async () => {
   const file = TestFile.forTest()

@@ -4,6 +4,7 @@ import { BusRegistry, type EventBus } from '../../../src/index.ts'
 import { publish } from '../../support/bus/bus.ts'
 import { complete, DONE } from '../../support/bus/frames.ts'
 import { framesOf } from '../../support/bus/reading.ts'
+import { pass } from '../../support/clock.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
 import { failing, TestDatabase } from '../../support/sqlite/database.ts'
 
@@ -17,7 +18,6 @@ afterEach(() => {
 })
 
 const ttlMs = 10_000
-const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
 const countOf = (bus: EventBus) =>
   createProjection(bus, { initial: 0, reduce: (n) => n + 1, storeAs: 'count' })
 

@@ -4,10 +4,11 @@ import { expect, test, vi } from 'vitest'
 import { BusRegistry, EventBus, readHistory } from '../../../src/index.ts'
 import { publishBytes } from '../../support/bus/bus.ts'
 import { range } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 import { readAll } from '../../support/sqlite/read-all.ts'
-import { pass, useFakeClock } from '../log/scripted-log.ts'
+import { useFakeClock } from '../log/scripted-log.ts'
 
 useFakeClock()
 
@@ -80,7 +81,7 @@ test('only the newest megabyte is loaded, and rows that were read later are free
   expect(readsAfter(70)).toBe(0)
   for (let n = 0; n < 3; n++) {
     expect(readsAfter(40)).toBeGreaterThan(0)
-    await pass(10_000)
+    await passWithTurns(10_000)
   }
 })
 
@@ -100,7 +101,7 @@ test('a bus that closes while its log is unreadable leaves no fault and no probe
   file.open({ database }, 'other')
   disk.isBroken = true
   readAll(bus.subscribe({ lastEventId: 0 }))
-  await pass(0)
+  await passWithTurns(0)
   bus.close()
   expect(vi.getTimerCount()).toBe(0)
   disk.isBroken = false
@@ -118,10 +119,10 @@ test('a file that cannot be read is unavailable, and recovers without traffic', 
     disk.isBroken = true
     for (let n = 0; n < 3; n++) readAll(bus.subscribe({ lastEventId }))
     expect(bus.stats().backendAvailable).toBe(false)
-    await pass(0)
+    await passWithTurns(0)
     expect(outages()).toEqual(['backend_unavailable'])
     disk.isBroken = false
-    await pass(1000)
+    await passWithTurns(1000)
     expect([outages(), bus.stats().backendAvailable]).toEqual([['backend_available'], true])
   }
 })

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { range } from '../../support/bus/frames.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
-import { pass, useFakeClock } from '../log/scripted-log.ts'
+import { useFakeClock } from '../log/scripted-log.ts'
 
 useFakeClock()
 
@@ -27,13 +28,13 @@ test('unreadable logs take turns to be probed, and mark no other log', { timeout
 
   disk.isBroken = true
   for (const bus of buses.slice(1)) bus.subscribe({ lastEventId: 0 }).tryNext()
-  await pass(500)
+  await passWithTurns(500)
   disk.failures = 0
-  await pass(5000)
+  await passWithTurns(5000)
   expect(disk.failures).toBe(10)
   expect(availability()).toEqual([true, ...Array(7).fill(false)])
 
   disk.isBroken = false
-  await pass(1000)
+  await passWithTurns(1000)
   expect(availability()).toEqual(Array(8).fill(true))
 })

@@ -2,7 +2,8 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectBus, connectSse, type SseOptions } from '../../../src/client/index.ts'
 import { fakeBrowser } from '../../support/client/fake-browser.ts'
 import { reading } from '../../support/client/reader.ts'
-import { eventText, fakeServer, pass } from '../../support/client/server.ts'
+import { eventText, fakeServer } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

@@ -3,7 +3,8 @@ import { connectBus, connectChannels } from '../../../src/client/index.ts'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { type FakeBrowser, fakeBrowser } from '../../support/client/fake-browser.ts'
-import { cursorText, eventText, pass } from '../../support/client/server.ts'
+import { cursorText, eventText } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { ticks } from '../../support/state/store.ts'
 import {
   ENDPOINT,

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type ConnectChannelsOptions, connectBus, connectChannels } from '../../../src/client/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
-import { pass } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { ChannelSite, Recording } from '../../support/http/channels.ts'
 import { ENDPOINT, Script } from '../scripted.ts'
 

@@ -5,7 +5,7 @@ import { createProjection } from '../../../src/extensions/state/index.ts'
 import type { BusEvent, Frame } from '../../../src/index.ts'
 import { assertReplayInvariants, faultPlans, faultyFetch } from '../../../src/testing/index.ts'
 import { parseCursor } from '../../../src/wire/last-event-id/index.ts'
-import { pass } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { buffering, ChannelSite, type Handler } from '../../support/http/channels.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 

@@ -2,7 +2,8 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectSse } from '../../../src/client/index.ts'
 import { createAcpHttpStream } from '../../../src/integrations/acp/index.ts'
 import { resumingFetch } from '../../../src/integrations/fetch/index.ts'
-import { eventText, pass } from '../../support/client/server.ts'
+import { eventText } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { ENDPOINT, follow, Script, scripted, settle, useClockWithoutJitter } from '../scripted.ts'
 
 useClockWithoutJitter()

@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus, connectSse, type SseOptions } from '../../../src/client/index.ts'
 import { reading } from '../../support/client/reader.ts'
-import { fakeServer, pass } from '../../support/client/server.ts'
+import { fakeServer } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

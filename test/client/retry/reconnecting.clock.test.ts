@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { reading } from '../../support/client/reader.ts'
-import { cursorText, pass } from '../../support/client/server.ts'
+import { cursorText } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

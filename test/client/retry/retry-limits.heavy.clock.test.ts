@@ -2,7 +2,8 @@ import { describe, expect, test, vi } from 'vitest'
 import { connectBus, connectSse } from '../../../src/client/index.ts'
 import { type ResumingFetchOptions, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { fakeBrowser } from '../../support/client/fake-browser.ts'
-import { controlText, eventText, pass } from '../../support/client/server.ts'
+import { controlText, eventText } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { ENDPOINT, msUntil, Script, scripted, settle, useClockWithoutJitter } from '../scripted.ts'
 
 useClockWithoutJitter()

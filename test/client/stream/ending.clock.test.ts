@@ -2,7 +2,8 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { connectSse, type SseOptions, type SseStream } from '../../../src/client/index.ts'
 import { abortListeners } from '../../support/bus/bus.ts'
 import { flush, settled } from '../../support/bus/reading.ts'
-import { fakeServer, pass } from '../../support/client/server.ts'
+import { fakeServer } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 
 beforeEach(() => {
   vi.useFakeTimers()

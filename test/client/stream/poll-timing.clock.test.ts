@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { type ConnectBusOptions, connectSse } from '../../../src/client/index.ts'
-import { controlText, cursorText, eventText, pass, snapshotText } from '../../support/client/server.ts'
+import { controlText, cursorText, eventText, snapshotText } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { openStore } from '../../support/state/store.ts'
 import {
   ENDPOINT,

@@ -6,7 +6,7 @@ import { type SseStreamOptions, sseResponse } from '../../../src/server/web/inde
 import { faultyFetch } from '../../../src/testing/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { fakeBrowser } from '../../support/client/fake-browser.ts'
-import { pass } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { buffering, ChannelSite, type Handler, Recording } from '../../support/http/channels.ts'
 
 beforeEach(() => void vi.useFakeTimers())

@@ -2,9 +2,10 @@ import { describe, expect, it, vi } from 'vitest'
 import { AwaitService, AwaitTimeoutError } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
 import { abortListeners, activeTimers } from '../../support/bus/bus.ts'
+import { pass } from '../../support/clock.ts'
 import { RESPONSE, reply, service } from '../../support/router/awaiting.ts'
 import { isSettled } from '../../support/router/router.ts'
-import { fakeTime, pass } from '../../support/session/session.ts'
+import { fakeTime } from '../../support/session/session.ts'
 
 describe('a wait ends', () => {
   it('after 30 s, or as long as it was given from prepare on', async () => {

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { EventBus } from '../../../src/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { pass } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { ticks } from '../../support/state/store.ts'
 
 beforeEach(() => {

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import type { Message } from '../../support/acp/agent.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import { fakeClock } from '../../support/http/surfaces.ts'
 import {
   Deployment,
   type DeploymentOptions,
   flush,
-  pass,
   SETUPS,
   type Setup,
   setupsOf,
@@ -73,12 +73,12 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       page.network.goOffline()
       agent.say('three')
       agent.finish()
-      await pass(RECONNECT_MS)
+      await passWithTurns(RECONNECT_MS)
       expect(page.text).toBe('[go]one ')
 
       page.network.throttle(Infinity)
       page.network.goOnline()
-      await pass(RECONNECT_MS)
+      await passWithTurns(RECONNECT_MS)
       expect(page.status).toMatchObject({ text: '[go]one two three', isWorking: false, resyncReasons: [] })
       expect(await response).toHaveProperty('result')
       expect(agent.calls('session/prompt')).toHaveLength(1)
@@ -117,7 +117,7 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       const id = agent.requestPermission()
       await flush()
       const reloaded = await site.reload(await site.reload(page))
-      await pass(3000)
+      await passWithTurns(3000)
       expect(reloaded.pendingRequests).toMatchObject([{ params: page.pendingRequests[0].params }])
       expect(agent.responsesTo(id)).toEqual([])
 
@@ -150,7 +150,7 @@ describe.each([...SETUPS, ...DOWNGRADED].map((setup) => ({ offers: setup.version
       agent.finish()
       await flush()
       await site.restart()
-      await pass(2000)
+      await passWithTurns(2000)
       expect(page.status).toMatchObject({ text: '[go]one ', resyncReasons: ['session_reopened'], errors: [] })
 
       void page.prompt('more')
@@ -193,7 +193,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       for (let n = 0; n < 6; n++) agent.say('x')
       await flush()
       tab.network.goOnline()
-      await pass(2000)
+      await passWithTurns(2000)
       expect(tab.status).toMatchObject({
         text: page.text,
         resyncReasons: ['ring_evicted'],
@@ -204,7 +204,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     test.each(['unload', 'close'] as const)('a page that leaves by %s cancels nothing', async (leave) => {
       const { site, agent, page } = await startTurn(setup, GRACE)
       await page[leave]()
-      await pass(5000)
+      await passWithTurns(5000)
       agent.say('two')
       agent.finish()
       await flush()
@@ -219,10 +219,10 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     test('a page that returns after the grace period catches up on a running turn', async () => {
       const { agent, page, response } = await startTurn(setup, GRACE)
       page.network.goOffline()
-      await pass(5000)
+      await passWithTurns(5000)
       agent.say('two ')
       page.network.goOnline()
-      await pass(2000)
+      await passWithTurns(2000)
       expect(page.status).toMatchObject({ text: '[go]one two ', isWorking: true, errors: [] })
 
       agent.finish()
@@ -235,7 +235,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       const { site, agent, page } = await startTurn(setup)
       const reloaded = await site.reload(page)
       reloaded.send({ method: 'session/cancel', params: { sessionId: SESSION } })
-      await pass(20_000)
+      await passWithTurns(20_000)
       expect(agent.calls('session/cancel')).toHaveLength(1)
       expect(reloaded.isWorking).toBe(false)
       expect(agent.isRunning).toBe(true)
@@ -381,23 +381,23 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       const { site, agent } = await overflow(GRACE)
       const tab = await site.join()
       tab.network.goOffline()
-      await pass(3000)
+      await passWithTurns(3000)
       agent.finish()
       tab.network.goOnline()
-      await pass(2000)
+      await passWithTurns(2000)
       expect(tab.status).toMatchObject({ text: '[go]one ', isWorking: false })
     })
 
     test('an incomplete history is reported mid-turn, and completed when the work ends', async () => {
       const { site, agent, page } = await overflow()
       const tab = await site.join()
-      await pass(1000)
+      await passWithTurns(1000)
       expect(tab.status).toMatchObject({ resyncReasons: ['transcript_truncated'], isWorking: true })
       expect(agent.received.filter(isOpen)).toEqual([])
 
       agent.say('two')
       agent.finish()
-      await pass(1000)
+      await passWithTurns(1000)
       expect(tab.resyncReasons).toEqual(['transcript_truncated', 'history_available'])
       expect(page.resyncReasons).toEqual([])
       for (const { view } of [page, tab]) expect(view.snapshot()).toEqual(agent.view.snapshot())
@@ -408,24 +408,24 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     test('runs for agentGraceMs after the end of its work', async () => {
       const { agent, page } = await startTurn(setup, GRACE)
       page.unload()
-      await pass(100_000)
+      await passWithTurns(100_000)
       agent.finish()
-      await pass(GRACE.agentGraceMs - 100)
+      await passWithTurns(GRACE.agentGraceMs - 100)
       expect(agent.isRunning).toBe(true)
       expect(agent.calls('session/cancel')).toEqual([])
-      await pass(200)
+      await passWithTurns(200)
       expect(agent.isRunning).toBe(false)
     })
 
     test('is idle while it waits for a permission', async () => {
       const { agent, page } = await startTurn(setup, GRACE)
       page.unload()
-      await pass(100_000)
+      await passWithTurns(100_000)
       const id = agent.requestPermission()
-      await pass(GRACE.agentGraceMs - 100)
+      await passWithTurns(GRACE.agentGraceMs - 100)
       expect(agent.isRunning).toBe(true)
       expect(agent.responsesTo(id)).toEqual([])
-      await pass(200)
+      await passWithTurns(200)
       expect(agent.isRunning).toBe(false)
     })
 
@@ -437,27 +437,27 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       await flush()
       agent.setState('running')
       page.unload()
-      await pass(100_000)
+      await passWithTurns(100_000)
       expect(agent.isRunning).toBe(true)
     })
 
     test('is canceled and closed after maxUnattendedMs, counted from the last client', async () => {
       const { site, agent, page } = await startTurn(setup, { ...GRACE, maxUnattendedMs: 50_000 })
       await page.close()
-      await pass(40_000)
+      await passWithTurns(40_000)
       await (await site.join()).close()
-      await pass(49_000)
+      await passWithTurns(49_000)
       agent.say('still working')
       expect(agent.isRunning).toBe(true)
       expect(agent.calls('session/cancel')).toEqual([])
-      await pass(2000)
+      await passWithTurns(2000)
       expect(agent.calls('session/cancel')).toHaveLength(1)
       expect(agent.isRunning).toBe(false)
     })
 
     test('is not limited by maxUnattendedMs while a page is connected', async () => {
       const { agent, page } = await startTurn(setup, { ...GRACE, maxUnattendedMs: 20_000 })
-      await pass(60_000)
+      await passWithTurns(60_000)
       expect([agent.isRunning, page.isWorking]).toEqual([true, true])
     })
   })
@@ -478,9 +478,9 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       const { site, agent, page } = await afterRestart()
       agent.intercept = isOpen
       void page.open()
-      await pass(4900)
+      await passWithTurns(4900)
       expect(page.errors).toEqual([])
-      await pass(200)
+      await passWithTurns(200)
       expect(page.errors).toMatchObject([TIMEOUT])
       expect(agent.calls('$/cancel_request')).toMatchObject([
         { params: { requestId: agent.received.find(isOpen).id } },
@@ -495,11 +495,11 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       const { site, agent, page } = await afterRestart()
       agent.intercept = isOpen
       void page.open()
-      await pass(3000)
+      await passWithTurns(3000)
       agent.intercept = () => false
       const tab = await site.connect()
       void tab.open()
-      await pass(3000)
+      await passWithTurns(3000)
       expect(tab.status).toMatchObject({ text: '[go]one ', errors: [] })
     })
 
@@ -508,7 +508,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       agent.intercept = isOpen
       const response = page.open()
       for (let n = 0; n < 3; n++) {
-        await pass(4000)
+        await passWithTurns(4000)
         agent.update(toolCall(setup, `call ${n}`))
       }
       agent.handle(agent.received.find(isOpen))
@@ -519,7 +519,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       const { agent, page } = await afterRestart()
       agent.intercept = ({ method }) => method === 'session/new'
       const response = page.create()
-      await pass(5100)
+      await passWithTurns(5100)
       expect(await response).toMatchObject({ error: TIMEOUT })
     })
 
@@ -537,7 +537,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       expect(returning.stream.sessions).toEqual([SESSION])
 
       await stranger.close()
-      await pass(3000)
+      await passWithTurns(3000)
       expect((await site.reload(returning)).text).toBe('[go]one ')
     })
 
@@ -579,7 +579,7 @@ describe.each(setupsOf(1))('a version 1 page with fs, over $transport', (setup) 
     const id = agent.request('fs/read_text_file', { path: '/a' })
     await flush()
     const reloaded = await site.reload(page)
-    await pass(3000)
+    await passWithTurns(3000)
     if (reloaded.pendingRequests.length > 0) reloaded.respond({ content: 'text' })
     await flush()
     expect(agent.responsesTo(id)).toHaveLength(1)
@@ -741,9 +741,9 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     await flush()
     page.network.goOffline()
     agent.finish()
-    await pass(30_000)
+    await passWithTurns(30_000)
     page.network.goOnline()
-    await pass(2000)
+    await passWithTurns(2000)
     agent.handle(agent.calls('session/prompt')[1])
     await flush()
     expect(response).toHaveProperty('result.messageId')
@@ -756,12 +756,12 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     agent.update({ sessionUpdate: 'terminal_update', terminalId: 'shell' })
     agent.finish('end_turn', { background: [{ type: 'terminal', terminalId: 'shell' }] })
     page.unload()
-    await pass(100_000)
+    await passWithTurns(100_000)
     agent.update({ sessionUpdate: 'terminal_update', terminalId: 'shell', exitStatus: {} })
     agent.setState('idle', { background: [] })
-    await pass(GRACE.agentGraceMs - 100)
+    await passWithTurns(GRACE.agentGraceMs - 100)
     expect(agent.isRunning).toBe(true)
-    await pass(200)
+    await passWithTurns(200)
     expect(agent.isRunning).toBe(false)
   })
 
@@ -770,9 +770,9 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     async (state) => {
       const { agent, page } = await start(setup, GRACE)
       page.unload()
-      await pass(8000)
+      await passWithTurns(8000)
       agent.setState(state)
-      await pass(100_000)
+      await passWithTurns(100_000)
       expect(agent.isRunning).toBe(true)
     },
   )
@@ -782,7 +782,7 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     await page.close()
     for (let n = 0; n < 4; n++) {
       agent.setState('idle')
-      await pass(3000)
+      await passWithTurns(3000)
     }
     expect(agent.isRunning).toBe(false)
   })

@@ -1,9 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Message } from '../../support/acp/agent.ts'
+import { passWithTurns } from '../../support/clock.ts'
 import { fakeClock } from '../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { Deployment, type DeploymentOptions, flush, pass, TRANSPORTS } from './support/deployment.ts'
+import { Deployment, type DeploymentOptions, flush, TRANSPORTS } from './support/deployment.ts'
 import { SESSION, textBlock } from './support/model-agent.ts'
 import type { Page, PageOptions, Transport } from './support/page.ts'
 import { invalidMessages } from './support/schema.ts'
@@ -74,7 +75,7 @@ class Run {
     if (!this.#isTranscriptComplete) await this.#finishAll()
     const latecomer = await site.join()
     this.#pages.push(latecomer)
-    await pass(1000)
+    await passWithTurns(1000)
 
     expect(witness.view.snapshot(), 'the page that never disconnected').toEqual(site.agent.view.snapshot())
     for (const [index, page] of this.#pages.entries()) {
@@ -114,7 +115,7 @@ class Run {
         if (page.pendingRequests.length > 0) page.select('yes')
         break
       case 'wait':
-        return pass(step.ms)
+        return passWithTurns(step.ms)
       case 'join':
         this.#pages.push(await this.#open({ transport: step.transport }, step.credit))
         break
@@ -128,7 +129,7 @@ class Run {
         return page.network.goOffline()
       case 'reconnect':
         page.network.goOnline()
-        return pass(300)
+        return passWithTurns(300)
       case 'reopen':
         void page.open()
         break
@@ -158,7 +159,7 @@ class Run {
     const couldCross = !this.#isTranscriptComplete && !isBusy
     if (couldCross) {
       for (const { network } of this.#pages) network.throttle(Infinity)
-      await pass(50)
+      await passWithTurns(50)
     }
     action()
     if (couldCross) await flush()
@@ -200,7 +201,7 @@ class Run {
       network.goOnline()
       network.throttle(Infinity)
     }
-    await pass(2000)
+    await passWithTurns(2000)
   }
 }
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { busWith } from '../../support/bus/bus.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { pass } from '../../support/clock.ts'
+import { fakeTime, flushed, Scene } from '../../support/session/session.ts'
 import { FakeTransport } from '../../support/session/transport.ts'
 
 describe('attaching with a cursor', () => {

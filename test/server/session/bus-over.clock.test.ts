@@ -1,7 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import { ResumableSession } from '../../../src/server/session/index.ts'
+import { pass } from '../../support/clock.ts'
 import { collect } from '../../support/garbage.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { fakeTime, flushed, Scene } from '../../support/session/session.ts'
 import { FakeTransport } from '../../support/session/transport.ts'
 
 describe('a bus that closes', () => {

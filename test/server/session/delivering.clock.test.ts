@@ -1,6 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import type { Frame } from '../../../src/index.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { pass } from '../../support/clock.ts'
+import { fakeTime, flushed, Scene } from '../../support/session/session.ts'
 import { FakeTransport } from '../../support/session/transport.ts'
 
 /** A transport that took its first cursor and holds everything from then on. */

@@ -140,7 +140,7 @@ it(
             if (life.transport?.pending.length === 0 && bus.ended) life.drain()
             await idle()
           }
-          const pass = async (ms: number) => {
+          const passWithModel = async (ms: number) => {
             const end = now() + ms
             while (life.next <= end) {
               await vi.advanceTimersByTimeAsync(life.next - now())
@@ -200,7 +200,7 @@ it(
                 life.close('bus_closed')
                 break
               case 'pass':
-                await pass((step as { ms: number }).ms)
+                await passWithModel((step as { ms: number }).ms)
             }
             await caughtUp(step.do.startsWith('attach') || step.do === 'open')
             expect(hooks).toEqual(life.hooks)

@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
-import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { pass } from '../../support/clock.ts'
+import { fakeTime, flushed, Scene } from '../../support/session/session.ts'
 import { FakeTransport } from '../../support/session/transport.ts'
 
 /** A transport whose client hears of its close at once, as one in the same process does. */

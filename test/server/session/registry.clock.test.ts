@@ -1,7 +1,8 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ResumableSession, SessionRegistry } from '../../../src/server/session/index.ts'
 import { busWith } from '../../support/bus/bus.ts'
-import { fakeTime, flushed, pass } from '../../support/session/session.ts'
+import { pass } from '../../support/clock.ts'
+import { fakeTime, flushed } from '../../support/session/session.ts'
 import { FakeTransport } from '../../support/session/transport.ts'
 
 const options = (id: string) => ({ id, bus: busWith(0), graceMs: 100 })

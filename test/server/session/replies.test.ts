@@ -251,6 +251,17 @@ describe('a fence', () => {
     expect((await scene.attach({ lastEventId: 1 })).shown).toEqual(['replay_complete', 'R'])
   })
 
+  it('of the first sending does not confirm a reply that is lost twice', async () => {
+    const scene = new Scene()
+    const first = await scene.attach()
+    await scene.reply('R')
+    await scene.drop(first)
+    const second = await scene.attach({ lastEventId: 0 })
+    expect(second.taken).toEqual(['cursor 1', 'replay_complete', 'R', 'cursor 2'])
+    await scene.drop(second)
+    expect((await scene.attach({ lastEventId: 1 })).shown).toEqual(['replay_complete', 'R'])
+  })
+
   it('confirms what was sent before it and voids what was sent after', async () => {
     const scene = new Scene()
     const first = await scene.attach()

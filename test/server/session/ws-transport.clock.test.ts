@@ -4,7 +4,8 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type WebSocket, WebSocketServer, WebSocket as WsClient } from 'ws'
 import { ResumableSession, type WebSocketLike, wsTransport } from '../../../src/server/session/index.ts'
 import { busWith, publish } from '../../support/bus/bus.ts'
-import { fakeTime, flushed, pass, Scene } from '../../support/session/session.ts'
+import { pass } from '../../support/clock.ts'
+import { fakeTime, flushed, Scene } from '../../support/session/session.ts'
 import { settle, until, within } from '../../support/until.ts'
 
 /** The platform's socket: no callbacks, and a count of what it holds. */

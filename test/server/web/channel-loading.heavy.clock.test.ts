@@ -5,7 +5,7 @@ import { EventBus } from '../../../src/index.ts'
 import { type ChannelResolver, type ChannelSource, channelsResponse } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
 import { range } from '../../support/bus/frames.ts'
-import { pass } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { buffering, ChannelSite, Recording } from '../../support/http/channels.ts'
 
 let site: ChannelSite

@@ -11,7 +11,7 @@ import {
 import { faultyFetch } from '../../../src/testing/index.ts'
 import { parseCursor } from '../../../src/wire/last-event-id/index.ts'
 import { range } from '../../support/bus/frames.ts'
-import { pass } from '../../support/client/server.ts'
+import { pass } from '../../support/clock.ts'
 import { Recording } from '../../support/http/channels.ts'
 
 let bus: EventBus

@@ -11,7 +11,7 @@ import { settle } from '../../support/until.ts'
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] }))
 afterEach(() => void vi.useRealTimers())
 
-async function pass(seconds: number) {
+async function passSeconds(seconds: number) {
   for (let second = 0; second < seconds; second++) {
     await vi.advanceTimersByTimeAsync(1000)
     await settle(1)
@@ -89,21 +89,21 @@ describe.each(['a stream', 'long polls', 'a channel'])('a page on %s', (transpor
     const store = createStore(source, { ...counter, ...options })
     onTestFinished(() => store.close())
     store.subscribe(() => {})
-    await pass(2)
+    await passSeconds(2)
     expect([page.statuses.at(-1), store.status]).toEqual(['live', 'live'])
 
     const recover = fail()
     await publish(writer, 2)
-    await pass(12)
+    await passSeconds(12)
     const latecomer = watch(bus)
     for (let second = 0; second < 25; second++) {
       expect([page.statuses.at(-1), store.status]).toEqual(['reconnecting', 'reconnecting'])
-      await pass(1)
+      await passSeconds(1)
     }
     expect(latecomer).toEqual({ statuses: ['connecting'], ids: [], loads: 1 })
 
     recover()
-    await pass(failure === 'refusing' ? 31 : 3)
+    await passSeconds(failure === 'refusing' ? 31 : 3)
     expect(page).toEqual({ statuses: ['connecting', 'live', 'reconnecting', 'live'], ids: [1, 2], loads: 1 })
     expect(latecomer).toEqual({ statuses: ['connecting', 'live'], ids: [1, 2], loads: 1 })
     expect([store.status, store.getSnapshot()]).toEqual(['live', 2])
@@ -113,9 +113,9 @@ describe.each(['a stream', 'long polls', 'a channel'])('a page on %s', (transpor
     const { bus, fail } = await deployment('down')
     const page = watch(bus)
     for (let outage = 0; outage < 2; outage++) {
-      await pass(2)
+      await passSeconds(2)
       const recover = fail()
-      await pass(8)
+      await passSeconds(8)
       recover()
     }
     expect(page.statuses).toEqual(['connecting', 'live'])
@@ -127,6 +127,6 @@ it('a client that cannot resume stays connected through an outage', async () => 
   const onClose = vi.fn()
   void sseResponse(bus, new Request('http://localhost/'), { cursor: false, onClose }).text()
   fail()
-  await pass(25)
+  await passSeconds(25)
   expect(onClose).not.toHaveBeenCalled()
 })

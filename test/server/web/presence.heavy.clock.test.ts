@@ -7,13 +7,13 @@ import { createStore } from '../../../src/extensions/state/index.ts'
 import { type BusLike, EventBus } from '../../../src/index.ts'
 import { channelsResponse } from '../../../src/server/web/index.ts'
 import { fakeBrowser } from '../../support/client/fake-browser.ts'
+import { pass } from '../../support/clock.ts'
 import { loadRecipe, printedFile } from '../../support/manual/presence-recipe.ts'
 
 const ANNOUNCE_MS = 2000
 const GRACE_MS = 10_000
 const EXPIRY_MS = 12_000
 
-const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
 /** Stands in for Redis. */
 let shared: EventBus
 let pages: { close(): void }[]

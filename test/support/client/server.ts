@@ -1,6 +1,5 @@
 /** A server for the clients, as one `fetch`: a test answers each request by hand, byte by byte where it matters. */
 
-import { vi } from 'vitest'
 import { flush } from '../bus/reading.ts'
 
 const encoder = new TextEncoder()
@@ -114,11 +113,6 @@ export function fakeServer(): FakeServer {
       return exchange
     },
   }
-}
-
-/** Runs every timer that is due within so many milliseconds, and what follows from it. */
-export async function pass(ms: number): Promise<void> {
-  await vi.advanceTimersByTimeAsync(ms)
 }
 
 /** An event of a bus as `serveSse` writes it. */

@@ -5,6 +5,7 @@ import type { Diagnostic, EventBus } from '../../../src/index.ts'
 import { ResumableSession } from '../../../src/server/session/index.ts'
 import { type BusOptions, observedBus, publish } from '../bus/bus.ts'
 import { flush } from '../bus/reading.ts'
+import { pass } from '../clock.ts'
 import { FakeTransport } from './transport.ts'
 
 type Options = Partial<ConstructorParameters<typeof ResumableSession>[0]>
@@ -87,10 +88,4 @@ export function fakeTime(): void {
   onTestFinished(() => {
     vi.useRealTimers()
   })
-}
-
-/** Lets so much of the faked time pass, and everything that it brings about happen. */
-export async function pass(ms: number): Promise<void> {
-  await vi.advanceTimersByTimeAsync(ms)
-  await flushed()
 }

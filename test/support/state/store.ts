@@ -3,7 +3,8 @@
 import { onTestFinished } from 'vitest'
 import { createStore, type StateStore, type StoreOptions } from '../../../src/extensions/state/index.ts'
 import type { BusEvent } from '../../../src/index.ts'
-import { type FakeExchange, fakeServer, pass } from '../client/server.ts'
+import { type FakeExchange, fakeServer } from '../client/server.ts'
+import { pass } from '../clock.ts'
 
 /** The ids of all events that are in a state. */
 export type Ticks = readonly number[]

@@ -1,7 +1,8 @@
 import { beforeEach, describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { rawSocket } from '../bridge/raw-socket.ts'
-import { type DeploymentOptions, flush, pass, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
+import { type DeploymentOptions, flush, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
 import { textBlock } from '../support/model-agent.ts'
 import { deploy, openWith, passSeconds } from '../support/scenes.ts'
 import { StoringAgents } from '../support/storing-agents.ts'
@@ -106,11 +107,11 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       await prompt('s0')
       agents.processes[0]?.send({ id: 0, method, params: { sessionId: 's0' } })
       await vanish()
-      await pass(1000)
+      await passWithTurns(1000)
       if (hasOutput)
         update('s0', { sessionUpdate: 'agent_message_chunk', messageId: 'm', content: textBlock('more') })
       expect(await openElsewhere('s0')).toBe('session_in_use')
-      await pass(30_000)
+      await passWithTurns(30_000)
       expect(await openElsewhere('s0')).toBe(outcome)
     },
   )
@@ -309,7 +310,7 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
       await vanish()
     }
     streaming.agents.ask('s0')
-    await pass(1000)
+    await passWithTurns(1000)
     streaming.update('s0', {
       sessionUpdate: 'agent_message_chunk',
       messageId: 'm',
@@ -371,7 +372,7 @@ test.each(LIMITS)('at %s, a new client has ten seconds to open its first stream'
   await editor.close()
   await flush()
   expect([await arrive('?a'), await arrive('?b')]).toEqual([200, 503])
-  await pass(10_000)
+  await passWithTurns(10_000)
   expect(await arrive('?b')).toBe(200)
 })
 

@@ -7,9 +7,10 @@
 
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../../support/runs.ts'
-import { Deployment, flush, pass, SETUPS } from '../support/deployment.ts'
+import { Deployment, flush, SETUPS } from '../support/deployment.ts'
 import { textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
 import { openWith, passSeconds } from '../support/scenes.ts'
@@ -93,7 +94,7 @@ async function run(site: Deployment, agents: StoringAgents, steps: Step[]): Prom
       pages.delete(query + tab)
       killed.add(page)
     } else if (action === 'wait') {
-      await pass(WAIT_MS)
+      await passWithTurns(WAIT_MS)
       for (const [id, each] of model) {
         if (!isUsed(id)) each.unusedMs += WAIT_MS
         if (each.unusedMs >= GRACE_MS) model.delete(id)
@@ -171,7 +172,7 @@ async function visit(site: Deployment, agents: StoringAgents, visits: Visit[]): 
   for (const { device, chat, action, outlastsGrace } of visits) {
     const page = devices[device] as Page
     const before = waiting()
-    if (outlastsGrace) await pass(21_000)
+    if (outlastsGrace) await passWithTurns(21_000)
     page.network.goOnline()
     // A client gives up on connections that keep ending within ten seconds.
     await passSeconds(12)

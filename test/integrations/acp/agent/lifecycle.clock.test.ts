@@ -1,7 +1,8 @@
 import { beforeEach, describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { within } from '../../../support/until.ts'
-import { type DeploymentOptions, flush, pass, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
+import { type DeploymentOptions, flush, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
 import { afterTurn, delayOpening, deploy, isOpen, openWith, passSeconds } from '../support/scenes.ts'
@@ -32,7 +33,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     const { agents, editor } = await twoSessions(setup)
     agents.ignored.add('session/close')
     const response = openWith(editor, { sessionId: 's1' })
-    await pass(1000)
+    await passWithTurns(1000)
     expect([(await response).error.data.code, agents.openCount]).toEqual(['session_in_use', 0])
   })
 
@@ -138,7 +139,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     const { site, agent, page } = await afterTurn(setup, { openTimeoutMs: 1000, cancelTimeoutMs: 0 })
     agent.intercept = isOpen
     const response = openWith(page, { cwd: '/other' })
-    await pass(1000)
+    await passWithTurns(1000)
     expect(await response).toHaveProperty('result')
     agent.intercept = () => false
     agent.handle(agent.received.find(isOpen))
@@ -193,7 +194,7 @@ describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
   test("a late cancel spares another page's newer queued prompt", async () => {
     const { site, agent, page } = await afterTurn(setup)
     const old = page.prompt('old')
-    await pass(1000)
+    await passWithTurns(1000)
     void (await site.join()).prompt('newer')
     await flush()
     page.send(lateCancel(500))
@@ -222,7 +223,7 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     await page.close()
     await flush()
     agent.handle(agent.calls('session/new')[0])
-    await pass(1000)
+    await passWithTurns(1000)
     expect(agent.calls('session/close')).toHaveLength(1)
   })
 
@@ -323,7 +324,7 @@ describe('the lifetime of sessions and processes', () => {
         agents,
       )
       await page.close()
-      await pass(cause === 'a move' ? 0 : 1000)
+      await passWithTurns(cause === 'a move' ? 0 : 1000)
       const response = openWith(editor, { sessionId: 's0' })
       await flush()
       expect([agents.processes[0]?.signal.aborted, agents.openCount]).toEqual([true, 0])
@@ -354,7 +355,7 @@ describe('the lifetime of sessions and processes', () => {
       const { agents, page } = await stopped({ openTimeoutMs: 1000, limits: { maxPendingRequests: 2 } })
       for (let times = 0; times < 3; times++) {
         expect(await page.create()).toHaveProperty('result')
-        await pass(1000)
+        await passWithTurns(1000)
       }
       expect(agents.processes.map(({ signal }) => signal.aborted)).toEqual([true, false, false])
     })
@@ -372,7 +373,7 @@ describe('the lifetime of sessions and processes', () => {
       const { agents, page } = await stopped({ openTimeoutMs: 1000 })
       agents.ignored.add('initialize')
       void page.create()
-      await pass(1000)
+      await passWithTurns(1000)
       expect(page.received.at(-1)).toMatchObject({ params: { code: 'gone' } })
       expect(agents.processes[2]?.signal.aborted).toBe(true)
     })
@@ -402,7 +403,7 @@ describe('the lifetime of sessions and processes', () => {
       await passSeconds(2)
       agents.turns.get('s0')?.()
     }
-    await pass(1000)
+    await passWithTurns(1000)
     expect([agents.stored.get('s0'), agents.holdersOf('s0'), agents.violations]).toEqual([
       ['go', 'go'],
       [],
@@ -417,11 +418,11 @@ describe('the lifetime of sessions and processes', () => {
     const { site, agent, page } = await afterTurn(V2, { agentGraceMs: 1000 })
     await site.connect()
     await page.close()
-    await pass(900)
+    await passWithTurns(900)
     agent.update(update)
-    await pass(900)
+    await passWithTurns(900)
     expect(agent.calls('session/close')).toHaveLength(closes)
-    await pass(100)
+    await passWithTurns(100)
     expect(agent.calls('session/close')).toHaveLength(1)
   })
 
@@ -438,11 +439,11 @@ describe('the lifetime of sessions and processes', () => {
     const { site, agent, diagnostics } = deploy(V2, { openTimeoutMs: 1000, agentGraceMs: 1000 })
     agent.intercept = ({ method }) => method === 'session/new'
     const response = (await site.connect()).create()
-    await pass(1000)
+    await passWithTurns(1000)
     expect((await response).error.data.code).toBe('open_timeout')
     expect(diagnostics).toContainEqual(expect.objectContaining({ type: 'open_timeout' }))
     agent.handle(agent.calls('session/new')[0])
-    await pass(1000)
+    await passWithTurns(1000)
     expect(agent.calls('session/close')).toHaveLength(1)
   })
 
@@ -455,7 +456,7 @@ describe('the lifetime of sessions and processes', () => {
       expect.objectContaining({ type: 'message_dropped', sessionId: 'unknown' }),
     )
     for (const page of pages) await page.close()
-    await pass(1000)
+    await passWithTurns(1000)
     expect(agent.isRunning).toBe(false)
   })
 
@@ -487,7 +488,7 @@ describe('the lifetime of sessions and processes', () => {
     const queued = second.open()
     await flush()
     await leaving.close()
-    await pass(100)
+    await passWithTurns(100)
     expect(await within(queued, 'the response')).toHaveProperty('result')
   })
 
@@ -509,11 +510,11 @@ describe('the lifetime of sessions and processes', () => {
     const next = await site.connect()
     agent.intercept = ({ method }) => method === 'session/close'
     await page.close()
-    await pass(1000)
+    await passWithTurns(1000)
     const response = next.open()
     await flush()
     expect(agent.received.filter(isOpen)).toEqual([])
-    await pass(1000)
+    await passWithTurns(1000)
     await response
     agent.handle(agent.calls('session/close')[0])
     await flush()

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
-import { flush, pass, SETUPS } from '../support/deployment.ts'
+import { flush, SETUPS } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
 import { afterTurn, delayOpening, deploy, isOpen, openWith, passSeconds } from '../support/scenes.ts'
 
@@ -21,7 +22,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const scene = await afterTurn(setup, { openTimeoutMs: 1000 })
     scene.agent.intercept = isOpen
     void openWith(scene.page, { cwd: '/other' })
-    await pass(1000)
+    await passWithTurns(1000)
     return scene
   }
 
@@ -30,7 +31,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     agent.intercept = isOpen
     const pages = [await site.connect(), await site.connect(), await site.connect(), await site.connect()]
     for (const page of pages) void page.open()
-    await pass(2000)
+    await passWithTurns(2000)
     expect(pages.map(({ errors }) => errors)).toMatchObject(
       pages.map(() => [{ data: { code: 'open_timeout' } }]),
     )
@@ -44,7 +45,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const { site, agent } = deploy(setup)
     agent.intercept = ({ method }) => method === 'session/new'
     const response = (await site.connect()).create()
-    for (let step = 0; step < steps; step++) await pass(10_000)
+    for (let step = 0; step < steps; step++) await passWithTurns(10_000)
     agent.handle(agent.calls('session/new')[0])
     expect(await response).toMatchObject(expected)
   })
@@ -54,7 +55,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const page = await site.connect()
     agent.intercept = () => true
     void page.open()
-    await pass(1500)
+    await passWithTurns(1500)
     expect(agent.isRunning).toBe(false)
     agent.intercept = () => false
     expect((await site.join()).errors).toEqual([])
@@ -67,9 +68,9 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const response = page.open()
     await flush()
     agent.request('elicitation/create', {})
-    await pass(9999)
+    await passWithTurns(9999)
     page.respond({ action: 'accept' })
-    await pass(999)
+    await passWithTurns(999)
     agent.handle(agent.received.find(isOpen))
     expect(await response).toHaveProperty('result')
   })
@@ -80,7 +81,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const page = await site.connect()
     agent.request('craft/drainMidTurnQueue', { sessionId: undefined })
     void page.open()
-    await pass(1000)
+    await passWithTurns(1000)
     expect(page.errors).toMatchObject([{ data: { code: 'open_timeout' } }])
   })
 
@@ -90,7 +91,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     agent.intercept = () => true
     const response = page.create()
     for (let times = 0; times < 3; times++) {
-      await pass(900)
+      await passWithTurns(900)
       agent.update({ sessionUpdate: '_progress' })
     }
     agent.handle(agent.calls('session/new')[0])
@@ -104,7 +105,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     agent.intercept = isOpen
     void page.open('other')
     for (let n = 0; n < 20; n++) {
-      await pass(500)
+      await passWithTurns(500)
       agent.update({ sessionUpdate: '_log' })
     }
     expect(page.errors).toMatchObject([{ data: { code: 'open_timeout' } }])
@@ -152,7 +153,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     await flush()
     expect(page.resyncReasons).toEqual([])
     agent.finish()
-    await pass(100)
+    await passWithTurns(100)
     expect(page.resyncReasons).toEqual(['history_available'])
     expect([page.text, (await site.join()).text]).toEqual(['[go]reply[again]done', '[go]reply[again]done'])
   })
@@ -165,7 +166,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     agent.finish()
     await flush()
     void openWith(page, { cwd: '/other' })
-    await pass(1000)
+    await passWithTurns(1000)
     agent.intercept = () => false
     for (const { id } of agent.received.filter(isOpen))
       agent.send({ id, error: { code: -32800, message: 'Request cancelled' } })
@@ -177,7 +178,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     const { agent, page } = await afterTurn(setup, { openTimeoutMs: 1000 })
     delayOpening(agent, ms)
     void openWith(page, { cwd: '/other' })
-    for (let n = 0; n < 200; n++) await pass(100)
+    for (let n = 0; n < 200; n++) await passWithTurns(100)
     expect(page.text).toBe('[go]reply')
   })
 
@@ -188,7 +189,7 @@ describe.each(SETUPS)('openTimeoutMs in version $version over $transport', (setu
     delayOpening(agent, 1500)
     const next = await site.connect()
     void next.open()
-    for (let n = 0; n < 100; n++) await pass(100)
+    for (let n = 0; n < 100; n++) await passWithTurns(100)
     expect([next.text, next.errors]).toMatchObject(['', [{ data: { code: 'open_timeout' } }]])
   })
 })

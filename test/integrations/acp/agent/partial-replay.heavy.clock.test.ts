@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
-import { flush, pass, SETUPS } from '../support/deployment.ts'
+import { flush, SETUPS } from '../support/deployment.ts'
 import type { Page } from '../support/page.ts'
 import { afterTurn, isOpen } from '../support/scenes.ts'
 
@@ -27,7 +28,7 @@ describe.each(SETUPS)('a truncated history in version $version over $transport',
 
   test('is kept with its subagents if the agent replays nothing', async () => {
     const page = await (await truncated([])).join()
-    await pass(1000)
+    await passWithTurns(1000)
     expect(page.status).toMatchObject({ text: 'end', errors: [], resyncReasons: ['transcript_truncated'] })
     expect(updatesOf(page)).toContainEqual(SUBAGENT)
   })

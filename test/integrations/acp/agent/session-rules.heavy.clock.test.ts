@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
-import { flush, pass, SETUPS, setupsOf } from '../support/deployment.ts'
+import { flush, SETUPS, setupsOf } from '../support/deployment.ts'
 import { SESSION, textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
 import { afterTurn, deploy, isOpen, passSeconds } from '../support/scenes.ts'
@@ -37,7 +38,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     await flush()
     page.unload()
     agent.request('craft/drainMidTurnQueue', {})
-    await pass(100_000)
+    await passWithTurns(100_000)
     expect(agent.isRunning).toBe(true)
   })
 
@@ -46,7 +47,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     page.unload()
     const running: boolean[] = []
     for (let times = 0; times < 6; times++) {
-      await pass(900)
+      await passWithTurns(900)
       agent.say('more')
       await flush()
       running.push(agent.isRunning)
@@ -122,7 +123,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     void second.prompt('two')
     await flush()
     agent.finish('cancelled')
-    await pass(60_000)
+    await passWithTurns(60_000)
     expect([agent.calls('session/prompt').length, agent.isRunning]).toEqual([2, true])
   })
 
@@ -136,7 +137,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     void page.prompt('two')
     await flush()
     agent.finish('cancelled')
-    await pass(60_000)
+    await passWithTurns(60_000)
     expect([agent.calls('session/prompt').length, agent.isRunning]).toEqual([2, true])
   })
 
@@ -190,7 +191,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     let waited = 0
     for (; waited < 120 && !hasResponse; waited++) {
       if (waited % 2 === 0) slow.network.throttle(1)
-      await pass(1000)
+      await passWithTurns(1000)
     }
     expect(waited).toBeLessThanOrEqual(3)
   })
@@ -201,7 +202,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     await site.restart()
     page.network.goOnline()
     site.agent.intercept = isOpen
-    await pass(1000)
+    await passWithTurns(1000)
     void page.prompt('again')
     await flush()
     site.agent.intercept = () => false
@@ -219,10 +220,10 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     }
     const page = await site.create()
     page.network.goOffline()
-    await pass(1000)
+    await passWithTurns(1000)
     agent.say('missed')
     page.network.goOnline()
-    await pass(1000)
+    await passWithTurns(1000)
     expect([page.stream.sessions, page.text, agent.received.filter(isOpen)]).toEqual([
       [SESSION],
       'missed',
@@ -238,7 +239,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     const opened = slow.open()
     for (let step = 0; step < 80; step++) {
       slow.network.throttle(1)
-      await pass(400)
+      await passWithTurns(400)
     }
     await opened
     expect([slow.resyncReasons, slow.text]).toEqual([[], '[go]reply'])
@@ -293,7 +294,7 @@ describe.each(setupsOf(1))('version 1 over $transport', (setup) => {
     const editor = await site.join({ clientCapabilities: { fs: { readTextFile: true } } })
     expect([editor.text, agent.signals.length]).toEqual(['[go]reply', 2])
     page.network.goOnline()
-    await pass(500)
+    await passWithTurns(500)
     expect(page.resyncReasons).toEqual(['session_moved'])
     expect((await page.prompt('again')).error.data.code).toBe('session_in_use')
     expect(agent.calls('session/prompt')).toHaveLength(1)
@@ -341,7 +342,7 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     agent.send({ id: agent.received.at(-1).id, result: { messageId: 'u1' } })
     await response
     page.unload()
-    await pass(1000)
+    await passWithTurns(1000)
     expect(agent.isRunning).toBe(false)
   })
 
@@ -350,10 +351,10 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     agent.update({ sessionUpdate: 'subagent_update', sessionId: 'child' })
     agent.setState('idle', { background: [{ type: 'subagent', sessionId: 'child' }] })
     page.unload()
-    await pass(5000)
+    await passWithTurns(5000)
     expect(agent.isRunning).toBe(true)
     agent.request('session/request_permission', { sessionId: 'child', title: 'Run it?', options: [] })
-    await pass(1000)
+    await passWithTurns(1000)
     expect(agent.isRunning).toBe(false)
   })
 

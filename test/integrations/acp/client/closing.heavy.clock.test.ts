@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
+import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
-import { flush, pass, SETUPS } from '../support/deployment.ts'
+import { flush, SETUPS } from '../support/deployment.ts'
 import { SESSION } from '../support/model-agent.ts'
 import { afterTurn, delayOpening, isOpen, openWith, passSeconds } from '../support/scenes.ts'
 
@@ -19,7 +20,7 @@ describe.each(SETUPS)('closing a session in version $version over $transport', (
     void page.open()
     await flush()
     agent.send({ id: agent.calls('session/close')[0].id, ...outcome })
-    await pass(1000)
+    await passWithTurns(1000)
     agent.say(' more')
     await flush()
     expect(page.status).toMatchObject({ text: '[go]reply more', errors: [], resyncReasons: [] })
@@ -51,7 +52,7 @@ describe.each(SETUPS)('closing a session in version $version over $transport', (
       ])('a late %s', async (_, outcome, resyncReasons) => {
         const { agent, page, id } = await timedOut()
         agent.send({ id, ...outcome })
-        await pass(1000)
+        await passWithTurns(1000)
         expect(page.status).toMatchObject({ text: '[go]reply', errors: [], resyncReasons })
         expect(agent.received.filter(isOpen)).toHaveLength(resyncReasons.length)
       })
@@ -67,7 +68,7 @@ describe.each(SETUPS)('closing a session in version $version over $transport', (
     void openWith(next)
     void next.request('session/close', about)
     const second = openWith(next)
-    for (let n = 0; n < 30; n++) await pass(100)
+    for (let n = 0; n < 30; n++) await passWithTurns(100)
     agent.intercept = () => false
     expect([(await second).error?.data?.code, next.text, (await site.join()).text]).toEqual([
       undefined,

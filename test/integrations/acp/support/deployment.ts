@@ -1,6 +1,5 @@
 /* A bridge with a model agent, and the pages of one user. */
 
-import { vi } from 'vitest'
 import * as current from '../../../../src/integrations/acp/index.ts'
 import { within } from '../../../support/until.ts'
 import { ModelAgent, type ModelAgentOptions } from './model-agent.ts'
@@ -100,13 +99,6 @@ export class Deployment {
 /** Lets everything arrive that does not wait for a timer. All of it runs in this process, on microtasks and immediates. */
 export async function flush(): Promise<void> {
   for (let turn = 0; turn < 5; turn++) await new Promise(setImmediate)
-}
-
-/** Advances the fake clock. */
-export async function pass(ms: number): Promise<void> {
-  await flush()
-  await vi.advanceTimersByTimeAsync(ms)
-  await flush()
 }
 
 async function opened(page: Page, sessionId?: string): Promise<Page> {

@@ -3,7 +3,8 @@
 import { onTestFinished } from 'vitest'
 import type { AcpDiagnostic } from '../../../../src/integrations/acp/index.ts'
 import type { Message } from '../../../support/acp/agent.ts'
-import { Deployment, type DeploymentOptions, flush, pass, type Setup } from './deployment.ts'
+import { passWithTurns } from '../../../support/clock.ts'
+import { Deployment, type DeploymentOptions, flush, type Setup } from './deployment.ts'
 import { type ModelAgent, SESSION } from './model-agent.ts'
 import type { Page } from './page.ts'
 
@@ -46,5 +47,5 @@ export async function afterTurn(setup: Setup, options?: DeploymentOptions, reply
 
 /** Advances the clock in steps, so that messages arrive between timers. */
 export async function passSeconds(count: number): Promise<void> {
-  for (let second = 0; second < count; second++) await pass(1000)
+  for (let second = 0; second < count; second++) await passWithTurns(1000)
 }
