@@ -94,7 +94,7 @@ export interface SseStreamOptions<Events = AnyEvents>
   cursorBlocks?: boolean | undefined
   /**
    * What the `data:` line contains: the whole frame as JSON, or with `'payload'` only the frame's `data`. `'text'` is like
-   * `'payload'`, but writes a string as it is, with one `data:` line for each of its lines. `connectBus` requires envelopes.
+   * `'payload'`, but writes a string without quotes. Each of its line breaks, even a lone CR, arrives as LF. `connectBus` requires envelopes.
    * Default: `'envelope'`.
    */
   data?: 'envelope' | 'payload' | 'text' | undefined

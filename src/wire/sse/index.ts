@@ -31,7 +31,7 @@ export interface SseFrameOptions {
   readonly epoch?: string | undefined
   /**
    * What the `data:` line holds: the whole frame (`'envelope'`) or only `frame.data` (`'payload'`). `'text'` is like
-   * `'payload'`, but writes a string as it is, with one `data:` line for each of its lines.
+   * `'payload'`, but writes a string without quotes. Each of its line breaks, even a lone CR, arrives as LF.
    * Default: `'envelope'`.
    */
   readonly data?: 'envelope' | 'payload' | 'text' | undefined
