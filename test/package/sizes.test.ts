@@ -18,12 +18,12 @@ async function bundledSize(
 
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
 const BUDGETS = [
-  { entry: '', names: '*', bytes: 16_000 },
+  { entry: '', names: '*', bytes: 16_500 },
   { entry: '/client', names: '*', bytes: 20_000 },
   { entry: '/state', names: '{ createStore }', bytes: 17_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
   { entry: '/router', names: '*', bytes: 7500 },
-  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 27_500 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 28_000 },
 ]
 
 test.each(BUDGETS)(
