@@ -1,6 +1,6 @@
 /* Reads what a custom `fetch` returns, which may not be the platform's `Response`. */
 
-import { createError } from '../../util/errors.ts'
+import { type CodedError, createError } from '../../util/errors.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 
 export type BodyReader = Pick<ReadableStreamDefaultReader<Uint8Array>, 'read' | 'cancel'>
@@ -11,7 +11,9 @@ interface NodeBody extends AsyncIterable<Uint8Array> {
 }
 
 /** Never retried, since the same `fetch` would return the same. */
-export class UnreadableResponse extends TypeError {}
+export class UnreadableResponse extends TypeError implements CodedError {
+  readonly code = 'invalid_argument'
+}
 
 export function unreadable(cause?: unknown): Error {
   const message = 'fetch must resolve with a Response whose body is an unread stream of bytes'
