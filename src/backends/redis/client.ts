@@ -110,7 +110,9 @@ export function checkClient(client: RedisClient): void {
 
 /** A sentinel client of `redis` has no public way to reach its primary or read its prefix. */
 function checkSentinelInternals(client: RedisClient): void {
-  if (hasMethod(client, '_execute') && ('_keyPrefix' in selfOf(client) || leavesKeysUnchanged(client))) return
+  // A lazy Proxy forwards only reads.
+  const showsPrefix = '_keyPrefix' in client || keyPrefixOf(client) !== ''
+  if (hasMethod(client, '_execute') && (showsPrefix || leavesKeysUnchanged(client))) return
   throw invalidArgument(
     'client from createSentinel is not supported in this version of redis: use redis 6.3 or ioredis',
   )
