@@ -36,6 +36,7 @@ const LOAD_TESTS = [
   'test/conformance/crowds-*.test.ts',
   'test/backends/sqlite/large-log.heavy.test.ts',
   'test/server/node/channel-memory.heavy.test.ts',
+  'test/server/stream/load.property.heavy.test.ts',
 ]
 
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */
