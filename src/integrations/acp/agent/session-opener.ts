@@ -34,7 +34,7 @@ import {
 import type { SessionHistory } from './history.ts'
 import type { Participants } from './participants.ts'
 import type { Claim, SessionHost } from './session-host.ts'
-import { SessionSettings } from './session-settings.ts'
+import { SessionSettings, settersOf } from './session-settings.ts'
 import type { Turns } from './turns.ts'
 
 /** The session, as its opener sees it. */
@@ -116,7 +116,11 @@ export class SessionOpener {
   }
 
   patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
-    if (patch && this.#result) this.#result = { ...this.#result, ...patch(change, this.#result) }
+    if (!patch || !this.#result) return
+    const changed = patch(change, this.#result)
+    // The latest change comes last, for `restore`: a mode may also be an option, and agents update only one of the two.
+    const unchanged = Object.entries(this.#result).filter(([name]) => !(name in changed))
+    this.#result = { ...Object.fromEntries(unchanged), ...changed }
   }
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
@@ -142,16 +146,9 @@ export class SessionOpener {
       peer.request(method, { ...params, sessionId: this.#session.id })
     const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
     if (!(await send(method, { mcpServers: [], ...this.#settings.params }))) return false
-    const { modes, configOptions } = this.#result ?? {}
-    const { currentModeId: modeId } = fieldsOf(modes)
-    if (modeId !== undefined) await send('session/set_mode', { modeId })
-    for (const option of Array.isArray(configOptions) ? configOptions : []) {
-      const { id, configId = id, currentValue: value } = fieldsOf(option)
-      await send('session/set_config_option', {
-        configId,
-        value,
-        type: typeof value === 'boolean' ? 'boolean' : 'id',
-      })
+    for (const [setter, params] of settersOf(this.#result ?? {})) {
+      // Another mode may allow what the user has not.
+      if (!(await send(setter, params)) && setter === 'session/set_mode') return false
     }
     return true
   }

@@ -36,7 +36,7 @@ const MAX_UNUSED_SESSIONS = 16
 /** How many ended sessions are remembered, in case another agent opens them. */
 const MAX_ENDED_SESSIONS = 10_000
 
-/** How long every request may wait for a new process to open the sessions of the old one. */
+/** How long a new process may take to open each session of the old one. All requests wait meanwhile. */
 const REOPEN_MS = 30_000
 
 type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
@@ -380,7 +380,8 @@ export class Sessions implements SessionHost {
 
   /** To be called when a new process has started. */
   async reopenCarriedOver(): Promise<void> {
-    await Promise.all([...this.#carriedOver].map((session) => this.#reopen(session)))
+    // In turn: with an agent that handles one request at a time, concurrent deadlines would all pass.
+    for (const session of this.#carriedOver) await this.#reopen(session)
   }
 
   async #reopen(session: LiveSession): Promise<void> {

@@ -212,6 +212,22 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
     })
 
+    if (setup.version === 1) {
+      test('leaves the other chat its latest mode, although an option has an earlier one', async () => {
+        const { agents, editor, finishOther } = await movedAway()
+        await finishOther()
+        await editor.request('session/set_mode', { sessionId: 's1', modeId: 'ask' })
+        await editor.request('session/set_config_option', {
+          sessionId: 's1',
+          configId: 'mode',
+          value: 'edit',
+        })
+        await editor.request('session/set_mode', { sessionId: 's1', modeId: 'plan' })
+        await openWith(editor, { sessionId: 's0' })
+        expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
+      })
+    }
+
     test('opens although the new process never opens the other chat', async () => {
       const { agents, editor, finishOther } = await movedAway()
       await finishOther()

@@ -90,6 +90,9 @@ export class StoringAgents {
       send({ id, result: {} })
     } else if (this.needsLogin && !process.isLoggedIn) {
       send({ id, error: { code: -32000, message: 'Authentication required' } })
+    } else if (method === 'session/set_mode') {
+      process.setting = params.modeId
+      send({ id, result: {} })
     } else if (method === 'session/set_config_option') {
       process.setting = params.value
       send({ id, result: { configOptions: [{ id: params.configId, currentValue: params.value }] } })
