@@ -57,6 +57,9 @@ describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
 
     test('events from SQL are there, also one that had no ID yet', async () => {
       const bus = await (await load())('sql')
+      // The cleanup may be giving it its ID just as the bus opens. It then arrives as a live event.
+      const live = bus.subscribe()
+      if (bus.lastEventId < 2) await live.next()
       expect(await replayOf(bus, bus.epoch)).toMatchObject([
         { id: 1, data: 1 },
         { id: 2, data: 2 },
