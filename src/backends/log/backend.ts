@@ -28,6 +28,8 @@ function signatureOf(error: unknown): string {
 export interface Driver extends SharedLog {
   /** The same object for all logs on one database or server. */
   readonly failureDomain?: object | undefined
+  /** A burst of requests would now delay publishes, with which they compete for a few connections. */
+  readonly hasBusyConnections?: boolean | undefined
   /** Resolves if an append would be stored now. Stores nothing. */
   checkWritable?(): Promise<void>
 }

@@ -5,12 +5,15 @@
  */
 
 import { SharedTimer } from '../../util/shared-timer.ts'
-import { now } from '../../util/timer.ts'
+import { after, now } from '../../util/timer.ts'
 
 const LONGEST_TICK_MS = 1000
 const CHECKS_PER_TICK = 100
+const MS_PER_CHECK = LONGEST_TICK_MS / CHECKS_PER_TICK
 
 interface Swept {
+  /** The checks of such members are spread over the tick. The others cost less if they are sent together. */
+  readonly needsSpacing?: boolean | undefined
   onChange(): void
 }
 
@@ -43,12 +46,15 @@ class Sweep {
   #run(): void {
     this.#tick++
     this.#timer.fireWithin(this.#tickMs)
-    let left = Math.ceil((CHECKS_PER_TICK * this.#tickMs) / LONGEST_TICK_MS)
+    let left = Math.ceil(this.#tickMs / MS_PER_CHECK)
+    let spaced = 0
     for (const [member, dueTick] of this.#due) {
       if (dueTick > this.#tick || left-- === 0) break
       this.#due.delete(member)
       this.add(member)
-      member.onChange()
+      const delayMs = member.needsSpacing ? MS_PER_CHECK * spaced++ : 0
+      if (delayMs === 0) member.onChange()
+      else after(delayMs, () => this.#due.has(member) && member.onChange())
     }
   }
 }

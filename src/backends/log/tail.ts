@@ -128,6 +128,10 @@ export class LogTail implements LogFollower {
     return this.isFollowing && this.#failures === 0
   }
 
+  get needsSpacing(): boolean | undefined {
+    return this.backend.log.hasBusyConnections
+  }
+
   /** The events of this epoch that are older than the window. Created on first use. */
   get pages(): PageCache {
     const { epoch, inheritedId } = this.window

@@ -68,6 +68,10 @@ export class PostgresLog implements Driver {
     return this.#database
   }
 
+  get hasBusyConnections(): boolean {
+    return this.#database.calls.isPublishing
+  }
+
   get isPaused(): boolean {
     return this.#mayPause && this.#database.lacksNotifications
   }
