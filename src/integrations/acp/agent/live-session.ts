@@ -130,8 +130,8 @@ export class LiveSession implements OpenedSession {
   }
 
   /** See `SessionOpener`. */
-  restore(): Promise<boolean> {
-    return this.#opener.restore()
+  restore(onResponse: () => void): Promise<boolean> {
+    return this.#opener.restore(onResponse)
   }
 
   /** A queued request to open the session waits for two timeouts at most, however many others are ahead of it. */

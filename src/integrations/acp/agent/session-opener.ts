@@ -33,8 +33,9 @@ import {
 } from './client-request.ts'
 import type { SessionHistory } from './history.ts'
 import type { Participants } from './participants.ts'
+import { SessionChoices } from './session-choices.ts'
 import type { Claim, SessionHost } from './session-host.ts'
-import { SessionSettings, settersOf } from './session-settings.ts'
+import { SessionSettings } from './session-settings.ts'
 import type { Turns } from './turns.ts'
 
 /** The session, as its opener sees it. */
@@ -83,6 +84,7 @@ export class SessionOpener {
   readonly #session: OpenedSession
   readonly #host: SessionHost
   readonly #settings = new SessionSettings()
+  readonly #choices = new SessionChoices()
   /** The result for clients that open the session, with the current modes and options. Undefined unless the session is live. */
   #result: Fields | undefined
   #opening: Opening | undefined
@@ -112,15 +114,15 @@ export class SessionOpener {
   becomeLive({ params }: Message, result: unknown): void {
     const { sessionId: _, ...fields } = fieldsOf(result)
     this.#result = fields
+    this.#choices.observe(fields)
     this.#settings.apply(params, this.#host.agent.version)
   }
 
   patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
     if (!patch || !this.#result) return
     const changed = patch(change, this.#result)
-    // The latest change comes last, for `restore`: a mode may also be an option, and agents update only one of the two.
-    const unchanged = Object.entries(this.#result).filter(([name]) => !(name in changed))
-    this.#result = { ...Object.fromEntries(unchanged), ...changed }
+    this.#result = { ...this.#result, ...changed }
+    this.#choices.observe(changed)
   }
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
@@ -139,18 +141,14 @@ export class SessionOpener {
   }
 
   /** Opens the session in a new process, with the mode and options that its clients show. Resolves with whether it is open. */
-  async restore(): Promise<boolean> {
+  async restore(onResponse: () => void): Promise<boolean> {
     const { agent } = this.#host
     const { peer } = agent
     const send = (method: string, params: object) =>
-      peer.request(method, { ...params, sessionId: this.#session.id })
+      peer.request(method, { ...params, sessionId: this.#session.id }).finally(onResponse)
     const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
     if (!(await send(method, { mcpServers: [], ...this.#settings.params }))) return false
-    for (const [setter, params] of settersOf(this.#result ?? {})) {
-      // Another mode may allow what the user has not.
-      if (!(await send(setter, params)) && setter === 'session/set_mode') return false
-    }
-    return true
+    return this.#choices.restore(send)
   }
 
   /** To be called before each history update is sent. */

@@ -30,23 +30,3 @@ function settingsIn(given: unknown, { emptyIfOmitted }: ProtocolVersion): [name:
     )
     .map(([name]) => [name, JSON.stringify(params[name])])
 }
-
-type Setter = readonly [method: string, params: Fields]
-
-/** The requests that give a session the mode, model and options of this result, in the order of its members. */
-export function settersOf(result: Fields): Setter[] {
-  return Object.entries(result).flatMap(([name, value]): Setter[] => {
-    const { currentModeId: modeId, currentModelId: modelId } = fieldsOf(value)
-    if (name === 'modes' && modeId) return [['session/set_mode', { modeId }]]
-    if (name === 'models' && modelId) return [['session/set_model', { modelId }]]
-    return name === 'configOptions' && Array.isArray(value) ? value.map(optionSetter) : []
-  })
-}
-
-function optionSetter(option: unknown): Setter {
-  const { id, configId = id, currentValue: value } = fieldsOf(option)
-  return [
-    'session/set_config_option',
-    { configId, value, type: typeof value === 'boolean' ? 'boolean' : 'id' },
-  ]
-}

@@ -14,8 +14,10 @@
  * may have work, it is spared until the new agent meets a lock, or the session returns after a turn elsewhere.
  */
 
+import { Changes } from '../../../util/changes.ts'
 import { evictOldest } from '../../../util/evict-oldest.ts'
 import { after, settlesWithin } from '../../../util/timer.ts'
+import { Watchdog } from '../../../util/watchdog.ts'
 import { type Message, notification, sessionInResult, sessionOf } from '../messages.ts'
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
@@ -36,7 +38,7 @@ const MAX_UNUSED_SESSIONS = 16
 /** How many ended sessions are remembered, in case another agent opens them. */
 const MAX_ENDED_SESSIONS = 10_000
 
-/** How long a new process may take to open each session of the old one. All requests wait meanwhile. */
+/** How long a new process may go without a response while it opens the sessions of the old one. All requests wait meanwhile. */
 const REOPEN_MS = 30_000
 
 type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
@@ -380,17 +382,26 @@ export class Sessions implements SessionHost {
 
   /** To be called when a new process has started. */
   async reopenCarriedOver(): Promise<void> {
-    // In turn: with an agent that handles one request at a time, concurrent deadlines would all pass.
-    for (const session of this.#carriedOver) await this.#reopen(session)
+    const timedOut = new Changes()
+    // One deadline for all: with an agent that handles one request at a time, those of the later sessions would pass.
+    const deadline = new Watchdog(Math.min(REOPEN_MS, this.agent.settings.openTimeoutMs), () =>
+      timedOut.tell(),
+    )
+    deadline.expectProgress()
+    const reopenings = [...this.#carriedOver].map(async (session) => {
+      const restored = session.restore(() => this.isCarriedOver(session) && deadline.expectProgress())
+      this.#reopeningEnded(session, (await Promise.race([restored, timedOut.next()])) === true)
+    })
+    await Promise.all(reopenings)
+    deadline.stop()
   }
 
-  async #reopen(session: LiveSession): Promise<void> {
-    const restored = session.restore()
-    const isOpen =
-      (await settlesWithin(Math.min(REOPEN_MS, this.agent.settings.openTimeoutMs), restored)) &&
-      (await restored)
+  #reopeningEnded(session: LiveSession, isOpen: boolean): void {
     if (!this.#carriedOver.delete(session)) return
-    if (!isOpen) return this.end(session.id, 'closed')
+    if (!isOpen) {
+      this.end(session.id, 'closed')
+      return
+    }
     // The new process may have other modes and options, which only its own response to a client can tell.
     session.history.dropTranscript()
     for (const client of session.participants.all) session.history.requireResync(client, 'session_reopened')

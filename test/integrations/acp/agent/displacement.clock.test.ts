@@ -195,6 +195,13 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
       return { ...scene, finishOther }
     }
 
+    async function addChat({ agents, editor, prompt }: Awaited<ReturnType<typeof twoChats>>) {
+      await editor.request('session/new', { cwd: '/', mcpServers: [] })
+      await prompt('s2')
+      agents.turns.get('s2')?.()
+      await flush()
+    }
+
     test('gets a new process, which also opens the other chat', async () => {
       const { agents, editor, prompt, isStopped, finishOther } = await movedAway()
       await finishOther()
@@ -226,7 +233,80 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
         await openWith(editor, { sessionId: 's0' })
         expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
       })
+
+      /** Lets the other chat report these updates. Returns what the new process accepts, and how the client is told. */
+      async function restoredAfter(
+        updates: object[],
+        accepts = (_value: string, _accepted: string[]) => true,
+      ) {
+        const { agents, editor, finishOther } = await movedAway()
+        await finishOther()
+        for (const update of updates) {
+          agents.processes[0]?.send({ method: 'session/update', params: { sessionId: 's1', update } })
+        }
+        await flush()
+        const accepted: string[] = []
+        agents.intercept = ({ id, params }, proceed, { send }) => {
+          const value = params?.modeId ?? params?.value
+          if (value && !accepts(value, accepted)) return send({ id, error: { code: -32603, message: 'No' } })
+          if (value) accepted.push(value)
+          proceed()
+        }
+        await openWith(editor, { sessionId: 's0' })
+        return [accepted, editor.resyncReasons.at(-1)]
+      }
+      const mode = (currentModeId: string) => ({ sessionUpdate: 'current_mode_update', currentModeId })
+      const options = (values: object) => ({
+        sessionUpdate: 'config_option_update',
+        configOptions: Object.entries(values).map(([id, currentValue]) => ({ id, currentValue })),
+      })
+
+      test('restores the current choices in the order of their last change', async () => {
+        const first = options({ mode: 'edit', effort: 'low', withdrawn: 'on' })
+        expect(await restoredAfter([first, mode('plan'), options({ mode: 'edit', effort: 'high' })])).toEqual(
+          [['edit', 'plan', 'high'], 'session_reopened'],
+        )
+      })
+
+      test('restores a mode that needs a model which was chosen later', async () => {
+        const accepts = (value: string, accepted: string[]) => value !== 'auto' || accepted.includes('large')
+        const [accepted] = await restoredAfter([mode('auto'), options({ model: 'large' })], accepts)
+        expect(accepted).toContain('auto')
+      })
+
+      test('keeps the other chat of an agent that lists no modes and cannot set one', async () => {
+        expect(await restoredAfter([mode('plan')], () => false)).toEqual([[], 'session_reopened'])
+      })
+
+      test('closes a chat whose listed mode the new process refuses', async () => {
+        const { agents, editor, finishOther } = await movedAway((scene) => {
+          scene.agents.created = { modes: { currentModeId: 'plan', availableModes: [] } }
+          return addChat(scene)
+        })
+        await finishOther()
+        agents.intercept = ({ id, method }, proceed, { send }) =>
+          method === 'session/set_mode' ? send({ id, error: { code: -32603, message: 'No' } }) : proceed()
+        await openWith(editor, { sessionId: 's0' })
+        expect([agents.holdersOf('s1'), agents.holdersOf('s2')]).toEqual([[''], []])
+      })
     }
+
+    test('asks for all other chats at once, and waits as long as responses keep coming', async () => {
+      const { agents, editor, finishOther } = await movedAway(addChat)
+      await finishOther()
+      const held: (() => void)[] = []
+      agents.intercept = ({ params }, proceed) =>
+        /s[12]/.test(params?.sessionId) ? held.push(proceed) : proceed()
+      const opened = openWith(editor, { sessionId: 's0' })
+      await passSeconds(1)
+      expect(held).toHaveLength(2)
+      for (const proceed of held.splice(0)) {
+        await passSeconds(20)
+        proceed()
+      }
+      expect(await opened).toHaveProperty('result')
+      expect(editor.resyncReasons).toEqual(['session_moved', 'session_reopened', 'session_reopened'])
+    })
 
     test('opens although the new process never opens the other chat', async () => {
       const { agents, editor, finishOther } = await movedAway()

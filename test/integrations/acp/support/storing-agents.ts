@@ -30,8 +30,12 @@ export class StoringAgents {
   capabilities: object = { loadSession: true, sessionCapabilities: { close: {} } }
   /** Methods that get no response. */
   readonly ignored = new Set<string>()
+  /** Gets each message before the agent, which handles it when `proceed` is called. */
+  intercept = (_message: Message, proceed: () => void, _process: AgentProcess): unknown => proceed()
   /** How many loads and resumes have arrived. */
   openCount = 0
+  /** Further members of the result of `session/new`. */
+  created: object = {}
   needsLogin = false
   /** What a process keeps of a session that it has closed. */
   keeps: 'nothing' | 'a lock' | 'a copy' = 'nothing'
@@ -68,7 +72,9 @@ export class StoringAgents {
           output = controller
         },
       }),
-      writable: new WritableStream({ write: (message) => this.#handle(process, message) }),
+      writable: new WritableStream({
+        write: (message) => void this.intercept(message, () => this.#handle(process, message), process),
+      }),
     }
   }
 
@@ -99,7 +105,7 @@ export class StoringAgents {
     } else if (method === 'session/new') {
       this.stored.set(sessionId, [])
       open.set(sessionId, [])
-      send({ id, result: { sessionId } })
+      send({ id, result: { sessionId, ...this.created } })
     } else if (method === 'session/close' || method === 'session/delete') {
       if (this.turns.has(sessionId)) this.violations.push(`${sessionId} was closed during work`)
       closed.set(sessionId, open.get(sessionId) ?? [])
