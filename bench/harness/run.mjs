@@ -21,7 +21,9 @@ const { values: flags } = parseArgs({
     'cpu-prof': { type: 'string' },
   },
 })
-if (flags.write && flags.quick) fail('--write cannot be combined with --quick')
+if (flags.write && (flags.quick || flags.only.some(Boolean))) {
+  fail('--write needs a complete run, without --quick or --only')
+}
 const available = benchmarkFiles()
 for (const text of flags.only) {
   if (!available.some((file) => file.includes(text))) {
@@ -55,8 +57,8 @@ const args = process.argv.slice(2)
 const command = args.length > 0 ? `npm run bench -- ${args.join(' ')}` : 'npm run bench'
 const run = { command, machine: describeMachine(), quick: flags.quick, rows, failed: [...failed] }
 console.log(flags.json ? JSON.stringify(run, null, 2) : toMarkdown(run))
-if (flags.write) writeResults(run)
 if (failed.size > 0) process.exitCode = 1
+else if (flags.write) writeResults(run)
 
 async function measure({ file, variant, benchmark }) {
   const redis = benchmark.needsRedis ? await startRedis() : undefined
