@@ -297,6 +297,7 @@ export class LiveSession implements OpenedSession {
     const update = announce?.(params, fieldsOf(result))
     if (update) this.#announce(update, client)
     this.#opener.patchResult(patchResult, params)
+    this.#opener.choices.confirm(message.method, params)
   }
 
   #announce(update: Fields, except: ClientConnection | undefined): void {

@@ -27,21 +27,21 @@ export class SessionChoices {
     if (modeId) this.#putLast({ method: SET_MODE, params: { modeId }, isRequired: !!availableModes })
   }
 
-  /** Resolves with false if the agent refuses the mode. */
-  async restore(send: Send): Promise<boolean> {
-    let refused = await this.#sendAll(send)
-    // A choice may depend on a later one, such as the model.
-    if (refused.length > 0) refused = await this.#sendAll(send)
-    return !refused.some(({ isRequired }) => isRequired)
+  /** A client's successful request is the latest change, even if the option already had that value. */
+  confirm(method: unknown, params: Fields): void {
+    const setter = method === SET_OPTION && this.#setters.get(keyOf({ method, params }))
+    if (setter) this.#putLast(setter)
   }
 
-  /** Resolves with those that were refused. */
-  async #sendAll(send: Send): Promise<Setter[]> {
-    const refused: Setter[] = []
-    for (const setter of [...this.#setters.values()]) {
-      if (!(await send(setter.method, setter.params))) refused.push(setter)
+  /** Resolves with false if the agent refuses the mode. */
+  async restore(send: Send): Promise<boolean> {
+    const setters = [...this.#setters.values()]
+    // Twice, since an agent may refuse or lower a choice until it has a later one, such as the model.
+    for (const { method, params } of setters) await send(method, params)
+    for (const { method, params, isRequired } of setters) {
+      if (!(await send(method, params)) && isRequired) return false
     }
-    return refused
+    return true
   }
 
   /** Agents send all options when one has changed. */

@@ -81,10 +81,10 @@ interface Opening {
 }
 
 export class SessionOpener {
+  readonly choices = new SessionChoices()
   readonly #session: OpenedSession
   readonly #host: SessionHost
   readonly #settings = new SessionSettings()
-  readonly #choices = new SessionChoices()
   /** The result for clients that open the session, with the current modes and options. Undefined unless the session is live. */
   #result: Fields | undefined
   #opening: Opening | undefined
@@ -114,7 +114,7 @@ export class SessionOpener {
   becomeLive({ params }: Message, result: unknown): void {
     const { sessionId: _, ...fields } = fieldsOf(result)
     this.#result = fields
-    this.#choices.observe(fields)
+    this.choices.observe(fields)
     this.#settings.apply(params, this.#host.agent.version)
   }
 
@@ -122,7 +122,7 @@ export class SessionOpener {
     if (!patch || !this.#result) return
     const changed = patch(change, this.#result)
     this.#result = { ...this.#result, ...changed }
-    this.#choices.observe(changed)
+    this.choices.observe(changed)
   }
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
@@ -148,7 +148,7 @@ export class SessionOpener {
       peer.request(method, { ...params, sessionId: this.#session.id }).finally(onResponse)
     const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
     if (!(await send(method, { mcpServers: [], ...this.#settings.params }))) return false
-    return this.#choices.restore(send)
+    return this.choices.restore(send)
   }
 
   /** To be called before each history update is sent. */

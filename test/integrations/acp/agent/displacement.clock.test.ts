@@ -234,6 +234,20 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
         expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
       })
 
+      test('leaves the other chat an option that was chosen again after the agent had left that mode', async () => {
+        const { agents, editor, finishOther } = await movedAway()
+        await finishOther()
+        const plan = { sessionId: 's1', configId: 'mode', value: 'plan' }
+        await editor.request('session/set_config_option', plan)
+        agents.processes[0]?.send({
+          method: 'session/update',
+          params: { sessionId: 's1', update: mode('edit') },
+        })
+        await editor.request('session/set_config_option', plan)
+        await openWith(editor, { sessionId: 's0' })
+        expect(agents.processes[2]?.setting).toBe('plan')
+      })
+
       /** Lets the other chat report these updates. Returns what the new process accepts, and how the client is told. */
       async function restoredAfter(
         updates: object[],
@@ -253,7 +267,7 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
           proceed()
         }
         await openWith(editor, { sessionId: 's0' })
-        return [accepted, editor.resyncReasons.at(-1)]
+        return [[...new Set(accepted)], editor.resyncReasons.at(-1)]
       }
       const mode = (currentModeId: string) => ({ sessionUpdate: 'current_mode_update', currentModeId })
       const options = (values: object) => ({
