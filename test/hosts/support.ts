@@ -26,6 +26,9 @@ export function userEnvironment(): NodeJS.ProcessEnv {
   return {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
     PATH: [dirname(runtime('node-24')), ...path].join(delimiter),
+    // npm, compilers and frameworks start many times in a run.
+    NODE_COMPILE_CACHE: join(ROOT, 'node_modules/.cache/node'),
+    npm_config_prefer_offline: 'true',
     NEXT_TELEMETRY_DISABLED: '1',
     NUXT_TELEMETRY_DISABLED: '1',
     NO_UPDATE_NOTIFIER: '1',
