@@ -14,6 +14,7 @@ export type AsyncContext = <Args extends unknown[], Result>(
 
 interface AsyncResource {
   runInAsyncScope(callback: unknown, self: unknown, ...args: unknown[]): never
+  emitDestroy?(): void
 }
 
 interface AsyncHooks {
@@ -26,14 +27,16 @@ interface Runtime {
   readonly AsyncLocalStorage?: { snapshot?(): AsyncContext }
 }
 
-let capture: (() => AsyncContext) | undefined
+let capture: (() => AsyncResource | undefined) | undefined
 
-const callDirectly: AsyncContext = (callback, ...args) => callback(...args)
+/** Stays in the caller's context. */
+export const callDirectly: AsyncContext = (callback, ...args) => callback(...args)
 
 /** Outside a Durable Object, Cloudflare Workers refuse to enter the context of another request. The error has no code. */
 const REFUSAL = 'Cannot call this AsyncLocalStorage bound function'
 
-function contextOf(resource: AsyncResource): AsyncContext {
+function contextOf(resource: AsyncResource | undefined): AsyncContext {
+  if (!resource) return callDirectly
   return (callback, ...args) => {
     try {
       return resource.runInAsyncScope(callback, undefined, ...args)
@@ -44,29 +47,36 @@ function contextOf(resource: AsyncResource): AsyncContext {
   }
 }
 
-function findCapture(): () => AsyncContext {
+function findCapture(): () => AsyncResource | undefined {
   const runtime = globalThis as Runtime
   try {
     // Not `AsyncLocalStorage.snapshot()`, which takes microseconds on Node 20.
     const Resource = runtime.process?.getBuiltinModule?.('async_hooks')?.AsyncResource
-    if (Resource) return () => contextOf(new Resource('resumable-bus'))
+    if (Resource) return () => new Resource('resumable-bus')
   } catch {
     // Edge runtimes have a `process` whose methods throw.
   }
   const snapshot = runtime.AsyncLocalStorage?.snapshot?.bind(runtime.AsyncLocalStorage)
-  if (!snapshot) return () => callDirectly
+  if (!snapshot) return () => undefined
   return () => {
     const enter = snapshot()
-    return contextOf({
+    return {
       runInAsyncScope: (callback, _, ...args) => enter<unknown[], never>(callback as never, ...args),
-    })
+    }
   }
 }
 
 /** The caller's async context. It stays in memory for as long as the result does. */
 export function captureContext(): AsyncContext {
   capture ??= findCapture()
-  return capture()
+  return contextOf(capture())
+}
+
+/** Like `captureContext`, for a context that is never released. Test runners do not report it as a leak. */
+export function captureLastingContext(): AsyncContext {
+  const resource = findCapture()()
+  resource?.emitDestroy?.()
+  return contextOf(resource)
 }
 
 /** Returns a function that calls `callback` in the caller's async context, or undefined if there is no callback. */

@@ -1,9 +1,11 @@
 /* A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
 
+import { type AsyncContext, callDirectly } from '../../util/async-context.ts'
 import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
 import { after, sleep } from '../../util/timer.ts'
+import type { CheckQueue } from './check-queue.ts'
 import { BackendUnavailableError } from './errors.ts'
 import { type Ability, Health, type Probe } from './health.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
@@ -28,8 +30,12 @@ function signatureOf(error: unknown): string {
 export interface Driver extends SharedLog {
   /** The same object for all logs on one database or server. */
   readonly failureDomain?: object | undefined
-  /** A burst of requests would now delay publishes, with which they compete for a few connections. */
-  readonly hasBusyConnections?: boolean | undefined
+  /** Set if checks would compete with publishes for connections. */
+  readonly checkQueue?: CheckQueue | undefined
+  /** The context for requests that no caller waits for. */
+  readonly backgroundContext?: AsyncContext | undefined
+  /** Called during an outage in the context of a caller, which may be the only one where a Proxy leads to new credentials. */
+  followSettings?(error: unknown): void
   /** Resolves if an append would be stored now. Stores nothing. */
   checkWritable?(): Promise<void>
 }
@@ -38,6 +44,7 @@ export class Backend {
   readonly log: Driver
   readonly health: Health = new Health(this)
   readonly timeoutMs: number
+  readonly inBackground: AsyncContext
   isAvailable = false
   isClosed = false
   /** The cause of the last failure, until a request succeeds. */
@@ -45,8 +52,9 @@ export class Backend {
   /** Ends the waits of `retry`. */
   readonly #waiting = new Set<() => void>()
 
-  constructor(log: SharedLog, timeoutMs: number) {
+  constructor(log: Driver, timeoutMs: number) {
     this.log = log
+    this.inBackground = log.backgroundContext ?? callDirectly
     this.timeoutMs = timeoutMs
   }
 
@@ -62,13 +70,18 @@ export class Backend {
     for (const wake of this.#waiting) wake()
   }
 
+  /** To be called in the context of a caller that needs the backend. */
+  followSettings(): void {
+    if (!this.isAvailable && !this.isClosed) this.log.followSettings?.(this.lastError)
+  }
+
   /** Probes in turn with the other logs that have this fault. A custom driver does not name its backend, so its error stands for that. */
   startProbing(ability: Ability, error: unknown, probe: Probe, isReady = (): boolean => true): Membership {
     const { failureDomain } = this.log
     const cause = failureDomain ? this.classify(error) === 'fatal' : signatureOf(error)
     return joinProbeGroup(failureDomain ?? CUSTOM_BACKENDS, `${ability} ${cause}`, {
       isReady: () => this.isAvailable && isReady(),
-      probe,
+      probe: () => this.inBackground(probe),
     })
   }
 
@@ -78,6 +91,7 @@ export class Backend {
    * While `isPaced`, it leaves the repeats to the probes.
    */
   async retry<T>(request: () => Promise<T>, signal?: AbortSignal, isPaced?: () => boolean): Promise<T> {
+    this.followSettings()
     for (let failures = 0; !this.isClosed && !signal?.aborted; ) {
       if (this.isAvailable && failures > 0 && isPaced?.()) await sleep(retryDelay(failures++))
       else if (this.isAvailable) {

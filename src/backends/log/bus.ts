@@ -171,6 +171,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
         this.#finish()
         queue.onEnd()
       },
+      isPublishing: () => queue.size > 0,
       onFollowing: () => queue.flushSoon(),
       onBroadcast: (message) => this.#ephemeralRelay().receive(message),
       onRejection: (rejection) => core.report(rejection),

@@ -1,6 +1,7 @@
 /* The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
 
 import { after, settlesWithin } from '../../util/timer.ts'
+import { inBackground } from './background.ts'
 
 /** A renewal may come late. */
 const MIN_TTL_MS = 3000
@@ -31,7 +32,7 @@ export class Renewals {
   /** Returns whether this call has started them. */
   start(): boolean {
     if (this.#ttlMs === 0 || this.#cancel) return false
-    this.#renewLater()
+    inBackground(() => this.#renewLater())
     return true
   }
 

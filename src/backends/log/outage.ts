@@ -11,10 +11,10 @@ export class OutageTimer implements Outage {
   /** Created on first use: most buses of a process have no stream. */
   #listeners: Set<() => void> | undefined
   #cancel: (() => void) | undefined
-  readonly #owner: { onProlongedOutage(): void }
+  readonly #owner: { onProlongedOutage(): void } | undefined
 
   /** The owner is told before the listeners. */
-  constructor(owner: { onProlongedOutage(): void }) {
+  constructor(owner?: { onProlongedOutage(): void }) {
     this.#owner = owner
   }
 
@@ -26,13 +26,16 @@ export class OutageTimer implements Outage {
 
   /** The bus waits for its backend. Does nothing if it was waiting already. */
   start(): void {
-    this.#cancel ??= after(PROLONGED_MS, () => {
-      this.#cancel = undefined
-      this.isProlonged = true
-      this.start()
-      this.#owner.onProlongedOutage()
-      for (const listener of this.#listeners ?? []) listener()
-    })
+    this.#cancel ??= after(PROLONGED_MS, () => this.expire())
+  }
+
+  /** The bus has waited for `PROLONGED_MS`. Repeats until `stop`. */
+  expire(): void {
+    this.stop()
+    this.isProlonged = true
+    this.start()
+    this.#owner?.onProlongedOutage()
+    for (const listener of this.#listeners ?? []) listener()
   }
 
   /** The bus has made progress, or is closed. */

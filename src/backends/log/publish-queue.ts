@@ -203,7 +203,10 @@ export class PublishQueue {
     if (this.#batch !== undefined || this.#unsent.length === 0) return
     if (this.#tail.isFollowing) void this.#send(this.#takeUnsent())
     // Leads to `flushSoon` or to `onFailure`.
-    else this.#tail.onChange()
+    else {
+      this.#tail.backend.followSettings()
+      this.#tail.onChange()
+    }
   }
 
   /** Takes as many publishes as fit into one batch. */

@@ -7,6 +7,7 @@
 
 import { freshEpoch } from '../../core/options.ts'
 import type { Driver } from './backend.ts'
+import type { CheckQueue } from './check-queue.ts'
 import { readOnlyError, unsupported } from './errors.ts'
 import type { LogBounds, LogFollower } from './shared-log.ts'
 
@@ -56,6 +57,11 @@ export function readOnlyLog(log: Driver): Driver {
     get failureDomain(): object | undefined {
       return log.failureDomain
     },
+    get checkQueue(): CheckQueue | undefined {
+      return log.checkQueue
+    },
+    backgroundContext: log.backgroundContext,
+    followSettings: (error) => log.followSettings?.(error),
     setIdle: (isIdle) => log.setIdle?.(isIdle),
     classify: (error) => log.classify?.(error) ?? 'unknown',
     async loadState(name) {

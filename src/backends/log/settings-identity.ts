@@ -31,8 +31,15 @@ export function serialOf(object: object): number {
   return serials.get(object) as number
 }
 
-/** False for settings that differ at every read, as behind some Proxies: a bus would move to new connections without ever pausing. */
+/**
+ * False for settings that cannot be read, or that differ at every read, as behind some Proxies: a bus would move to new connections
+ * without ever pausing.
+ */
 export function hasNewIdentity(known: string, read: () => string): boolean {
-  const identity = read()
-  return identity !== known && identity === read()
+  try {
+    const identity = read()
+    return identity !== known && identity === read()
+  } catch {
+    return false
+  }
 }

@@ -5,15 +5,13 @@
  */
 
 import { SharedTimer } from '../../util/shared-timer.ts'
-import { after, now } from '../../util/timer.ts'
+import { now } from '../../util/timer.ts'
 
 const LONGEST_TICK_MS = 1000
 const CHECKS_PER_TICK = 100
-const MS_PER_CHECK = LONGEST_TICK_MS / CHECKS_PER_TICK
 
-interface Swept {
-  /** The checks of such members are spread over the tick. The others cost less if they are sent together. */
-  readonly needsSpacing?: boolean | undefined
+export interface Swept {
+  readonly hasCustomDriver?: boolean
   onChange(): void
 }
 
@@ -46,29 +44,33 @@ class Sweep {
   #run(): void {
     this.#tick++
     this.#timer.fireWithin(this.#tickMs)
-    let left = Math.ceil(this.#tickMs / MS_PER_CHECK)
-    let spaced = 0
+    let left = Math.ceil((CHECKS_PER_TICK * this.#tickMs) / LONGEST_TICK_MS)
     for (const [member, dueTick] of this.#due) {
       if (dueTick > this.#tick || left-- === 0) break
       this.#due.delete(member)
       this.add(member)
-      const delayMs = member.needsSpacing ? MS_PER_CHECK * spaced++ : 0
-      if (delayMs === 0) member.onChange()
-      else after(delayMs, () => this.#due.has(member) && member.onChange())
+      member.onChange()
     }
   }
 }
 
-const sweeps = /* @__PURE__ */ new Map<number, Sweep>()
+const sweeps = /* @__PURE__ */ new Map<string, Sweep>()
+
+/** Custom drivers have their own timers, since they may need the async context in which those were started. */
+function keyOf({ hasCustomDriver }: Swept, periodMs: number): string {
+  return `${hasCustomDriver ? 'custom' : 'built-in'} ${periodMs}`
+}
 
 /** Does nothing if the period is `Infinity`. */
 export function joinSweep(member: Swept, periodMs: number): void {
   if (periodMs === Infinity) return
-  const sweep = sweeps.get(periodMs) ?? new Sweep(periodMs)
-  sweeps.set(periodMs, sweep)
+  const key = keyOf(member, periodMs)
+  const sweep = sweeps.get(key) ?? new Sweep(periodMs)
+  sweeps.set(key, sweep)
   sweep.add(member)
 }
 
 export function leaveSweep(member: Swept, periodMs: number): void {
-  if (sweeps.get(periodMs)?.delete(member)) sweeps.delete(periodMs)
+  const key = keyOf(member, periodMs)
+  if (sweeps.get(key)?.delete(member)) sweeps.delete(key)
 }

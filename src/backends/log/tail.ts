@@ -25,7 +25,7 @@ import { OutageTimer, PROLONGED_MS } from './outage.ts'
 import { PageCache } from './page-cache.ts'
 import { readPage } from './read-page.ts'
 import type { LogBounds, LogEntry, LogFollower, LogPosition } from './shared-log.ts'
-import { joinSweep, leaveSweep } from './sweep.ts'
+import { joinSweep, leaveSweep, type Swept } from './sweep.ts'
 
 const MAX_BURST = 64
 const MAX_PAST_EPOCHS = 16
@@ -41,6 +41,7 @@ export type Restart = StateResyncRequired['data'] & { readonly lastDeliveredId: 
 
 /** The bus, as its tail sees it. */
 interface TailListener {
+  isPublishing(): boolean
   onEvent(event: BusEvent, bytes: number, dedupKey: string): void
   onRestart(restart: Restart): void
   /** All events were read, and there will be no more. */
@@ -79,6 +80,7 @@ export class LogTail implements LogFollower {
   readonly #options: CheckedLogOptions
   /** Events delivered without yielding. They arrive hundreds at a time, which must not evict a fast subscriber. */
   readonly #burst: number
+  readonly #swept: Swept
   #pages: PageCache | undefined
   #sinceYield = 0
   #hints: LogEntry[] = []
@@ -88,6 +90,9 @@ export class LogTail implements LogFollower {
   #isBusy = false
   #isIdle = true
   #isInSweep = false
+  /** No sync was sent since the last call of `check`. */
+  #isCheckDue = false
+  #isChecking = false
   #caughtUpAt = 0
   /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
   #isInterrupted = false
@@ -99,10 +104,11 @@ export class LogTail implements LogFollower {
   constructor(backend: Backend, options: CheckedLogOptions) {
     this.backend = backend
     this.#options = options
+    this.#swept = { hasCustomDriver: !backend.log.backgroundContext, onChange: () => this.check() }
     this.#burst = Math.max(1, Math.min(MAX_BURST, Math.floor(options.maxQueued / 4)))
     this.window = new EventWindow(options, { epoch: '', inheritedId: 0 }, 0)
     const { maxAgeMs } = options
-    this.expiry = maxAgeMs < Infinity ? new AgeLimit(maxAgeMs, () => this.onChange()) : undefined
+    this.expiry = maxAgeMs < Infinity ? new AgeLimit(maxAgeMs, () => this.check()) : undefined
   }
 
   get epoch(): string {
@@ -126,10 +132,6 @@ export class LogTail implements LogFollower {
   /** Whether the backend is connected, and the last request to follow the log succeeded. */
   get isHealthy(): boolean {
     return this.isFollowing && this.#failures === 0
-  }
-
-  get needsSpacing(): boolean | undefined {
-    return this.backend.log.hasBusyConnections
   }
 
   /** The events of this epoch that are older than the window. Created on first use. */
@@ -157,6 +159,13 @@ export class LogTail implements LogFollower {
     this.#wake()
   }
 
+  /** Like `onChange`, for a sync that nobody waits for. It lets other requests go first. */
+  check(): void {
+    this.#isCheckDue = true
+    if (!this.backend.log.checkQueue) this.onChange()
+    else if (!this.#isChecking) void this.backend.inBackground(() => this.#checkWhileDue())
+  }
+
   onBroadcast(message: string): void {
     this.listener?.onBroadcast(message)
   }
@@ -164,7 +173,9 @@ export class LogTail implements LogFollower {
   onAvailable(): void {
     this.backend.setAvailable(true)
     // A bus that is being opened asks for its first sync itself.
-    if (this.bounds) this.onChange()
+    if (!this.bounds) return
+    if (this.listener?.isPublishing()) this.onChange()
+    else this.check()
   }
 
   onUnavailable(error: unknown): void {
@@ -181,7 +192,7 @@ export class LogTail implements LogFollower {
     )
     // Without a safety check, nothing else would repeat a refused request.
     const isChecked = this.#isInSweep && this.#options.checkIntervalMs <= PROLONGED_MS
-    if (backend.isAvailable && !this.isFollowing && !isChecked && !this.isPaced) this.onChange()
+    if (backend.isAvailable && !this.isFollowing && !isChecked && !this.isPaced) this.check()
   }
 
   /**
@@ -240,8 +251,30 @@ export class LogTail implements LogFollower {
     const needsCheck = !this.backend.isClosed && !this.isPaced && (!this.#isIdle || mayFallBehind)
     if (needsCheck === this.#isInSweep) return
     this.#isInSweep = needsCheck
-    if (needsCheck) joinSweep(this, this.#options.checkIntervalMs)
-    else leaveSweep(this, this.#options.checkIntervalMs)
+    if (needsCheck) joinSweep(this.#swept, this.#options.checkIntervalMs)
+    else leaveSweep(this.#swept, this.#options.checkIntervalMs)
+  }
+
+  async #checkWhileDue(): Promise<void> {
+    const isDue = (): boolean => this.#isCheckDue && !this.backend.isClosed
+    this.#isChecking = true
+    while (isDue()) {
+      await this.#inTurn(async () => {
+        // `#syncAndRead` reports a failure, and retries.
+        if (isDue()) await this.sync().catch(() => {})
+      })
+    }
+    this.#isChecking = false
+  }
+
+  #inTurn(check: () => Promise<void>): Promise<void> {
+    const onStall = (): void => {
+      if (this.backend.isClosed) return
+      this.outage.expire()
+      // Only a sync ends the outage.
+      this.#isCheckDue = true
+    }
+    return this.backend.log.checkQueue?.run(check, onStall) ?? check()
   }
 
   #wait(needsRead: boolean, signal: AbortSignal | undefined): Promise<void> {
@@ -275,7 +308,8 @@ export class LogTail implements LogFollower {
       }
       const waiters = this.#waiters
       this.#waiters = undefined
-      if (waiters) await this.#syncAndRead(waiters)
+      if (waiters?.size) await this.#syncAndRead(waiters)
+      else if (waiters) await this.backend.inBackground(() => this.#syncAndRead(waiters))
     } while (this.#hints.length > 0 || this.#waiters)
     this.#isBusy = false
   }
@@ -306,7 +340,7 @@ export class LogTail implements LogFollower {
     this.#cancelRetry?.()
     // This will fail without any I/O. A caller that retries at once must not keep the backend from reconnecting.
     if (!this.backend.isAvailable) await this.nextTurn()
-    this.#isInterrupted = false
+    this.#isInterrupted = this.#isCheckDue = false
     try {
       await this.#sync()
       // Replays begin before the read, which could otherwise overflow their subscribers' queues.
@@ -346,7 +380,7 @@ export class LogTail implements LogFollower {
     this.#probing ??= this.backend.startProbing(
       'follow',
       error,
-      () => this.catchUp(),
+      () => this.#inTurn(() => this.catchUp()),
       () => this.isPaced && !this.#isBusy,
     )
     this.isPaced = this.#probing.isCrowded()

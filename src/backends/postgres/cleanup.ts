@@ -4,6 +4,7 @@
  */
 
 import { after, now } from '../../util/timer.ts'
+import { inBackground } from '../log/background.ts'
 import type { Query } from './connection.ts'
 import type { Listener } from './listener.ts'
 import { DUE_TIME_REVISION } from './schema.ts'
@@ -57,7 +58,7 @@ export class Cleanup {
       INTERVAL_MS - this.#listener.msSinceOutage,
     )
     if (delayMs > 0) this.#cancelTimer = after(Math.ceil(delayMs), () => this.#schedule())
-    else void this.#run()
+    else void inBackground(() => this.#run())
   }
 
   async #run(): Promise<void> {

@@ -5,7 +5,9 @@
 
 import { captureContext } from '../../util/async-context.ts'
 import { now, settlesWithin } from '../../util/timer.ts'
+import type { CheckQueue } from '../log/check-queue.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import type { PinnedClient } from '../log/pinned-client.ts'
 import { hasNewIdentity } from '../log/settings-identity.ts'
 import { Cleanup } from './cleanup.ts'
 import type { Query } from './connection.ts'
@@ -14,7 +16,7 @@ import { GroupCommit } from './group-commit.ts'
 import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
 import { paced } from './paced-query.ts'
-import { copyOf, identityOf, type Pool } from './pool.ts'
+import { copyOf, identityOf, type PoolModel } from './pool.ts'
 import { RequestPool } from './request-pool.ts'
 import { isSchemaMissing, outdatedFor } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
@@ -27,13 +29,13 @@ const CLOSE_MS = 1000
 const databases = /* @__PURE__ */ new Map<string, Database>()
 
 interface DatabaseSettings {
-  readonly pool: Pool
-  readonly listenPool: Pool
+  readonly pool: PinnedClient<PoolModel>
+  readonly listenPool: PinnedClient<PoolModel>
   readonly readOnly: boolean
 }
 
 function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string {
-  return identityOf(pool) + identityOf(listenPool) + readOnly
+  return identityOf(pool.current) + identityOf(listenPool.current) + readOnly
 }
 
 export class Database {
@@ -65,11 +67,15 @@ export class Database {
 
   private constructor(identity: string, { pool, listenPool, readOnly }: DatabaseSettings) {
     this.#identity = identity
-    this.#requests = new RequestPool(copyOf(pool, MAX_CONNECTIONS))
-    this.#listener = new Listener(copyOf(listenPool, 1), this.#requests, readOnly, (delayMs) =>
+    this.#requests = new RequestPool(copyOf(pool.current, MAX_CONNECTIONS))
+    this.#listener = new Listener(copyOf(listenPool.current, 1), this.#requests, readOnly, (delayMs) =>
       this.#cleanup?.runWithin(delayMs),
     )
     this.#cleanup = readOnly ? undefined : new Cleanup(this.#write, this.#listener)
+  }
+
+  get checkQueue(): CheckQueue {
+    return this.#requests.checkQueue
   }
 
   get lacksNotifications(): boolean {

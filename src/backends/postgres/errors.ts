@@ -26,18 +26,24 @@ export function closedError(): Error {
   return createError('backend_unavailable', 'the connections to PostgreSQL were closed')
 }
 
-/** The patterns match `<SQLSTATE> <message>`. Errors of `pg` and of PgBouncer have no SQLSTATE of their own. */
+const WRONG_LOGIN = /^28|^ SASL: .*password|^08P01 .*authentication failed/
+/** A role that may not connect, or that a pooler does not know. */
+const UNKNOWN_USER = /^42501 permission denied for database|^08P01 no such user|^XX000 .*user .*not found/
+
+/** Of PostgreSQL, PgBouncer and Supavisor. The poolers use the same codes for other failures. */
+const CONNECTION_LIMITS = [
+  /^53300/,
+  /^08P01 (no more connections allowed|client connections exceeded)/,
+  /^XX000 .*max (clients|client connections) reached/i,
+]
+
 const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] = [
   [
     /^42501/,
     'permission_denied',
     'the role needs USAGE on the schema resumable_bus, or CREATE on the database to install it',
   ],
-  [
-    /^28|^ SASL: .*password|^08P01 .*authentication failed/,
-    'permission_denied',
-    'check the user and password of the pool',
-  ],
+  [WRONG_LOGIN, 'permission_denied', 'check the user and password of the pool'],
   [/^3D000|^08P01 no such database/, 'database_not_found', 'create it, or check the settings of the pool'],
   [/^0A000/, 'backend_unsupported', 'use another server or database'],
 ]
@@ -45,7 +51,7 @@ const REFUSALS: readonly [pattern: RegExp, code: RefusalCode, advice: string][] 
 /** Gives an error of PostgreSQL a code if it is permanent, and returns any other as it is. */
 export function explain(error: unknown): unknown {
   const message = (error as Error | undefined)?.message
-  const [, code, advice] = REFUSALS.find(([pattern]) => pattern.test(`${sqlStateOf(error)} ${message}`)) ?? []
+  const [, code, advice] = REFUSALS.find(([pattern]) => pattern.test(textOf(error))) ?? []
   return code ? new PostgresRefusal(code, `${message} (${advice})`, error) : error
 }
 
@@ -57,14 +63,16 @@ export function classify(error: unknown): LogErrorKind {
 
 /** Whether the server sent the error, as opposed to a failure of the connection. */
 export function isServerError(error: unknown): boolean {
-  return sqlStateOf(error instanceof PostgresRefusal ? error.cause : error) !== ''
+  return sqlStateOf(originalOf(error)) !== ''
 }
 
-/** Whether PostgreSQL or PgBouncer has no room for another connection. */
+/** Whether PostgreSQL or a pooler has no room for another connection. */
 export function isConnectionLimit(error: unknown): boolean {
-  return /^53300|^08P01 (no more connections allowed|client connections exceeded)/.test(
-    `${sqlStateOf(error)} ${(error as Error | undefined)?.message}`,
-  )
+  return CONNECTION_LIMITS.some((pattern) => pattern.test(textOf(error)))
+}
+
+export function isLoginRefused(error: unknown): boolean {
+  return [WRONG_LOGIN, UNKNOWN_USER].some((pattern) => pattern.test(textOf(originalOf(error))))
 }
 
 /** Whether a write failed on a standby or in a read-only session. */
@@ -78,6 +86,15 @@ export function isReadOnly(error: unknown): boolean {
  */
 export function concernsAllLogs(error: unknown): boolean {
   return isReadOnly(error) || /^(08|53|57P|$)/.test(sqlStateOf(error))
+}
+
+function originalOf(error: unknown): unknown {
+  return error instanceof PostgresRefusal ? error.cause : error
+}
+
+/** What the patterns match: `<SQLSTATE> <message>`. Errors of `pg` and of poolers have no SQLSTATE of their own. */
+function textOf(error: unknown): string {
+  return `${sqlStateOf(error)} ${(error as Error | undefined)?.message}`
 }
 
 /** Empty for errors that the server did not send, such as `EPIPE`. */

@@ -44,14 +44,10 @@ export class GroupCommit {
     this.#database = database
   }
 
-  get isPublishing(): boolean {
-    return this.#publishingCount > 0
-  }
-
   /** Resolves with the result as JSON, and rejects like a request. `query` sends a call that is not part of a group. */
   async run(call: Call, query?: Query): Promise<string> {
     const { request, writes } = this.#database
-    const joins = this.isPublishing && lengthOf(call) <= MAX_MEMBER_LENGTH
+    const joins = this.#publishingCount > 0 && lengthOf(call) <= MAX_MEMBER_LENGTH
     const isPublishing = PUBLISHING.includes(call[0])
     if (isPublishing) this.#publishingCount++
     try {

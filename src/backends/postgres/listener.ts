@@ -11,6 +11,7 @@
 
 import { after, now } from '../../util/timer.ts'
 import { retryDelay } from '../log/backend.ts'
+import { inBackground } from '../log/background.ts'
 import { closedError, type Warning } from './errors.ts'
 import type { Pool } from './pool.ts'
 import type { RequestPool } from './request-pool.ts'
@@ -136,7 +137,7 @@ export class Listener {
       onEnd: (error) => this.#onEnd(error),
     })
     this.#session = session
-    this.#opening = session.open(this.#pool).then(() => {
+    this.#opening = inBackground(() => session.open(this.#pool)).then(() => {
       if (this.#session === session) this.#onOpen()
     })
   }

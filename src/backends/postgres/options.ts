@@ -6,6 +6,7 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
+import { pinPool } from './pin.ts'
 import { checkPool, type PostgresPool } from './pool.ts'
 
 /** The options of `createPostgresBus`: where the log is and when it expires, and all options of `createLogBus`. */
@@ -13,6 +14,7 @@ export interface PostgresBusOptions extends LogBusOptions {
   /**
    * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
    * sent on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails.
+   * With a Proxy, the bus stays in the database that it leads to now.
    */
   pool: PostgresPool
   /**
@@ -54,8 +56,8 @@ export function checkPostgresOptions(options: PostgresBusOptions) {
   const { ringSize, maxRingBytes, maxEventBytes, schemas, readOnly, checkIntervalMs } =
     checkLogOptions(options)
   return {
-    pool: checkPool('pool', pool),
-    listenPool: checkPool('listenPool', listenPool),
+    pool: pinPool(checkPool('pool', pool)),
+    listenPool: pinPool(checkPool('listenPool', listenPool)),
     key: checkKey('key', key, prefix),
     ttlMs: effectiveTtl(ttlMs),
     ringSize,

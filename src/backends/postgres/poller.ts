@@ -14,6 +14,7 @@ export class Poller {
   readonly #query: Query
   /** The state of each log at the last poll. */
   #marks = new Map<string, string>()
+  #isFirstPoll = true
   #isRunning = false
   #isStopped = false
 
@@ -50,9 +51,15 @@ export class Poller {
     this.#marks = marks
     const sql = 'select * from resumable_bus.poll($1, $2)'
     const changes = (await this.#query(sql, [[...marks.keys()], [...marks.values()]])) as [string, string][]
+    if (this.#isStopped) return
     for (const [key, mark] of changes) {
       marks.set(key, mark)
-      for (const watcher of this.#followed.of(key)) watcher.onChange()
+      for (const watcher of this.#followed.of(key)) {
+        // The first poll reports every log. It is part of the catch-up after a reconnect, which lets publishes go first.
+        if (this.#isFirstPoll) watcher.onAvailable()
+        else watcher.onChange()
+      }
     }
+    this.#isFirstPoll = false
   }
 }

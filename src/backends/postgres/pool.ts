@@ -5,6 +5,7 @@
 
 import { captureContext } from '../../util/async-context.ts'
 import { wrongType } from '../../util/check.ts'
+import { inBackground } from '../log/background.ts'
 import { identityOfSettings } from '../log/settings-identity.ts'
 
 /** A `Pool` of `pg` 8. The type names just enough of it to exclude a `Client`; an object that only has these members is refused. */
@@ -34,7 +35,12 @@ export interface Client {
 }
 
 export interface Pool {
-  readonly options: { readonly max: number; readonly password?: unknown }
+  readonly options: {
+    readonly max: number
+    readonly password?: unknown
+    readonly Client?: unknown
+    readonly stream?: unknown
+  }
   /** Includes the clients that are still connecting. */
   readonly totalCount: number
   readonly Client: new (settings: object) => Client
@@ -44,6 +50,9 @@ export interface Pool {
   listeners(event: 'connect'): ((client: Client) => void)[]
   removeListener?(event: 'connect', listener: () => void): Partial<Pool> | undefined
 }
+
+/** What is copied from the user's pool, along with its class. */
+export type PoolModel = Pick<Pool, 'options' | 'Client' | 'listeners'>
 
 /** A connection or a query that takes longer is given up. */
 const SILENCE_MS = 15_000
@@ -60,7 +69,7 @@ export function checkPool(name: string, pool: PostgresPool): Pool {
 }
 
 /** Equal for pools whose connections are interchangeable. */
-export function identityOf(pool: Pool): string {
+export function identityOf(pool: PoolModel): string {
   return identityOfSettings([settingsOf(pool), pool.listeners('connect')])
 }
 
@@ -68,9 +77,9 @@ export function identityOf(pool: Pool): string {
  * A new pool with the same settings and `connect` listeners, and at most `max` connections. Those listeners and a password function
  * run in the caller's async context.
  */
-export function copyOf(pool: Pool, max: number): Pool {
-  const Client = withContext(clientClassOf(pool))
-  const copy = new (baseClassOf(unwrap(pool)))({
+export function copyOf(pool: PoolModel, max: number): Pool {
+  const Client = withContext(pool)
+  const copy = new (baseClassOf(pool))({
     fallback_application_name: 'resumable-bus',
     keepAlive: true,
     keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
@@ -92,14 +101,16 @@ export function copyOf(pool: Pool, max: number): Pool {
   return copy
 }
 
-function withContext(Base: Pool['Client']): Pool['Client'] {
+function withContext({ Client: Base, options }: PoolModel): Pool['Client'] {
   // Otherwise a socket and its callbacks would keep the context of whichever request first needed it.
   const inContext = captureContext()
+  const runsUserCode = options.Client || options.stream || typeof options.password === 'function'
+  const inLoginContext = runsUserCode ? inContext : inBackground
   return class extends Base {
     override connect(callback: (error?: unknown) => void): void {
-      inContext(() =>
+      inLoginContext(() =>
         super.connect((error) => {
-          callback(error)
+          inContext(callback, error)
           // `pg` leaves the socket open if the login fails on its side, as without a password. Retries would then fill the server.
           if (error) void this.end()
         }),
@@ -108,25 +119,13 @@ function withContext(Base: Pool['Client']): Pool['Client'] {
   }
 }
 
-function settingsOf(pool: Pool): object {
-  const { options } = pool
+export function settingsOf({ options, Client }: PoolModel): object {
   // The password is not enumerable.
-  return { ...options, password: options.password, Client: clientClassOf(pool) }
-}
-
-/** A Proxy that binds or wraps functions does so with this class too. The property descriptor has the original. */
-function clientClassOf(pool: Pool): Pool['Client'] {
-  return Object.getOwnPropertyDescriptor(unwrap(pool), 'Client')?.value ?? pool.Client
-}
-
-/** The pool to which a Proxy binds its methods, since those of an `EventEmitter` return their `this`. */
-function unwrap(pool: Pool): Pool {
-  const target = pool.removeListener?.('connect', () => {})
-  return target?.Client ? (target as Pool) : pool
+  return { ...options, password: options.password, Client }
 }
 
 /** The constructor of an application's subclass may take other arguments. */
-function baseClassOf(pool: Pool): new (settings: object) => Pool {
+function baseClassOf(pool: PoolModel): new (settings: object) => Pool {
   let base: object = pool
   for (let next = Object.getPrototypeOf(pool); next && 'connect' in next; next = Object.getPrototypeOf(next))
     base = next

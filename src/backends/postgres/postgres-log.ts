@@ -2,6 +2,8 @@
 
 import { freshEpoch } from '../../core/options.ts'
 import type { Driver } from '../log/backend.ts'
+import { inBackground } from '../log/background.ts'
+import type { CheckQueue } from '../log/check-queue.ts'
 import { Renewals } from '../log/expiry.ts'
 import { maxEntriesOf, mayPause } from '../log/options.ts'
 import type {
@@ -15,7 +17,7 @@ import type {
   LogState,
 } from '../log/shared-log.ts'
 import { Database } from './database.ts'
-import { classify } from './errors.ts'
+import { classify, isLoginRefused } from './errors.ts'
 import type { CallName } from './group-commit.ts'
 import { type CheckedPostgresOptions, checkKey } from './options.ts'
 import { GROUP_REVISION, HISTORY_REVISION, KEYS_REVISION, OUTAGE_REVISION } from './schema.ts'
@@ -30,6 +32,7 @@ const MAX_INTERVAL_MS = 1e14
 
 export class PostgresLog implements Driver {
   readonly classify = classify
+  readonly backgroundContext = inBackground
   readonly #options: CheckedPostgresOptions
   readonly #renewals: Renewals
   // Set by `watch`, which is called first.
@@ -58,7 +61,7 @@ export class PostgresLog implements Driver {
       onBroadcast: (message) => follower.onBroadcast(message),
       onAvailable: () => follower.onAvailable(),
       onUnavailable: (error) => {
-        if (!this.#followSettings()) follower.onUnavailable(error)
+        if (!this.followSettings(error)) follower.onUnavailable(error)
       },
     }
     this.#join()
@@ -68,8 +71,8 @@ export class PostgresLog implements Driver {
     return this.#database
   }
 
-  get hasBusyConnections(): boolean {
-    return this.#database.calls.isPublishing
+  get checkQueue(): CheckQueue {
+    return this.#database.checkQueue
   }
 
   get isPaused(): boolean {
@@ -99,7 +102,7 @@ export class PostgresLog implements Driver {
         intervalOf(maxAgeMs),
         this.#holder,
       )
-      this.#startRenewals()
+      this.#renewals.start()
       return bounds
     }
     // A bus without a maximum age removes the stored one when it opens, and then has no more to do with it.
@@ -114,7 +117,7 @@ export class PostgresLog implements Driver {
         : this.#json('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values)
     // Opening may create the log.
     const bounds = await (epoch === '' ? this.#write(sync) : sync())
-    this.#startRenewals()
+    this.#renewals.start()
     if (this.#database.revision < OUTAGE_REVISION) this.#holder = undefined
     else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
       this.#holder ??= freshEpoch()
@@ -204,6 +207,23 @@ export class PostgresLog implements Driver {
     await this.#database.unwatch(this.#options.key, this.#watcher)
   }
 
+  /**
+   * Moves to other connections if the application has changed the settings of its pool, such as the password. Returns whether it
+   * did. The shared connections cannot adopt the change, since they also serve other pools.
+   */
+  followSettings(error: unknown): boolean {
+    const { key, pool, listenPool } = this.#options
+    const move = (): boolean => {
+      for (const pinned of [pool, listenPool]) pinned.followRotation(isLoginRefused(error))
+      if (this.#database.matches(this.#options)) return false
+      void this.#database.unwatch(key, this.#watcher)
+      this.#join()
+      return true
+    }
+    // A Proxy may lead to this bus's pool in either context.
+    return !this.#isClosed && (this.#database.context(move) || move())
+  }
+
   takeWarnings(): Error[] {
     return this.#database.takeWarnings()
   }
@@ -215,11 +235,6 @@ export class PostgresLog implements Driver {
   #append<T>(name: CallName, { epoch, dedupKey, afterId, events }: LogBatch, ...rest: unknown[]): Promise<T> {
     this.#ownBatchKey = dedupKey
     return this.#call(name, epoch, dedupKey, afterId, events.length, events.join('\n'), ...rest)
-  }
-
-  /** Their timer would otherwise keep the request that opened the bus in memory. */
-  #startRenewals(): void {
-    this.#database.context(() => this.#renewals.start())
   }
 
   /** The closing renewal goes last, since one that it overtook would hold the log again. */
@@ -246,24 +261,13 @@ export class PostgresLog implements Driver {
     this.setIdle(this.#isIdle)
   }
 
-  /**
-   * Moves to other connections if the application has changed the settings of its pool, such as the password. Returns whether it
-   * did. The shared connections cannot adopt the change, since they also serve other pools.
-   */
-  #followSettings(): boolean {
-    if (this.#isClosed || this.#database.matches(this.#options)) return false
-    void this.#database.unwatch(this.#options.key, this.#watcher)
-    this.#join()
-    return true
-  }
-
   /** A refusal of outdated settings must not reach the bus, which would give up. A refused request was not applied. */
   async #send<T>(request: (database: Database) => Promise<T>): Promise<T> {
     const database = this.#database
     try {
       return await request(database)
     } catch (error) {
-      this.#followSettings()
+      this.followSettings(error)
       if (database !== this.#database && classify(error) === 'fatal') return this.#send(request)
       throw error
     }

@@ -1,6 +1,7 @@
 /* The connections on which the buses of a process send their queries. */
 
 import { after, settlesWithin } from '../../util/timer.ts'
+import { CheckQueue } from '../log/check-queue.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Connection, type Query } from './connection.ts'
 import { closedError, isConnectionLimit, sqlStateOf } from './errors.ts'
@@ -12,6 +13,7 @@ const NOT_READ_COMMITTED = 'RB001'
 const AT_LIMIT_MS = 5000
 
 export class RequestPool {
+  readonly checkQueue: CheckQueue
   readonly #pool: Pool
   readonly #busyClients = new Set<Client>()
   /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */
@@ -23,6 +25,7 @@ export class RequestPool {
   constructor(pool: Pool) {
     this.#pool = pool
     this.#limit = new ConcurrencyLimit(pool.options.max)
+    this.checkQueue = new CheckQueue(pool.options.max)
   }
 
   /** Runs one statement in a transaction of its own. */
@@ -70,7 +73,7 @@ export class RequestPool {
   #yieldSlot(error: unknown): undefined {
     const isLastSlot = this.#limit.max === 1
     if (!isConnectionLimit(error) || this.#pool.totalCount === 0 || isLastSlot) throw error
-    after(AT_LIMIT_MS, this.#limit.lower())
+    for (const limit of [this.#limit, this.checkQueue.limit]) after(AT_LIMIT_MS, limit.lower())
   }
 
   #release(client: Client, destroy = false): void {

@@ -3,6 +3,7 @@
 import { freshEpoch } from '../../core/options.ts'
 import { createError } from '../../util/errors.ts'
 import { now, settlesWithin } from '../../util/timer.ts'
+import { inBackground } from '../log/background.ts'
 import { Connection, type Query } from './connection.ts'
 import { isServerError, type Warning, warning } from './errors.ts'
 import { NotificationReader } from './notifications.ts'
@@ -203,7 +204,7 @@ export class Session {
 
   /** `pg` has deprecated sending a query while another one runs. The result causes no unhandled rejection. */
   #inTurn<T>(task: (query: Query) => Promise<T>): Promise<T> {
-    const result = this.#lastTask.then(() => task(this.#connection.query))
+    const result = this.#lastTask.then(() => inBackground(task, this.#connection.query))
     this.#lastTask = result.catch((error) => this.end(error))
     return result
   }

@@ -84,14 +84,16 @@ export function kindOf(client: RedisClient): ClientKind | undefined {
   return KINDS.find(([method]) => hasMethod(client, method))?.[1]
 }
 
-/** `duplicate` of `redis` takes the class from the prototype of its `this`, which a lazy Proxy does not have. */
-export function unwrap(client: RedisClient): RedisClient {
-  const target = selfOf(client)
-  return client.duplicate === target.duplicate && !Object.getPrototypeOf(client)?.duplicate ? target : client
+/** A cluster client of `ioredis` takes other startup nodes before the options. */
+export function duplicateCluster(client: RedisClient, overrides: object): IoRedisCluster {
+  return (client as { duplicate(seeds: [], overrides: object): unknown }).duplicate(
+    [],
+    overrides,
+  ) as IoRedisCluster
 }
 
 /** A client of `redis` is a view of this object. */
-function selfOf(client: RedisClient): RedisClient {
+export function selfOf(client: RedisClient): RedisClient {
   return (client as { _self?: RedisClient })._self ?? client
 }
 
@@ -123,7 +125,7 @@ function checkSentinelInternals(client: RedisClient): void {
  * unconnected copy, so nothing is sent.
  */
 function leavesKeysUnchanged(sentinel: RedisClient): boolean {
-  const copy = sentinel.duplicate() as RedisClient & { get(key: string): Promise<unknown> }
+  const copy = selfOf(sentinel).duplicate() as RedisClient & { get(key: string): Promise<unknown> }
   let sentKey: unknown
   const primary = {
     _executeCommand(_command: unknown, parser: { redisArgs: unknown[] }) {

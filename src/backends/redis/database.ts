@@ -1,9 +1,17 @@
 /* Finds the database that a client is in. `select()` changes that, but neither the client's options nor its duplicates. */
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { types } from 'node:util'
 import { createError } from '../../util/errors.ts'
 import { settlesWithin } from '../../util/timer.ts'
-import { databaseOf, kindOf, type NodeRedisClient, PLAIN_REPLIES, type RedisClient } from './client.ts'
+import {
+  databaseOf,
+  kindOf,
+  type NodeRedisClient,
+  PLAIN_REPLIES,
+  type RedisClient,
+  selfOf,
+} from './client.ts'
 
 /** `redis` 5.12 and later publish each command here, with the selected database, before they send or refuse it. */
 const COMMAND_TRACE = 'tracing:node-redis:command:start'
@@ -46,12 +54,13 @@ export async function selectionOf(client: RedisClient): Promise<Selection> {
     const selected = (prevCondition ?? condition)?.select
     return { database: selected === undefined ? configured : Number(selected) }
   }
-  const { isOpen, socketEpoch } = client as NodeRedisState
+  // Not a Proxy, which may lead to another client after the wait.
+  const self = (types.isProxy(client) ? selfOf(client) : client) as NodeRedisState
   // It has never connected, and so cannot have selected anything.
-  if (!isOpen && !socketEpoch) return { database: configured }
-  const database = await askNodeRedis(client as NodeRedisState)
-  if (database !== undefined || warned.has(client)) return { database: database ?? configured }
-  warned.add(client)
+  if (!self.isOpen && !self.socketEpoch) return { database: configured }
+  const database = await askNodeRedis(self)
+  if (database !== undefined || warned.has(self)) return { database: database ?? configured }
+  warned.add(self)
   const message =
     `the client did not reply to CLIENT INFO, so its buses use database ${configured ?? 0} even if it has called select(). ` +
     'Set the database in its options, or upgrade to redis 5.12 or later'

@@ -7,11 +7,12 @@
 
 import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
+import type { PinnedClient } from '../log/pinned-client.ts'
 import { hasNewIdentity } from '../log/settings-identity.ts'
 import type { LogFollower } from '../log/shared-log.ts'
 import { kindOf, type PlainClient, type RedisClient } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'
-import { explain, messageOf, RedisRefusal, replyCodeOf } from './errors.ts'
+import { explain, messageOf, needsLogin, RedisRefusal, replyCodeOf } from './errors.ts'
 import { identityOf } from './identity.ts'
 import { runScript, type Script } from './scripts.ts'
 import { watchSentinels } from './sentinel-watch.ts'
@@ -32,6 +33,8 @@ interface Route {
 
 /** One bus. */
 export interface Member extends Source {
+  /** Provides `client`. */
+  readonly pinned: PinnedClient<RedisClient>
   readonly key: string
   readonly follower: LogFollower
   /** Its client's settings no longer match this deployment. It must leave, and join the one that they match. */
@@ -149,6 +152,20 @@ export class Deployment {
     return runScript((command) => this.send(keys[0] as string, command), script, keys, args, readOnly)
   }
 
+  /** Lets go of the members whose client has changed, as by a new password. Each bus thus connects as its own client would. */
+  followSettings(members: readonly Member[], error: unknown): void {
+    const hasChanged = new Map<RedisClient, boolean>()
+    for (const member of members) {
+      // A Proxy may lead to this bus's client in either context.
+      const followRotation = () => member.pinned.followRotation(needsLogin(error))
+      member.context(followRotation)
+      followRotation()
+      const read = () => identityOf(member)
+      if (!hasChanged.has(member.client)) hasChanged.set(member.client, hasNewIdentity(this.#identity, read))
+      if (hasChanged.get(member.client)) member.onSettingsChange()
+    }
+  }
+
   async #dial(address: Address | undefined): Promise<Target> {
     const [member] = this.#members
     if (!member) throw createError('closed', 'every bus on this connection has closed')
@@ -159,16 +176,6 @@ export class Deployment {
       this.#stopWatchingSentinels ??= member.context(watchSentinels, member.client, target.model, onFailover)
     }
     return target
-  }
-
-  /** Lets go of the members whose client has changed, as by a new password. Each bus thus connects as its own client would. */
-  #releaseChangedMembers(): void {
-    const hasChanged = new Map<RedisClient, boolean>()
-    for (const member of [...this.#members]) {
-      const read = () => identityOf(member)
-      if (!hasChanged.has(member.client)) hasChanged.set(member.client, hasNewIdentity(this.#identity, read))
-      if (hasChanged.get(member.client)) member.onSettingsChange()
-    }
   }
 
   #close(): void {
@@ -224,8 +231,8 @@ export class Deployment {
     const server: RedisServer = new RedisServer(
       {
         dial: () => this.#dial(address),
-        redial: () => {
-          this.#releaseChangedMembers()
+        redial: (error) => {
+          this.followSettings([...this.#members], error)
           return this.#dial(address)
         },
         onPubSubMissing: (refusal) => {

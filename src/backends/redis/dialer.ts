@@ -10,7 +10,7 @@ import { createError } from '../../util/errors.ts'
 import { settlesWithin } from '../../util/timer.ts'
 import {
   databaseOf,
-  type IoRedisCluster,
+  duplicateCluster,
   kindOf,
   type NodeRedisCluster,
   type NodeRedisSentinel,
@@ -76,10 +76,7 @@ function discover(client: RedisClient): PlainClient | Promise<PlainClient> {
         enableReadyCheck: false,
         shardedSubscribers: false,
       }
-      const cluster = (client as { duplicate(seeds: [], overrides: object): unknown }).duplicate(
-        [],
-        overrides,
-      ) as IoRedisCluster
+      const cluster = duplicateCluster(client, overrides)
       const anyPrimary = () => {
         const primaries = cluster.nodes('master')
         if (primaries.length === 0)

@@ -5,14 +5,14 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { effectiveTtl, TTL_RULE } from '../log/expiry.ts'
 import { checkPrefixedKey } from '../log/keys.ts'
 import { checkLogOptions, type LogBusOptions } from '../log/options.ts'
-import { checkClient, keyPrefixOf, type RedisClient, unwrap } from './client.ts'
+import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 
 /** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
 export interface RedisBusOptions extends LogBusOptions {
   /**
    * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
    * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected
-   * now. To learn that, a connected client of `redis` is sent one `CLIENT INFO`.
+   * now, even if it is a Proxy. To learn that, a connected client of `redis` is sent one `CLIENT INFO`.
    */
   client: RedisClient
   /**
@@ -44,8 +44,7 @@ export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkRedisOptions(options: RedisBusOptions) {
-  const { client: given, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
-  const client = unwrap(given)
+  const { client, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
   checkClient(client)
   const { checkIntervalMs, readOnly } = checkLogOptions(options)
   return {

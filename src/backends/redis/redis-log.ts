@@ -2,6 +2,7 @@
 
 import { captureContext } from '../../util/async-context.ts'
 import type { Driver } from '../log/backend.ts'
+import { inBackground } from '../log/background.ts'
 import { Renewals } from '../log/expiry.ts'
 import type {
   InspectedLog,
@@ -18,6 +19,7 @@ import { Deployment, type Member } from './deployment.ts'
 import { broadcastPrefix, type PageReply, toLogEntry } from './entries.ts'
 import { classify, messageOf, type RedisRefusal } from './errors.ts'
 import type { CheckedRedisOptions } from './options.ts'
+import { pinClient } from './pin.ts'
 import { scripts } from './scripts.ts'
 import { RedisStates } from './states.ts'
 import type { WatchedStream } from './watched-stream.ts'
@@ -39,6 +41,7 @@ type BoundsReply = [
 
 export class RedisLog implements Driver {
   readonly classify = classify
+  readonly backgroundContext = inBackground
   readonly #options: CheckedRedisOptions
   readonly #renewals: Renewals
   // Set before the follower is told that the backend is available, and so before the first request.
@@ -58,6 +61,7 @@ export class RedisLog implements Driver {
   watch(follower: LogFollower): void {
     const { client, key } = this.#options
     const context = captureContext()
+    const pinned = pinClient(client)
     void selectionOf(client).then(({ database, warning }) => {
       if (this.#isClosed) return
       this.#warning = warning
@@ -65,7 +69,17 @@ export class RedisLog implements Driver {
         this.#deployment.leave(member)
         this.#join(member)
       }
-      const member: Member = { client, database, context, key, follower, onSettingsChange }
+      const member: Member = {
+        get client() {
+          return pinned.current
+        },
+        pinned,
+        database,
+        context,
+        key,
+        follower,
+        onSettingsChange,
+      }
       this.#join(member)
     })
   }
@@ -83,6 +97,10 @@ export class RedisLog implements Driver {
     this.#isIdle = isIdle
     const { checkIntervalMs } = this.#options
     if (this.#member) this.#deployment.setUse(this.#member, { isIdle, checkIntervalMs })
+  }
+
+  followSettings(error: unknown): void {
+    if (this.#member) this.#deployment.followSettings([this.#member], error)
   }
 
   /** What opening has found that the user should know. Each warning goes to one bus only. */

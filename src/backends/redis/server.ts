@@ -7,6 +7,7 @@
 import { createError } from '../../util/errors.ts'
 import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
 import { after } from '../../util/timer.ts'
+import { inBackground } from '../log/background.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Connection } from './connection.ts'
 import { type Address, databaseAt, type Target } from './dialer.ts'
@@ -40,8 +41,8 @@ interface Link {
 
 interface ServerHost {
   dial(): Promise<Target>
-  /** Like `dial`, for every connection but the first. The client's settings may have changed since. */
-  redial(): Promise<Target>
+  /** Like `dial`, for every connection but the first. The client's settings may have changed since. `error` is why the last one failed. */
+  redial(error?: unknown): Promise<Target>
   /** The server has no `SSUBSCRIBE`, or the library cannot use it. */
   onPubSubMissing(refusal: unknown): void
   /** The server says that it no longer has a slot. */
@@ -70,7 +71,7 @@ export class RedisServer {
   #needsPrimary: boolean | undefined
   /** That of the last connection for commands. */
   #greeting: Greeting | undefined
-  readonly #probe = new Probe(this.streams, () => this.#link?.subscriber.ping())
+  readonly #probe = new Probe(this.streams, () => inBackground(() => this.#link?.subscriber.ping()))
 
   constructor(host: ServerHost, address: Address | undefined) {
     this.address = address
@@ -353,7 +354,7 @@ export class RedisServer {
     this.#disconnect(error)
     this.#lastError = error
     const retry = () => {
-      this.#opening = this.#open(this.#host.redial())
+      this.#opening = inBackground(() => this.#open(this.#host.redial(error)))
     }
     // With jitter, so that a crowd of processes does not come back in step.
     const pause = Math.min(FIRST_PAUSE_MS * 2 ** this.#failures++, LONGEST_PAUSE_MS)

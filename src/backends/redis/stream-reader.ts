@@ -8,6 +8,7 @@
  */
 
 import { now, pause } from '../../util/timer.ts'
+import { inBackground } from '../log/background.ts'
 import type { Connection } from './connection.ts'
 import { isEvent, type PageReply, type StreamEntry, toLogEntry, wasAnnounced } from './entries.ts'
 import { replyCodeOf } from './errors.ts'
@@ -64,10 +65,10 @@ export class StreamReader {
   /** To be called when a stream has become readable, or must be read from an earlier ID. */
   include(stream: WatchedStream): void {
     if (stream.hintedId === undefined || !this.#needsReading(stream)) return
-    if (!this.#isRunning) void this.#run()
+    if (!this.#isRunning) void inBackground(() => this.#run())
     else if (this.#blockedOn && (this.#blockedOn.get(stream) ?? Infinity) > stream.hintedId) {
       this.#latecomers.add(stream)
-      if (!this.#isPolling) void this.#poll()
+      if (!this.#isPolling) void inBackground(() => this.#poll())
     }
   }
 

@@ -20,6 +20,7 @@ import { LastEvent } from './last-event.ts'
 import { bootId, isSameBoot, uptimeMs } from './machine.ts'
 import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import { parseEvents } from './parse-events.ts'
+import { type PinnedDatabase, pinDatabase } from './pin.ts'
 import { boundsOf, type LogPage, pagesOf } from './read-log.ts'
 import { RowCache } from './row-cache.ts'
 import { type LogRow, TABLES_VERSION, Tables, UNSAVED_ID } from './tables.ts'
@@ -32,8 +33,8 @@ export type Durability = 'process' | 'machine'
 /** The option `file` or `database`: a path, or an open database. */
 type FileSource = string | SqliteDatabase
 
-/** Names a file that is open, by what the system calls it. One in memory has its source as its name. */
-type FileId = FileSource
+/** Names a file that is open, by what the system calls it. One in memory has its connection as its name. */
+type FileId = string | object
 
 /**
  * The open files of this process, also those that another copy of the package has opened: a bundler may make several, and
@@ -68,6 +69,7 @@ export class EventFile {
   /** Opened here, and not by the user. */
   readonly #isOwn: boolean
   readonly #database: SqliteDatabase
+  readonly #identity: object
   readonly #connection: Connection
   readonly #tables: Tables
   /** Undefined where the database is in memory. */
@@ -111,7 +113,9 @@ export class EventFile {
   private constructor(source: FileSource) {
     this.name = nameOf(source)
     this.#isOwn = typeof source === 'string'
-    this.#database = typeof source === 'string' ? openDatabase(source) : source
+    const { database, identity } = openDatabase(source)
+    this.#database = database
+    this.#identity = identity
     this.#connection = new Connection(this.#database, !this.#isOwn)
     this.#tables = new Tables(this.#connection)
     this.#deferred = new DeferredWrites(this.#connection)
@@ -164,7 +168,7 @@ export class EventFile {
   }
 
   isOpenedAs(source: FileSource): boolean {
-    return typeof source === 'string' ? this.#isOwn : this.#database === source
+    return typeof source === 'string' ? this.#isOwn : this.#identity === openDatabase(source).identity
   }
 
   /**
@@ -557,16 +561,16 @@ function nameOf(source: FileSource): string {
 function idOf(source: FileSource): FileId {
   try {
     const path = typeof source === 'string' ? source : pathOf(source)
-    return (path && fileId(path)) ?? source
+    return (path && fileId(path)) ?? (typeof source === 'string' ? source : pinDatabase(source).identity)
   } catch (error) {
     throw errorOf(error, nameOf(source))
   }
 }
 
-function openDatabase(file: string): SqliteDatabase {
+function openDatabase(source: FileSource): PinnedDatabase {
   try {
-    return openFile(file)
+    return pinDatabase(typeof source === 'string' ? openFile(source) : source)
   } catch (error) {
-    throw errorOf(error, file)
+    throw errorOf(error, nameOf(source))
   }
 }

@@ -29,7 +29,8 @@ export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'start
   file?: string | undefined
   /**
    * Alternative to `file`: an open `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite` database. It is locked against other
-   * connections while a bus is open. Close it yourself after closing its last bus.
+   * connections while a bus is open. Close it yourself after closing its last bus. With a Proxy, the bus stays in the database that
+   * it leads to now.
    */
   database?: SqliteDatabase | undefined
   /** Identifies the bus within the file: a non-empty string of valid Unicode. Buses with the same key share events. */

@@ -475,8 +475,8 @@ describe('the first reader of an idle bus', () => {
 })
 
 describe('the safety check', () => {
-  async function checked(checkIntervalMs: number, driver = {}) {
-    const { bus, log } = await open({ checkIntervalMs }, undefined, driver)
+  async function checked(checkIntervalMs: number) {
+    const { bus, log } = await open({ checkIntervalMs })
     return { subscription: bus.subscribe(), checks: log.sync.mock.calls }
   }
 
@@ -494,19 +494,6 @@ describe('the safety check', () => {
     const buses = await Promise.all(range(1, 12).map(() => checked(100)))
     await passWithTurns(100)
     expect(buses.map(({ checks }) => checks.length)).toEqual([...Array(10).fill(1), 0, 0])
-  })
-
-  test('takes buses in turn while their connections are busy, and skips one whose reader has left', async () => {
-    const buses = await Promise.all(range(1, 3).map(() => checked(1000, { hasBusyConnections: true })))
-    const other = await checked(1000)
-    const counts = () => [...buses, other].map(({ checks }) => checks.length)
-    await passWithTurns(1000)
-    expect(counts()).toEqual([1, 0, 0, 1])
-    await passWithTurns(10)
-    expect(counts()).toEqual([1, 1, 0, 1])
-    await buses[2]?.subscription.return()
-    await passWithTurns(1000)
-    expect(counts()).toEqual([2, 2, 0, 2])
   })
 
   test('of several buses uses one timer, which goes with the last reader and comes back with the next', async () => {

@@ -59,6 +59,77 @@ describeOnPostgres('buses that share connections', () => {
     expect(rooms.flatMap(({ reports }) => reports)).toEqual([])
   })
 
+  it.each([
+    'Max client connections reached',
+    'MaxClientsInSessionMode: max clients reached - in Session mode max clients are limited to pool_size',
+    '(EMAXCONN) max client connections reached, limit: 200',
+    '(EMAXCONNSESSION) max clients reached in session mode - max clients are limited to pool_size: 15',
+  ])('make do with one when Supavisor refuses more with "%s"', async (message) => {
+    const { url } = await PostgresServer.start()
+    // Installing the schema takes a further login.
+    await node(url)
+    let logins = 0
+    class Client extends pg.Client {
+      override connect(callback?: unknown): never {
+        if (++logins <= 2) return super.connect(callback as never) as never
+        const refusal = Object.assign(new Error(message), { code: 'XX000', severity: 'FATAL' })
+        return setImmediate(callback as (error: Error) => void, refusal) as never
+      }
+    }
+    const pool = poolOf(url, { Client: Client as never })
+    await node(url, { pool })
+    const rooms = await Promise.all(
+      range(1, 30).map((key) => node(url, { pool, key: `${key}`, ttlMs: HOUR })),
+    )
+    await Promise.all(rooms.map(({ bus }) => bus.close()))
+    await untilAsync(
+      async () => (await sql(url, 'select from resumable_bus.holds')).length === 0,
+      'each renewal',
+    )
+  })
+
+  it.each(['safety checks', 'catch-ups after a reconnect'])(
+    'publish ahead of the %s that wait',
+    async (kind) => {
+      const { url } = await PostgresServer.start()
+      const held: (() => void)[] = []
+      let isHolding = false
+      class Client extends pg.Client {
+        override query(config: unknown): never {
+          const { text, values } = config as pg.QueryConfig
+          const send = () => super.query(config as pg.QueryConfig)
+          if (!isHolding || !text.includes('.sync(') || values?.[0] === 'writer') return send() as never
+          return new Promise<void>((resolve) => held.push(resolve)).then(send) as never
+        }
+      }
+      const pool = poolOf(url, { Client: Client as never })
+      const checkIntervalMs = kind === 'safety checks' ? 100 : Infinity
+      const rooms = await Promise.all(
+        range(1, 60).map((key) => node(url, { pool, key: `${key}`, checkIntervalMs })),
+      )
+      const { bus } = await node(url, { pool, key: 'writer', timeoutMs: 0 })
+      isHolding = true
+      for (const room of rooms) room.bus.subscribe()
+      if (kind !== 'safety checks')
+        await sql(url, 'select pg_terminate_backend(pid) from pg_stat_activity where application_name = $1', [
+          pool.options.application_name,
+        ])
+      await until(() => held.length === 4)
+      const published = bus.publish({ type: 'said' })
+      await settle()
+      let passed = 0
+      for (; bus.lastEventId === 0; passed++) {
+        held.shift()?.()
+        await until(() => held.length === 4 || bus.lastEventId === 1)
+      }
+      isHolding = false
+      for (const release of held) release()
+      await published
+      // One for each of its requests: a check of the schema, a sync and the append.
+      expect(passed).toBeLessThanOrEqual(3)
+    },
+  )
+
   it('release a log although a renewal was still on its way at the close', async () => {
     const { url } = await PostgresServer.start()
     const sent: unknown[] = []

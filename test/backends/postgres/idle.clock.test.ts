@@ -65,30 +65,6 @@ describeWithDatabases('an idle process', (databases) => {
     expect(await costOf(HOUR_MS)).toEqual(NOTHING)
   })
 
-  it('sends its safety checks together, but one at a time once it is publishing', async () => {
-    vi.useRealTimers().useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
-    const { pool, traffic } = recordingPool(url)
-    const open = async () => (await node(url, { pool, key: uniqueName() })).bus
-    const writer = await open()
-    for (const _ of range(1, 3)) (await open()).subscribe()
-    async function expectChecks(ms: number, count: number) {
-      traffic.statements.length = 0
-      const checks = () => traffic.statements.filter((text) => text.includes('.sync('))
-      vi.advanceTimersByTime(ms)
-      await until(() => checks().length >= count && traffic.pending === 0)
-      expect(checks()).toHaveLength(count)
-    }
-    await expectChecks(1000, 3)
-
-    const locker = await poolOf(url).connect()
-    await locker.query('begin; select from resumable_bus.logs for update')
-    const published = writer.publish({ type: 'said' })
-    await until(() => traffic.pending > 0)
-    const unlocked = locker.query('commit').finally(() => locker.release())
-    for (const ms of [1000, 10, 10]) await expectChecks(ms, 1)
-    await Promise.all([published, unlocked])
-  })
-
   it.each([Infinity, 2 * HOUR_MS])(
     'sends nothing for a reader within a checkIntervalMs of %d',
     async (checkIntervalMs) => {

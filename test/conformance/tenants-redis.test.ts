@@ -1,0 +1,78 @@
+import { Redis } from 'ioredis'
+import { createClient } from 'redis'
+import { describe, expect, it } from 'vitest'
+import { createRedisBus, type RedisClient } from '../../src/backends/redis/index.ts'
+import { node } from '../support/redis/bus.ts'
+import { RedisCluster } from '../support/redis/cluster.ts'
+import { RedisSentinel } from '../support/redis/sentinel.ts'
+import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
+import { until } from '../support/until.ts'
+import { expectIsolation, tenantApp } from './tenants.ts'
+
+async function startServer() {
+  const server = await RedisServer.start()
+  return {
+    nodes: [server],
+    nodeRedis: (login = {}) => createClient({ url: server.url, ...login }),
+    ioRedis: (login = {}) => new Redis(server.url, { lazyConnect: true, ...login }),
+  }
+}
+
+async function startCluster() {
+  const cluster = await RedisCluster.start({ nodeTimeoutMs: 30_000 })
+  return {
+    nodes: cluster.nodes,
+    nodeRedis: (defaults = {}) => cluster.nodeRedis({ defaults }),
+    ioRedis: (redisOptions = {}) => cluster.ioRedis({ redisOptions }),
+  }
+}
+
+async function startSentinel() {
+  const sentinel = await RedisSentinel.start({ downAfterMs: 30_000 })
+  return Object.assign(sentinel, { nodes: [await sentinel.primary()] })
+}
+
+/** Spares the subscriptions of sentinels, which would start a failover. */
+async function disconnect(nodes: readonly RedisServer[]) {
+  for (const node of nodes) {
+    for (const line of await node.clients()) {
+      const id = /^id=(\d+) .* ssub=1 /.exec(line)?.[1]
+      if (id) await node.call('CLIENT', 'KILL', 'ID', id)
+    }
+  }
+}
+
+describeOnRedis('tenants behind a Proxy on Redis', () => {
+  describe.each(['nodeRedis', 'ioRedis'] as const)('with %s', (library) => {
+    it.each([
+      ['a server', startServer],
+      ['a Cluster', startCluster],
+      ['Sentinel', startSentinel],
+    ])('stay apart on %s', async (_, start) => {
+      const [one, other] = await Promise.all([start(), start()])
+      await expectIsolation<RedisClient>({
+        clients: [one[library](), other[library]()],
+        open: (client, key) => createRedisBus({ client, key, onDiagnostic() {} }),
+        disconnect: () => disconnect([...one.nodes, ...other.nodes]),
+      })
+    })
+
+    it.each([
+      ['a server', startServer],
+      ['a Cluster', startCluster],
+    ])('take a rotated password from a later request on %s', async (_, start) => {
+      const { nodes, [library]: create } = await start()
+      async function rotate(password: string) {
+        for (const server of nodes)
+          await server.call('ACL', 'SETUSER', 'app', 'reset', 'on', `>${password}`, '~*', '&*', '+@all')
+        return create({ username: 'app', password })
+      }
+      const { proxy, request } = tenantApp<RedisClient>('binds')
+      const { bus, reports } = await request(await rotate('old'), () => node('', { client: proxy }))
+      const client = await rotate('new')
+      await disconnect(nodes)
+      await until(() => reports.length > 0)
+      expect(await request(client, () => bus.publish({ type: 'said' }))).toMatchObject({ id: 1 })
+    })
+  })
+})
