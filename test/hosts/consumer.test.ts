@@ -17,6 +17,7 @@ for (const [commit, describeWithServer, server] of [
   ['2ddedf8', describeOnPostgres, PostgresServer],
   ['e173b88', describeOnPostgres, PostgresServer],
   ['795e5b6', describeOnPostgres, PostgresServer],
+  ['0a07283', describeOnPostgres, PostgresServer],
 ] as const) {
   describeWithServer(`a program that uses the exports of ${commit}`, () => {
     test.each(FORMATS)('runs as $format without a warning', async ({ format, type }) => {

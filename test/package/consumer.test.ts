@@ -9,7 +9,7 @@ const project = usePackedProject()
 
 beforeAll(() => linkPeers(project()))
 
-describe.each(['5110485', 'e65251c', 'd4b5b25', '2ddedf8', 'e173b88', '795e5b6'] as const)(
+describe.each(['5110485', 'e65251c', 'd4b5b25', '2ddedf8', 'e173b88', '795e5b6', '0a07283'] as const)(
   'a program that uses the exports of %s',
   (commit) => {
     test.each(FORMATS)('compiles as $format under $resolution', async ({ type, resolution }) => {

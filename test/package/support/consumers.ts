@@ -11,6 +11,7 @@ const FOLDERS = {
   '2ddedf8': 'consumer-2ddedf8',
   e173b88: 'consumer-e173b88',
   '795e5b6': 'consumer-795e5b6',
+  '0a07283': 'consumer-0a07283',
 }
 
 export const FORMATS = [
