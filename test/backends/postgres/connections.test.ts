@@ -40,16 +40,21 @@ describeWithDatabases('the connections of a process', (databases) => {
 
   it('are one that listens and four for queries, for any number of buses and equal pools, and close with the last bus', async () => {
     const name = uniqueName()
+    const notified = new Set<pg.PoolClient>()
+    const watch = (client: pg.PoolClient) => client.on('notification', () => notified.add(client))
     const opening = range(1, 200).map((n) =>
-      createPostgresBus({ pool: poolOf(url, { application_name: name }), key: `${name}:${n}` }),
+      createPostgresBus({
+        pool: poolOf(url, { application_name: name }).on('connect', watch),
+        key: `${name}:${n}`,
+      }),
     )
     const buses = await Promise.all(opening)
     await Promise.all(buses.map((bus) => publish(bus, 1)))
-    const connections = await connectionsOf(name)
-    expect(connections).toHaveLength(5)
-    expect(
-      connections.filter(({ query }) => /^listen|version\(|is_trusted_sender\(/.test(query)),
-    ).toHaveLength(1)
+    // Connections open on demand, and writes leave the fourth to reads.
+    await Promise.all(buses.map((bus) => bus.catchUp()))
+    await until(() => notified.size > 0, 'a notification')
+    expect(await connectionsOf(name)).toHaveLength(5)
+    expect(notified.size).toBe(1)
     await Promise.all(buses.map((bus) => bus.close()))
     await untilAsync(async () => (await connectionsOf(name)).length === 0, 'the connections to close')
   })
