@@ -17,7 +17,7 @@ const USER_SUFFIX = /@.*|\.[^.@]*$/
 
 export class PinnedClient<Client extends { readonly options?: object | undefined }> {
   current: Client
-  /** The options of replaced clients. An earlier request may still hold one, and must not bring its credentials back. */
+  /** The options of replaced clients. An earlier request may still hold one, which must not displace credentials that work. */
   #retired: WeakSet<object> | undefined
   readonly #resolve: () => Client
   readonly #loginOf: (client: Client) => Login
@@ -34,7 +34,7 @@ export class PinnedClient<Client extends { readonly options?: object | undefined
     try {
       const next = this.#resolve()
       const [options, nextOptions] = [this.current.options ?? this.current, next.options ?? next]
-      if (this.#retired?.has(nextOptions)) return
+      if (!wasLoginRefused && this.#retired?.has(nextOptions)) return
       if (nextOptions !== options) {
         if (!isRotation(this.#loginOf(this.current), this.#loginOf(next), wasLoginRefused)) return
         this.#retired = (this.#retired ?? new WeakSet()).add(options)

@@ -268,7 +268,7 @@ export class PostgresLog implements Driver {
       return await request(database)
     } catch (error) {
       this.followSettings(error)
-      if (database !== this.#database && classify(error) === 'fatal') return this.#send(request)
+      if (database !== this.#database && classify(error) === 'fatal') return request(this.#database)
       throw error
     }
   }

@@ -3,7 +3,15 @@
 import { types } from 'node:util'
 import { type Login, PinnedClient } from '../log/pinned-client.ts'
 import { identityOfSettings } from '../log/settings-identity.ts'
-import { databaseOf, duplicateCluster, kindOf, optionsOf, type RedisClient, selfOf } from './client.ts'
+import {
+  databaseOf,
+  duplicateCluster,
+  keyPrefixOf,
+  kindOf,
+  optionsOf,
+  type RedisClient,
+  selfOf,
+} from './client.ts'
 
 /** By the options of their originals, so that the buses of one client share a copy. */
 const copies = /* @__PURE__ */ new WeakMap<object, RedisClient>()
@@ -37,6 +45,7 @@ function loginOf(client: RedisClient): Login {
     address: [
       [settings, ...startupNodes].map(addressOf),
       databaseOf(client),
+      keyPrefixOf(client),
       options.sentinels && [options.name, options.role],
       options.Connector,
       tls?.servername,

@@ -29,9 +29,10 @@ test.each([
   expect(loginAfter([next], wasRefused)).toBe(isAdopted ? next : FIRST)
 })
 
-test('a replaced client does not come back, but a new one may have its password', () => {
+test('a replaced client comes back only after a refused login, but a new one may have its password', () => {
   const [rotated, restored] = [{ ...FIRST, secret: 'new' }, { ...FIRST }]
   expect(loginAfter([rotated, FIRST])).toBe(rotated)
+  expect(loginAfter([rotated, FIRST], true)).toBe(FIRST)
   expect(loginAfter([rotated, restored])).toBe(restored)
 })
 
