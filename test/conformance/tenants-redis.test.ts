@@ -6,7 +6,7 @@ import { node } from '../support/redis/bus.ts'
 import { RedisCluster } from '../support/redis/cluster.ts'
 import { RedisSentinel } from '../support/redis/sentinel.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { until } from '../support/until.ts'
+import { untilAsync } from '../support/until.ts'
 import { expectIsolation, tenantApp } from './tenants.ts'
 
 async function startServer() {
@@ -42,6 +42,10 @@ async function disconnect(nodes: readonly RedisServer[]) {
   }
 }
 
+async function refusalsOf(server: RedisServer): Promise<number> {
+  return Number(/WRONGPASS:count=(\d+)/.exec(String(await server.call('INFO', 'errorstats')))?.[1] ?? 0)
+}
+
 describeOnRedis('tenants behind a Proxy on Redis', () => {
   describe.each(['nodeRedis', 'ioRedis'] as const)('with %s', (library) => {
     it.each([
@@ -68,10 +72,14 @@ describeOnRedis('tenants behind a Proxy on Redis', () => {
         return create({ username: 'app', password })
       }
       const { proxy, request } = tenantApp<RedisClient>('binds')
-      const { bus, reports } = await request(await rotate('old'), () => node('', { client: proxy }))
+      const { bus } = await request(await rotate('old'), () => node('', { client: proxy }))
       const client = await rotate('new')
       await disconnect(nodes)
-      await until(() => reports.length > 0)
+      // An attempt opens several connections, and the bus must have seen one attempt fail.
+      await untilAsync(
+        async () => (await Promise.all(nodes.map(refusalsOf))).some((count) => count > 4),
+        'refused logins',
+      )
       expect(await request(client, () => bus.publish({ type: 'said' }))).toMatchObject({ id: 1 })
     })
   })

@@ -3,6 +3,7 @@
  * the Proxy led to at opening, and reads it again only to find rotated credentials.
  */
 
+import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { identityOfSettings } from './settings-identity.ts'
 
 export interface Login {
@@ -17,8 +18,6 @@ const USER_SUFFIX = /@.*|\.[^.@]*$/
 
 export class PinnedClient<Client extends { readonly options?: object | undefined }> {
   current: Client
-  /** The options of replaced clients. An earlier request may still hold one, which must not displace credentials that work. */
-  #retired: WeakSet<object> | undefined
   readonly #resolve: () => Client
   readonly #loginOf: (client: Client) => Login
 
@@ -29,19 +28,26 @@ export class PinnedClient<Client extends { readonly options?: object | undefined
     this.#loginOf = loginOf
   }
 
-  /** Adopts the client of the caller's context if it has new credentials for the same database. Never throws. */
-  followRotation(wasLoginRefused: boolean): void {
+  /**
+   * Adopts a client that has new credentials for the same database, and returns the context for further connections. Never throws.
+   * The caller's client counts only after a refused login, since a long request may hold an outdated one.
+   */
+  followRotation(context: AsyncContext, wasLoginRefused: boolean): AsyncContext {
+    const adopt = (): boolean => this.#adopt(wasLoginRefused)
+    return !context(adopt) && wasLoginRefused && adopt() ? captureContext() : context
+  }
+
+  #adopt(wasLoginRefused: boolean): boolean {
     try {
-      const next = this.#resolve()
-      const [options, nextOptions] = [this.current.options ?? this.current, next.options ?? next]
-      if (!wasLoginRefused && this.#retired?.has(nextOptions)) return
-      if (nextOptions !== options) {
-        if (!isRotation(this.#loginOf(this.current), this.#loginOf(next), wasLoginRefused)) return
-        this.#retired = (this.#retired ?? new WeakSet()).add(options)
-      }
-      this.current = next
+      const [known, next] = [this.current, this.#resolve()]
+      const isSame = (known.options ?? known) === (next.options ?? next)
+      const isRotated = !isSame && isRotation(this.#loginOf(known), this.#loginOf(next), wasLoginRefused)
+      // The same pool may have gained listeners.
+      if (isSame || isRotated) this.current = next
+      return isRotated
     } catch {
       // The Proxy leads nowhere in this context.
+      return false
     }
   }
 }

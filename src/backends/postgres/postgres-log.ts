@@ -213,15 +213,15 @@ export class PostgresLog implements Driver {
    */
   followSettings(error: unknown): boolean {
     const { key, pool, listenPool } = this.#options
-    const move = (): boolean => {
-      for (const pinned of [pool, listenPool]) pinned.followRotation(isLoginRefused(error))
+    if (this.#isClosed) return false
+    let { context } = this.#database
+    for (const pinned of [pool, listenPool]) context = pinned.followRotation(context, isLoginRefused(error))
+    return context(() => {
       if (this.#database.matches(this.#options)) return false
       void this.#database.unwatch(key, this.#watcher)
       this.#join()
       return true
-    }
-    // A Proxy may lead to this bus's pool in either context.
-    return !this.#isClosed && (this.#database.context(move) || move())
+    })
   }
 
   takeWarnings(): Error[] {

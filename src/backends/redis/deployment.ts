@@ -156,10 +156,7 @@ export class Deployment {
   followSettings(members: readonly Member[], error: unknown): void {
     const hasChanged = new Map<RedisClient, boolean>()
     for (const member of members) {
-      // A Proxy may lead to this bus's client in either context.
-      const followRotation = () => member.pinned.followRotation(needsLogin(error))
-      member.context(followRotation)
-      followRotation()
+      member.context = member.pinned.followRotation(member.context, needsLogin(error))
       const read = () => identityOf(member)
       if (!hasChanged.has(member.client)) hasChanged.set(member.client, hasNewIdentity(this.#identity, read))
       if (hasChanged.get(member.client)) member.onSettingsChange()

@@ -33,7 +33,7 @@ export interface Source {
   /** Overrides the one in the client's options. */
   readonly database: number | undefined
   /** That of the call, for the client's callbacks, such as its credentials provider. */
-  readonly context: AsyncContext
+  context: AsyncContext
 }
 
 /** A client to copy the settings from, and the address and database to use instead of its own. */

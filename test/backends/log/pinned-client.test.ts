@@ -1,17 +1,18 @@
 import { expect, test } from 'vitest'
 import { type Login, PinnedClient } from '../../../src/backends/log/pinned-client.ts'
 import { hasNewIdentity } from '../../../src/backends/log/settings-identity.ts'
+import { callDirectly } from '../../../src/util/async-context.ts'
 
 const FIRST: Login = { address: 'one', user: 'app.project', secret: 'old' }
 
-/** The login after the Proxy has led to each of these. */
-function loginAfter(logins: (Login | undefined)[], wasRefused = false) {
-  const all = [FIRST, ...logins]
+/** The login of a bus after the Proxy has led to these in the bus's context and in a caller's. */
+function loginAfter(own: Login | undefined, wasRefused = false, callers?: Login) {
+  const all = [FIRST, own, callers]
   const pinned = new PinnedClient(
     () => ({ options: all.shift() as Login }),
     ({ options }) => options,
   )
-  while (all.length > 0) pinned.followRotation(wasRefused)
+  pinned.followRotation(callDirectly, wasRefused)
   return pinned.current.options
 }
 
@@ -26,18 +27,17 @@ test.each([
   [{ user: 'app' }, true, false],
 ])('a client with %o (login refused: %s) is adopted: %s', (change, wasRefused, isAdopted) => {
   const next = { ...FIRST, ...change }
-  expect(loginAfter([next], wasRefused)).toBe(isAdopted ? next : FIRST)
+  expect(loginAfter(next, wasRefused)).toBe(isAdopted ? next : FIRST)
 })
 
-test('a replaced client comes back only after a refused login, but a new one may have its password', () => {
-  const [rotated, restored] = [{ ...FIRST, secret: 'new' }, { ...FIRST }]
-  expect(loginAfter([rotated, FIRST])).toBe(rotated)
-  expect(loginAfter([rotated, FIRST], true)).toBe(FIRST)
-  expect(loginAfter([rotated, restored])).toBe(restored)
+test("a caller's client replaces only a login that was refused", () => {
+  const other = { ...FIRST, secret: 'other' }
+  expect(loginAfter(FIRST, false, other)).toBe(FIRST)
+  expect(loginAfter(FIRST, true, other)).toBe(other)
 })
 
 test('unreadable settings count as unchanged', () => {
-  expect(loginAfter([undefined])).toBe(FIRST)
+  expect(loginAfter(undefined)).toBe(FIRST)
   expect(
     hasNewIdentity('known', () => {
       throw new Error('no request')
