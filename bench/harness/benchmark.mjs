@@ -9,6 +9,7 @@
  * @property {Row[]} rows
  * @property {object} [options] Defaults for all contenders.
  * @property {string[]} [execArgv] Node.js flags for the contenders.
+ * @property {number} [timeoutMs] Limit for preparing, and for each sample. Default: 120,000.
  * @property {boolean} [needsRedis] Provides a server at `process.env.REDIS_URL`.
  *
  * @typedef {object} Sampling

@@ -15,6 +15,7 @@ const TIMEOUT_MS = 120_000
 /** @returns {Promise<Map<import('./benchmark.mjs').Contender, unknown[]>>} */
 export async function collectSamples({ file, variant, benchmark, sampling, profileDir, env }) {
   const { rounds, warmups, samples, isQuick } = sampling
+  const { timeoutMs = TIMEOUT_MS } = benchmark
   const contenders = contendersOf(benchmark)
   const results = new Map(contenders.map((contender) => [contender, []]))
   const execArgv = [...(benchmark.execArgv ?? [])]
@@ -25,7 +26,7 @@ export async function collectSamples({ file, variant, benchmark, sampling, profi
     try {
       for (const [index, contender] of contenders.entries()) {
         const task = { file, variant, index, warmups, isQuick }
-        const child = startContender({ name: contender.name, task, execArgv, env })
+        const child = startContender({ name: contender.name, task, execArgv, env, timeoutMs })
         running.set(contender, child)
         // One at a time, so that warm-ups do not compete for the CPU.
         await child.ready
@@ -43,14 +44,14 @@ export async function collectSamples({ file, variant, benchmark, sampling, profi
   return results
 }
 
-function startContender({ name, task, execArgv, env }) {
+function startContender({ name, task, execArgv, env, timeoutMs }) {
   const child = fork(new URL('./contender.mjs', import.meta.url), [JSON.stringify(task)], { execArgv, env })
   const exited = new Promise((resolve) => {
     child.on('exit', (code, signal) => resolve(signal ?? code)).on('error', ({ code }) => resolve(code))
   })
 
   async function reply() {
-    const signal = AbortSignal.timeout(TIMEOUT_MS)
+    const signal = AbortSignal.timeout(timeoutMs)
     try {
       const [message] = await Promise.race([
         once(child, 'message', { signal }),
@@ -59,7 +60,7 @@ function startContender({ name, task, execArgv, env }) {
       return message
     } catch (error) {
       child.kill()
-      throw signal.aborted ? new Error(`${name} timed out after ${TIMEOUT_MS / 1000} s`) : error
+      throw signal.aborted ? new Error(`${name} timed out after ${timeoutMs / 1000} s`) : error
     }
   }
 
