@@ -261,7 +261,7 @@ export class LogTail implements LogFollower {
     while (isDue()) {
       await this.#inTurn(async () => {
         // `#syncAndRead` reports a failure, and retries.
-        if (isDue()) await this.sync().catch(() => {})
+        if (isDue()) await this.catchUp().catch(() => {})
       })
     }
     this.#isChecking = false

@@ -29,6 +29,17 @@ describe('checks that share one connection', () => {
     expect(syncs()).toEqual([2, 1, 1])
   })
 
+  test('keep their turn until they have read what they found', async () => {
+    const { all, syncs } = await rooms()
+    all[0].server.write()
+    const finishRead = holdReply(all[0].log.read)
+    await passWithTurns(1000)
+    await all[0].reply()
+    expect(syncs()).toEqual([1, 0, 0])
+    await finishRead()
+    expect(syncs()).toEqual([1, 1, 0])
+  })
+
   test('are passed and replaced by an announced change', async () => {
     const { all, syncs } = await rooms()
     await passWithTurns(1000)
