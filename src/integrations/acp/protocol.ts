@@ -122,15 +122,6 @@ export const SESSION_PARAMS: Readonly<Record<string, 'repeat' | 'sticky' | 'once
   replayFrom: 'once',
 }
 
-/** What opens a session again as the `given` parameters did. `earlier` is the previous result. */
-export function paramsToReopen(earlier: Fields, given: unknown): Fields {
-  const sticky = Object.entries(earlier).filter(([name]) => SESSION_PARAMS[name] === 'sticky')
-  const repeated = Object.entries(fieldsOf(given)).filter(
-    ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
-  )
-  return Object.fromEntries([...sticky, ...repeated])
-}
-
 const EMPTY_RULE: MethodRule = {}
 
 export function ruleOf({ method }: Pick<Message, 'method'>): MethodRule {

@@ -14,6 +14,9 @@ export const HISTORY = 'history'
 /** The error message for `initialize` if the agent did not start. A retry may succeed. */
 export const NOT_INITIALIZED = 'Initialize failed'
 
+/** The body of a 503, or the reason of a WebSocket's close: the limits leave no room for the client's agent. */
+export const TOO_MANY_AGENTS = 'Too many agents'
+
 /** The code with which every stream of a bridge ends when the bridge is closed. */
 export const BRIDGE_CLOSED = 'bridge_closed'
 

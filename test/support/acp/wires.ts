@@ -43,11 +43,11 @@ export class SocketEnd extends EventTarget {
     if (this.readyState === 1) this.other.tell('message', { data })
   }
 
-  close(code = 1005): void {
+  close(code = 1005, reason = ''): void {
     if (this.readyState > 1) return
     this.readyState = 2
-    this.other?.tell('close', { code, reason: '' })
-    this.tell('close', { code, reason: '' })
+    this.other?.tell('close', { code, reason })
+    this.tell('close', { code, reason })
   }
 }
 

@@ -1,4 +1,3 @@
-import type { Fields } from '../messages.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
 import type { Outcomes } from './outcomes.ts'
@@ -14,7 +13,6 @@ export interface AgentScope {
   /** The current process. */
   readonly peer: AgentPeer
   readonly clients: ReadonlySet<ClientConnection>
-  readonly initializeResult: Fields | undefined
   readonly version: ProtocolVersion
   readonly hasOwner: boolean
   /** Work continues without clients, because their owner can return. */

@@ -13,8 +13,8 @@
 
 import { after, settlesWithin } from '../../../util/timer.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
-import { type Fields, fieldsOf, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
-import { ruleOf, updateIn } from '../protocol.ts'
+import { type Fields, fieldsOf, isRequest, type Message, sessionOf } from '../messages.ts'
+import { updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
 import { termsIn, withTerms } from '../terms.ts'
 import { retentionOf } from '../updates.ts'
@@ -22,7 +22,6 @@ import { negotiatedVersion, type ProtocolVersion } from '../versions.ts'
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
-import { isAutomatic } from './client-request.ts'
 import type { Outcomes } from './outcomes.ts'
 import { AgentPeer } from './peer.ts'
 import { Router } from './router.ts'
@@ -172,12 +171,8 @@ export class Agent implements AgentScope {
     message: Message,
     sessionId = sessionOf(message),
   ): Promise<boolean> {
-    if (sessionId !== undefined && isRequest(message) && ruleOf(message).effect === 'open') {
-      this.sessions.dropStaleCopy(sessionId, isAutomatic(message))
-    }
     const stop = this.#stop
-    // The new process may need a response before it can open a session.
-    if (stop && !isResponse(message)) {
+    if (stop) {
       // Anything else was meant for the old process.
       if (!stop.restarted && !isRequest(message)) return true
       stop.backlog++
@@ -249,7 +244,7 @@ export class Agent implements AgentScope {
   }
 
   #closePeer(): void {
-    this.sessions.endAll(this.#stop !== undefined)
+    this.sessions.endAll()
     this.requests.cancelAll()
     this.#peer.close()
   }
@@ -284,8 +279,7 @@ export class Agent implements AgentScope {
     const stopTimer = after(settings.openTimeoutMs, () => this.closeBecause('frozen'))
     const response = await this.#startPeer().catch((): Message => ({}))
     stopTimer()
-    if ('result' in response && this.version === version) await this.sessions.reopenCarriedOver()
-    else this.close()
+    if (!('result' in response) || this.version !== version) this.close()
   }
 
   async #start(message: Message): Promise<Initialized> {

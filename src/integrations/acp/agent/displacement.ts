@@ -61,14 +61,6 @@ export class Displacement {
     return this.#sessions().some((session) => session.id !== movingId && session.mayHaveWork)
   }
 
-  /** Whether the process may be replaced for one of its own clients. The new one opens the idle sessions of those who are connected. */
-  get mayRestart(): boolean {
-    return (
-      !this.#host.forwarded.mayCreateSession &&
-      this.#sessions().every((session) => (session.hasWork ? this.#mayEnd(session) : this.#agent.canReplay))
-    )
-  }
-
   /** Whether the end of the client's connection could end a turn or a job. */
   hasWorkOf(client: ClientConnection): boolean {
     if (this.#agent.outlivesClients) return false

@@ -19,12 +19,7 @@ import { Transcript, type TranscriptBudget } from './transcript.ts'
  * - `session_moved`: another agent of the same owner has taken the session over.
  * - `session_closed`: the session was closed, archived or deleted, and the client has no response that says so.
  */
-export type ResyncReason =
-  | 'transcript_truncated'
-  | 'history_available'
-  | 'session_moved'
-  | 'session_reopened'
-  | 'session_closed'
+export type ResyncReason = 'transcript_truncated' | 'history_available' | 'session_moved' | 'session_closed'
 
 export class SessionHistory {
   readonly #sessionId: string

@@ -129,11 +129,6 @@ export class LiveSession implements OpenedSession {
     return true
   }
 
-  /** See `SessionOpener`. */
-  restore(onResponse: () => void): Promise<boolean> {
-    return this.#opener.restore(onResponse)
-  }
-
   /** A queued request to open the session waits for two timeouts at most, however many others are ahead of it. */
   openingEnded(response: Message): void {
     if ('result' in response) this.#lateReplay.openedInTime()
@@ -188,7 +183,7 @@ export class LiveSession implements OpenedSession {
   }
 
   #startTurn(request: ClientRequest): Promise<boolean> {
-    this.#workStarted(originOf(request, Date.now()))
+    this.#lastWork = originOf(request, Date.now())
     this.turns.start(request)
     this.#wasBusy = true
     return this.#host.forwarded.send(request, (response) => {
@@ -203,11 +198,6 @@ export class LiveSession implements OpenedSession {
       this.#resumeQueue()
       this.#workChanged()
     })
-  }
-
-  #workStarted(origin: WorkOrigin): void {
-    if (!this.#lastWork) this.#host.outdateCopies(this.id)
-    this.#lastWork = origin
   }
 
   #workChanged(): void {
@@ -268,7 +258,7 @@ export class LiveSession implements OpenedSession {
       this.turns.prompter?.send(message, this.id)
       return true
     }
-    if (!wasRunning && this.turns.isRunning) this.#workStarted({ at: Date.now() })
+    if (!wasRunning && this.turns.isRunning) this.#lastWork = { at: Date.now() }
     if (rule.retention !== 'current') {
       const mayBeLate = this.#host.forwarded.mayReplayLate(this.id)
       if (mayBeLate && !this.#lateReplay.accepts(!this.isOpening && !this.isBusy)) return true
@@ -297,7 +287,6 @@ export class LiveSession implements OpenedSession {
     const update = announce?.(params, fieldsOf(result))
     if (update) this.#announce(update, client)
     this.#opener.patchResult(patchResult, params)
-    this.#opener.choices.confirm(message.method, params)
   }
 
   #announce(update: Fields, except: ClientConnection | undefined): void {

@@ -31,7 +31,7 @@ import { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import { Backpressure } from './backpressure.ts'
 import type { ClientConnection } from './client-connection.ts'
-import { ClientRequest, SESSION_IN_USE } from './client-request.ts'
+import { ClientRequest, SESSION_MOVED } from './client-request.ts'
 import { ForwardedRequests } from './forwarded-requests.ts'
 import { FreezeWatch } from './freeze-watch.ts'
 import type { LiveSession } from './live-session.ts'
@@ -109,7 +109,7 @@ export class Router {
     }
     if (sessionId !== undefined && request.isPrompt) {
       if (!this.sessions.isElsewhere(sessionId)) return this.sessions.getOrCreate(sessionId).prompt(request)
-      request.fail('session_in_use', SESSION_IN_USE)
+      request.fail('session_in_use', SESSION_MOVED)
       return true
     }
     if (message.method === 'session/close' && session?.participants.all.some((other) => other !== client)) {
@@ -214,7 +214,6 @@ export class Router {
     const { clients } = this.#agent
     this.#subagents.observe(call)
     const session = this.sessions.getOrCreate(this.#carrierOf(named))
-    if (this.sessions.isCarriedOver(session) && !isRequest(call)) return undefined
     const { id, participants } = session
     this.#progressed(session)
     this.sessions.observeOutput(session, call)

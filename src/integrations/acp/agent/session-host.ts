@@ -11,8 +11,6 @@ export interface SessionHost {
   claim(sessionId: string, isAutomatic: boolean): Claim | Promise<Claim>
   /** Closing the session elsewhere was not enough. Stops those processes, or returns undefined if they may not stop. */
   forceClaim(sessionId: string, isAutomatic: boolean): Claim | Promise<Claim> | undefined
-  /** To be called at a session's first turn in this agent. */
-  outdateCopies(sessionId: string): void
   /** To be called when a session was used until now. Without clients, its time to be released starts over. */
   markUsed(sessionId: string): void
 }

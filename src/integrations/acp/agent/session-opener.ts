@@ -33,7 +33,6 @@ import {
 } from './client-request.ts'
 import type { SessionHistory } from './history.ts'
 import type { Participants } from './participants.ts'
-import { SessionChoices } from './session-choices.ts'
 import type { Claim, SessionHost } from './session-host.ts'
 import { SessionSettings } from './session-settings.ts'
 import type { Turns } from './turns.ts'
@@ -81,7 +80,6 @@ interface Opening {
 }
 
 export class SessionOpener {
-  readonly choices = new SessionChoices()
   readonly #session: OpenedSession
   readonly #host: SessionHost
   readonly #settings = new SessionSettings()
@@ -114,15 +112,11 @@ export class SessionOpener {
   becomeLive({ params }: Message, result: unknown): void {
     const { sessionId: _, ...fields } = fieldsOf(result)
     this.#result = fields
-    this.choices.observe(fields)
     this.#settings.apply(params, this.#host.agent.version)
   }
 
   patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
-    if (!patch || !this.#result) return
-    const changed = patch(change, this.#result)
-    this.#result = { ...this.#result, ...changed }
-    this.choices.observe(changed)
+    if (patch && this.#result) this.#result = { ...this.#result, ...patch(change, this.#result) }
   }
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */
@@ -138,17 +132,6 @@ export class SessionOpener {
     else if (history !== 'custom') this.#openFromTranscript(request, history)
     else request.fail('invalid_argument', 'unsupported replayFrom', RPC_INVALID_PARAMS)
     return true
-  }
-
-  /** Opens the session in a new process, with the mode and options that its clients show. Resolves with whether it is open. */
-  async restore(onResponse: () => void): Promise<boolean> {
-    const { agent } = this.#host
-    const { peer } = agent
-    const send = (method: string, params: object) =>
-      peer.request(method, { ...params, sessionId: this.#session.id }).finally(onResponse)
-    const method = agent.supports('session/resume') ? 'session/resume' : 'session/load'
-    if (!(await send(method, { mcpServers: [], ...this.#settings.params }))) return false
-    return this.choices.restore(send)
   }
 
   /** To be called before each history update is sent. */

@@ -1,15 +1,12 @@
-import { type Fields, fieldsOf } from '../messages.ts'
-import { paramsToReopen, SESSION_PARAMS } from '../protocol.ts'
+import { fieldsOf } from '../messages.ts'
+import { SESSION_PARAMS } from '../protocol.ts'
 import type { ProtocolVersion } from '../versions.ts'
 
 /** The parameters that the agent last opened a session with, such as its directories and MCP servers. */
 export class SessionSettings {
-  /** What opens the session again as it is. */
-  params: Fields = {}
   readonly #values = new Map<string, string>()
 
   apply(params: unknown, version: ProtocolVersion): void {
-    this.params = paramsToReopen(this.params, params)
     for (const [name, json] of settingsIn(params, version)) this.#values.set(name, json)
   }
 

@@ -9,15 +9,13 @@
  * | `forgotten` | It has no client: see `leave` and `usageChanged` | If the agent can open it again |
  * | `stopped` | The agent's process stops | No |
  *
- * A session is open in one agent at a time. Some agents keep a lock or a cached copy even after `session/close`, so a move stops the
+ * A session is open in one agent at a time. Some agents keep a lock even after `session/close`, so a move stops the
  * old process if displacement.ts allows that. Otherwise that has to confirm the close, or the move is refused. If its other sessions
- * may have work, it is spared until the new agent meets a lock, or the session returns after a turn elsewhere.
+ * may have work, it is spared until the new agent meets a lock.
  */
 
-import { Changes } from '../../../util/changes.ts'
 import { evictOldest } from '../../../util/evict-oldest.ts'
 import { after, settlesWithin } from '../../../util/timer.ts'
-import { Watchdog } from '../../../util/watchdog.ts'
 import { type Message, notification, sessionInResult, sessionOf } from '../messages.ts'
 import { ruleOf, updateIn } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
@@ -28,7 +26,6 @@ import type { ClientConnection } from './client-connection.ts'
 import { AGENT_GONE, type ClientRequest } from './client-request.ts'
 import { Displacement } from './displacement.ts'
 import type { ForwardedRequests } from './forwarded-requests.ts'
-import { LeftCopies } from './left-copies.ts'
 import { LiveSession } from './live-session.ts'
 import type { Claim, SessionHost } from './session-host.ts'
 
@@ -37,9 +34,6 @@ const MAX_UNUSED_SESSIONS = 16
 
 /** How many ended sessions are remembered, in case another agent opens them. */
 const MAX_ENDED_SESSIONS = 10_000
-
-/** How long a new process may go without a response while it opens the sessions of the old one. All requests wait meanwhile. */
-const REOPEN_MS = 30_000
 
 type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
 
@@ -58,9 +52,6 @@ export class Sessions implements SessionHost {
   readonly #ended = new Map<string, StateInAgent>()
   /** Sessions that another agent took over. */
   readonly #moved = new RecentIds()
-  /** The sessions that outlive their process, until the next one has opened them. */
-  readonly #carriedOver = new Set<LiveSession>()
-  readonly #copies = new LeftCopies()
   /** A client has logged in or configured a provider, which a new process would not know. */
   #isConfigured = false
 
@@ -107,7 +98,6 @@ export class Sessions implements SessionHost {
       session.isOpenInAgent = true
       this.#stopUnusedTimer(session)
       this.#ended.delete(sessionId)
-      this.#copies.delete(sessionId)
     } else if (effect === 'end') {
       this.end(sessionId, 'confirmed', client)
       if (request.method === 'session/close') return
@@ -215,23 +205,9 @@ export class Sessions implements SessionHost {
     return this.#moved.has(sessionId) || this.#ownersSiblings.some((other) => other.get(sessionId)?.isLive)
   }
 
-  /** To be called before a request to open a session is routed. Stops this process if it may have a stale copy, and can stop. */
-  dropStaleCopy(sessionId: string, isAutomatic: boolean): void {
-    const copy = this.#copies.stale(sessionId)
-    if (!copy || this.agent.peer.state !== 'open' || this.#active(sessionId)) return
-    const { displacement } = this
-    const isFree = !displacement.mayHaveWork() && (copy.wasSpared || !this.#isConfigured)
-    const mayStop = displacement.mayRestart && (isFree || (copy.wasSpared && !isAutomatic))
-    if (mayStop && this.#canTake(sessionId, isAutomatic)) this.#stopProcess()
-  }
-
-  outdateCopies(sessionId: string): void {
-    for (const other of this.#siblings()) other.#copies.outdate(sessionId)
-  }
-
   claim(sessionId: string, isAutomatic: boolean): Claim | Promise<Claim> {
-    if (this.#copies.stale(sessionId)?.wasSpared || !this.#canTake(sessionId, isAutomatic)) return 'refused'
     const holders = this.#holdersOf(sessionId)
+    if (!holders.every((other) => other.#canGiveUp(sessionId, isAutomatic))) return 'refused'
     const closing = this.#ended.get(sessionId)
     const waits = holders.map((other) => other.#giveUp(sessionId))
     if (typeof closing === 'object') waits.push(closing)
@@ -257,10 +233,6 @@ export class Sessions implements SessionHost {
 
   #holdersOf(sessionId: string): Sessions[] {
     return this.#siblings().filter((other) => other.#holds(sessionId))
-  }
-
-  #canTake(sessionId: string, isAutomatic: boolean): boolean {
-    return this.#holdersOf(sessionId).every((other) => other.#canGiveUp(sessionId, isAutomatic))
   }
 
   /** Without an owner, other agents may belong to someone else. */
@@ -297,27 +269,22 @@ export class Sessions implements SessionHost {
     return (!this.#isConfigured || displacement.areAllAbsent) && displacement.mayStop(sessionId)
   }
 
-  /** A connection ends if it loses a login, or a session while its client is absent. The client restores both when it reconnects. */
+  /** A connection stays if it loses neither a session nor a login with the process. */
   #stopProcess(): void {
-    const { agent, displacement } = this
-    const displaced = new Set(this.#isConfigured ? agent.clients : [])
-    for (const session of this.all.filter(({ id }) => this.#active(id))) {
-      for (const client of session.participants.all) {
-        if (displacement.isAbsent(client)) displaced.add(client)
-        else if (!displaced.has(client)) this.#carriedOver.add(session)
-      }
-    }
+    const { agent } = this
+    const showsSession = (client: ClientConnection) =>
+      this.all.some(({ id }) => this.#active(id)?.participants.has(client))
+    const displaced = [...agent.clients].filter((client) => this.#isConfigured || showsSession(client))
     agent.stopProcess()
     for (const client of displaced) client.expire()
   }
 
   /** Resolves when the process has stopped, or has responded to `session/close`. */
   async #giveUp(sessionId: string): Promise<void> {
-    const { peer, initializeResult } = this.agent
+    const { peer } = this.agent
     this.#moved.add(sessionId)
     this.end(sessionId, 'moved')
     if (peer.state === 'open' && this.#canStopFor(sessionId, this.#canClose(sessionId))) this.#stopProcess()
-    else this.#copies.add(sessionId, this.#canStopFor(sessionId, false), initializeResult)
     await (peer.state === 'open' ? this.#ended.get(sessionId) : peer.stopped)
   }
 
@@ -341,7 +308,6 @@ export class Sessions implements SessionHost {
       }
       this.#stopUnusedTimer(session)
       this.#sessions.delete(sessionId)
-      this.#carriedOver.delete(session)
       session.close()
     }
     if (this.#ended.get(sessionId) !== 'open') return
@@ -369,48 +335,13 @@ export class Sessions implements SessionHost {
   }
 
   /** The process is about to stop. */
-  endAll(willRestart: boolean): void {
-    for (const session of this.all) {
-      if (!willRestart || !this.#carriedOver.has(session)) this.end(session.id, 'stopped')
-    }
-  }
-
-  /** Its clients have the history that the new process is replaying. */
-  isCarriedOver(session: LiveSession): boolean {
-    return this.#carriedOver.has(session)
-  }
-
-  /** To be called when a new process has started. */
-  async reopenCarriedOver(): Promise<void> {
-    const timedOut = new Changes()
-    // One deadline for all: with an agent that handles one request at a time, those of the later sessions would pass.
-    const deadline = new Watchdog(Math.min(REOPEN_MS, this.agent.settings.openTimeoutMs), () =>
-      timedOut.tell(),
-    )
-    deadline.expectProgress()
-    const reopenings = [...this.#carriedOver].map(async (session) => {
-      const restored = session.restore(() => this.isCarriedOver(session) && deadline.expectProgress())
-      this.#reopeningEnded(session, (await Promise.race([restored, timedOut.next()])) === true)
-    })
-    await Promise.all(reopenings)
-    deadline.stop()
-  }
-
-  #reopeningEnded(session: LiveSession, isOpen: boolean): void {
-    if (!this.#carriedOver.delete(session)) return
-    if (!isOpen) {
-      this.end(session.id, 'closed')
-      return
-    }
-    // The new process may have other modes and options, which only its own response to a client can tell.
-    session.history.dropTranscript()
-    for (const client of session.participants.all) session.history.requireResync(client, 'session_reopened')
+  endAll(): void {
+    for (const { id } of this.all) this.end(id, 'stopped')
   }
 
   /** A new process has none of the old one's sessions. */
   processReplaced(): void {
     this.#ended.clear()
-    this.#copies.clear()
   }
 
   /** The agent is gone. */

@@ -13,7 +13,6 @@ import type { BridgeSettings } from './options.ts'
 import { report } from './report.ts'
 
 export const TOO_MANY_CONNECTIONS = 'Too many connections'
-export const TOO_MANY_AGENTS = 'Too many agents'
 
 /** The connections of a bridge, over both transports, and their agents. */
 export class Connections implements BridgeContext {

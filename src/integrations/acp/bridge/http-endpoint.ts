@@ -12,9 +12,9 @@
 
 import { onAbort } from '../../../util/on-abort.ts'
 import { isMessage, keyOf, type Message } from '../messages.ts'
-import { CONNECTION_HEADER, EVENT_STREAM, JSON_TYPE, SESSION_HEADER } from '../wire.ts'
+import { CONNECTION_HEADER, EVENT_STREAM, JSON_TYPE, SESSION_HEADER, TOO_MANY_AGENTS } from '../wire.ts'
 import { authorize, type Caller } from './authorize.ts'
-import { type Connections, newConnectionId, TOO_MANY_AGENTS } from './connections.ts'
+import { type Connections, newConnectionId } from './connections.ts'
 import { batchError, initializeFailed } from './errors.ts'
 import { accepted, jsonResponse, readJson, textResponse, unavailable, unknownConnection } from './http.ts'
 import { alreadyInitialized, HttpConnection } from './http-connection.ts'

@@ -15,6 +15,7 @@ import { limitDepth, tooDeepError } from '../depth-limit.ts'
 import type { Message, MessageStream } from '../messages.ts'
 import { IncomingRequests } from './agent-requests.ts'
 import { AgentSetup } from './agent-setup.ts'
+import { Cancellations } from './cancellations.ts'
 import { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import { explainHttpError, providersRejected } from './errors.ts'
@@ -74,11 +75,16 @@ export class AcpClient {
     this.#agentRequests = new IncomingRequests(context.deliver, (response) => this.#respond(response))
     this.#sessions = new OpenSessions(saved)
     this.#setup = new AgentSetup((...request) => this.#outbox.request(...request))
+    const cancellations = new Cancellations(context.deliver, {
+      requests: this.#requests,
+      agentRequests: this.#agentRequests,
+    })
     this.#connector = new Connector(context, transport, saved, {
       onMessage: (message, session) => this.#receive(message, session),
       onSessionEnd: (session, error) => this.#sessionEnded(session, error),
       onLost: (unacknowledged) => this.#connectionLost(unacknowledged),
       isUserWaiting: () => this.#requests.hasUnsent,
+      onAgentLimit: () => cancellations.confirm(this.#connector.version),
       onNewAgent: () => this.#agentRequests.cancelAll(),
       onReconnected: (openRequests) => this.#reconnected(openRequests),
     })
@@ -88,6 +94,7 @@ export class AcpClient {
       agentRequests: this.#agentRequests,
       sessions: this.#sessions,
       setup: this.#setup,
+      cancellations,
     }
     this.#reopener = new Reopener(context, parts)
     this.#outbox = new Outbox(context, { ...parts, reopener: this.#reopener })

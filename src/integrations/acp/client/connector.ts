@@ -18,6 +18,8 @@ const MAX_FAILED_CONNECTIONS = 4
 interface ConnectorListener extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd'> {
   onLost(unacknowledged: readonly Message[]): void
   isUserWaiting(): boolean
+  /** The bridge has refused a reconnect, since it has no room for the agent. */
+  onAgentLimit(): void
   /** Called before the first message of an agent that replaces the previous one. */
   onNewAgent(): void
   /** `openRequests`: the IDs of the agent's pending requests that belong to no session. Undefined if the agent is a new one. */
@@ -40,6 +42,8 @@ export class Connector {
   #connectedAt = 0
   /** Resolves when there is a connection again, or the client has ended. */
   #reconnection: Promise<void> | undefined
+  /** Set during a reconnect. Resolves with true if the bridge refuses it at its agent limit, and otherwise with false at its end. */
+  #meetsAgentLimit: Promise<boolean> | undefined
 
   constructor(context: ClientContext, transport: Transport, saved: SavedState, listener: ConnectorListener) {
     this.#context = context
@@ -52,6 +56,10 @@ export class Connector {
   /** The latest connection, which may be lost. Undefined before `initialize`. */
   get connection(): Connection | undefined {
     return this.#connection
+  }
+
+  get meetsAgentLimit(): Promise<boolean> | undefined {
+    return this.#meetsAgentLimit
   }
 
   get version(): ProtocolVersion {
@@ -113,10 +121,18 @@ export class Connector {
     this.#saved.connection = connection.id
     this.#connectedAt = now()
     this.#connection = connection
+    this.#meetsAgentLimit = undefined
     connection.listen({
       ...this.#listener,
       onLost: (cause, unacknowledged) => {
-        this.#reconnection = this.#reconnect(cause).catch((error) => this.#fail(error))
+        this.#meetsAgentLimit = new Promise((resolve) => {
+          const onAgentLimit = (): void => {
+            resolve(true)
+            this.#listener.onAgentLimit()
+          }
+          this.#reconnection = this.#reconnect(cause, onAgentLimit).catch((error) => this.#fail(error))
+          void this.#reconnection.then(() => resolve(false))
+        })
         this.#listener.onLost(unacknowledged)
       },
       onEnd: (error) => this.#fail(error),
@@ -127,13 +143,13 @@ export class Connector {
     this.#context.end(explainHttpError(error))
   }
 
-  async #reconnect(cause: unknown): Promise<void> {
+  async #reconnect(cause: unknown, onAgentLimit: () => void): Promise<void> {
     const { signal } = this.#context
     const hasWorked = now() - this.#connectedAt >= STABLE_CONNECTION_MS
     // Without a cause the bridge was closed, and its successor needs a moment to start.
     const failure = { error: cause, hasWorked, isUrgent: hasWorked && cause !== undefined }
     if (!(await this.#retries.wait(failure, signal))) throw repeatedlyLost(cause)
-    const connected = await this.#transport.reconnect(() => this.#nextInitialize(), signal)
+    const connected = await this.#transport.reconnect(() => this.#nextInitialize(), signal, onAgentLimit)
     const error = this.#whyUnusable(connected.response)
     if (error) {
       void connected.connection.close()

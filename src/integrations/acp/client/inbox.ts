@@ -1,5 +1,6 @@
 /* Delivers the agent's messages to the user, except duplicates and the history that reopening a session replays. */
 
+import { after } from '../../../util/timer.ts'
 import {
   fieldsOf,
   isRequest,
@@ -16,6 +17,7 @@ import { retentionOf } from '../updates.ts'
 import { HISTORY, LOGGED_OUT } from '../wire.ts'
 import type { IncomingRequests } from './agent-requests.ts'
 import type { AgentSetup } from './agent-setup.ts'
+import type { Cancellations } from './cancellations.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import { hasInvalidParams, isSessionGone } from './open-errors.ts'
@@ -24,7 +26,11 @@ import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
 import { closeStreamIfUnused } from './unused-stream.ts'
 
+/** An agent may confirm a close just before it responds to the prompt that this has canceled. */
+const LATE_RESPONSE_MS = 1000
+
 interface InboxParts {
+  readonly cancellations: Cancellations
   readonly connector: Connector
   readonly requests: PendingRequests
   readonly agentRequests: IncomingRequests
@@ -71,7 +77,7 @@ export class Inbox {
   }
 
   #succeeded(request: PendingRequest, response: Message): void {
-    const { connector, sessions, setup } = this.#parts
+    const { connector, requests, sessions, setup } = this.#parts
     const { params, session } = request
     const { effect } = ruleOf(request)
     setup.succeeded(request)
@@ -87,6 +93,10 @@ export class Inbox {
       sessions.forget(session)
       this.#reportedTooLarge.delete(session)
       connector.connection?.closeSession(session)
+      // Over HTTP, the end of the session's stream does this sooner.
+      for (const prompt of requests.promptsOf(session)) {
+        if (prompt.state !== 'sending') after(LATE_RESPONSE_MS, () => requests.fail(prompt, 'gone'))
+      }
     }
     sessions.configured(session, fieldsOf(response.result))
   }
@@ -101,7 +111,7 @@ export class Inbox {
   }
 
   #receiveNotification(message: Message, session: string | undefined): void {
-    const { setup, reopener, requests, sessions } = this.#parts
+    const { cancellations, setup, reopener, requests, sessions } = this.#parts
     const { method, params } = message
     if (method === OWN_METHODS + LOGGED_OUT) setup.loggedOut()
     else if (session !== undefined) {
@@ -112,6 +122,7 @@ export class Inbox {
       if (!reopener.whenReopened(session)) sessions.updated(session)
       const update = updateIn(message)
       if (update) sessions.configured(sessionOf(message), update)
+      if (update) cancellations.observeUpdate(sessionOf(message) ?? session, update)
     }
     this.#context.deliver(message)
   }

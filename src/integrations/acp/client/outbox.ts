@@ -14,6 +14,7 @@ import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '.
 import { withTerms } from '../terms.ts'
 import { AUTOMATIC_ID } from '../wire.ts'
 import type { IncomingRequests } from './agent-requests.ts'
+import type { Cancellations } from './cancellations.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import { explainHttpError } from './errors.ts'
@@ -23,7 +24,11 @@ import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
 import type { Delivery } from './transport.ts'
 
+/** Further writes wait for the reconnect. */
+const MAX_HELD_CALLS = 1000
+
 interface OutboxParts {
+  readonly cancellations: Cancellations
   readonly connector: Connector
   readonly requests: PendingRequests
   readonly agentRequests: IncomingRequests
@@ -47,6 +52,8 @@ export class Outbox {
   readonly #queues = new Map<string | undefined, Promise<void>>()
   /** How to resend each notification, for as long as a connection retains it. */
   readonly #resends = new WeakMap<Message, Resend>()
+  /** The calls that were written at the agent limit. Each resolves once it is sent or in its session's queue. */
+  readonly #held: Promise<void>[] = []
   #ownRequestCount = 0
   /** Defined while the writes that waited behind a delayed one arrive: when the view was updated that the user acted on. */
   #backlogViewAt: number | undefined
@@ -78,7 +85,7 @@ export class Outbox {
   }
 
   async #sendCall(message: Message): Promise<void> {
-    const { connector, reopener, requests } = this.#parts
+    const { cancellations, connector, reopener, requests } = this.#parts
     const session = sessionOf(message)
     if (session !== undefined && !connector.connection?.canCarry(session)) {
       if (isRequest(message)) {
@@ -89,12 +96,24 @@ export class Outbox {
     const unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
     const attempt = isRequest(message) ? this.#prepareRequest(message) : this.#prepareNotification(message)
     const queue = this.#queueOf(message)
-    const isLate = connector.connection?.isLost === true || this.#backlogViewAt !== undefined
-    // Only then is it known which sessions are being reopened.
-    await connector.whenConnected()
-    const isQueued = this.#queues.has(queue) && !this.#mayOvertake(message, queue)
-    const mustWait = unblocked || isQueued || reopener.whenReopened(queue)
-    if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, unblocked)
+    const isLate =
+      connector.connection?.isLost === true || this.#held.length > 0 || this.#backlogViewAt !== undefined
+    const dispatch = async (): Promise<void> => {
+      if (this.#held.length > 0) await this.#held.at(-1)
+      // Only then is it known which sessions are being reopened.
+      await connector.whenConnected()
+      const isQueued = this.#queues.has(queue) && !this.#mayOvertake(message, queue)
+      const mustWait = unblocked || isQueued || reopener.whenReopened(queue)
+      if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, unblocked)
+    }
+    cancellations.observeWrite(message)
+    const dispatched = dispatch()
+    if (!connector.meetsAgentLimit || !(await Promise.race([connector.meetsAgentLimit, dispatched])))
+      return dispatched
+    cancellations.confirm(connector.version)
+    if (this.#held.length >= MAX_HELD_CALLS) return dispatched
+    // The bridge makes room only for a request of the user, which must not wait behind this write.
+    this.#held.push(dispatched.catch(this.#context.end).then(() => void this.#held.shift()))
   }
 
   /** Responds to an agent request. Never waits for a session, since the agent may need the response to open it. */
@@ -135,6 +154,7 @@ export class Outbox {
     if (request.session !== undefined) sessions.used(request.session)
     const delivery: Delivery = {}
     return async () => {
+      if (!requests.has(request)) return true
       if (!delivery.mayHaveArrived) return this.#sendRequest(message, request, delivery)
       // By now the bridge has listed the prompts that it has.
       if (request.state !== 'accepted') requests.fail(request, 'connection_lost')

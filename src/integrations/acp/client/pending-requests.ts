@@ -51,13 +51,21 @@ export class PendingRequests {
     return request
   }
 
+  get all(): PendingRequest[] {
+    return [...this.#requests.values()]
+  }
+
+  has(request: PendingRequest): boolean {
+    return this.#requests.get(keyOf(request.id)) === request
+  }
+
   /** A request of the user has yet to reach the bridge. */
   get hasUnsent(): boolean {
-    return [...this.#requests.values()].some(({ state, onResponse }) => state === 'sending' && !onResponse)
+    return this.all.some(({ state, onResponse }) => state === 'sending' && !onResponse)
   }
 
   of(session: string): PendingRequest[] {
-    return [...this.#requests.values()].filter((request) => request.session === session)
+    return this.all.filter((request) => request.session === session)
   }
 
   promptsOf(session: string): PendingRequest[] {
@@ -99,7 +107,7 @@ export class PendingRequests {
 
   /** Responds to a request, if it is still pending. */
   settle(request: PendingRequest, response: Message): void {
-    if (this.#requests.get(keyOf(request.id)) !== request) return
+    if (!this.has(request)) return
     this.take(request.id)
     if (request.onResponse) request.onResponse(response)
     else this.#deliver(response)
@@ -118,7 +126,7 @@ export class PendingRequests {
 
   /** Fails the accepted requests of one session, or of all. Prompts become detached instead. */
   responsesLost(session?: string): void {
-    for (const request of session === undefined ? [...this.#requests.values()] : this.of(session)) {
+    for (const request of session === undefined ? this.all : this.of(session)) {
       if (request.state === 'sending') request.lostStream = true
       if (request.state !== 'accepted') continue
       if (isPrompt(request) && request.session !== undefined) request.state = 'detached'
@@ -136,7 +144,7 @@ export class PendingRequests {
 
   /** Fails the detached prompts of the matching sessions. */
   failDetached(matches: (session: string) => boolean): void {
-    for (const request of [...this.#requests.values()]) {
+    for (const request of this.all) {
       if (request.state === 'detached' && matches(request.session as string)) {
         this.fail(request, 'connection_lost')
       }

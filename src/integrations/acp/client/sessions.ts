@@ -1,5 +1,5 @@
 import { type Fields, fieldsOf } from '../messages.ts'
-import { paramsToReopen } from '../protocol.ts'
+import { SESSION_PARAMS } from '../protocol.ts'
 import type { SavedState } from './saved-state.ts'
 
 /** The sessions that a client has opened, with the parameters for reopening them. Keeps `stream.sessions` up to date. */
@@ -42,7 +42,13 @@ export class OpenSessions {
   }
 
   opened(session: string, params: unknown): void {
-    this.#params.set(session, paramsToReopen(this.#params.get(session) ?? {}, params))
+    const sticky = Object.entries(this.#params.get(session) ?? {}).filter(
+      ([name]) => SESSION_PARAMS[name] === 'sticky',
+    )
+    const given = Object.entries(fieldsOf(params)).filter(
+      ([name, value]) => SESSION_PARAMS[name] !== 'once' && value !== undefined,
+    )
+    this.#params.set(session, Object.fromEntries([...sticky, ...given]))
     this.#inUse.add(session)
     this.used(session)
     this.updated(session)

@@ -23,7 +23,7 @@ import { createError } from '../../../util/errors.ts'
 import { fieldsOf, type Message, sessionOf } from '../messages.ts'
 import { type BridgeFrame, HEARTBEAT_METHOD, LAST_METHOD, RESUME_METHOD } from '../socket-wire.ts'
 import { termsIn, withTerms } from '../terms.ts'
-import { NOT_INITIALIZED } from '../wire.ts'
+import { NOT_INITIALIZED, TOO_MANY_AGENTS } from '../wire.ts'
 import { waitToRetry } from './http-request.ts'
 import type { ClientSettings } from './options.ts'
 import { ClientSocket, type WebSocketConstructor } from './socket.ts'
@@ -60,13 +60,21 @@ export class ClientSocketTransport implements Transport {
     return this.#connected(outcome, signal)
   }
 
-  async reconnect(initialize: () => Message, signal: AbortSignal): Promise<Connected> {
+  async reconnect(
+    initialize: () => Message,
+    signal: AbortSignal,
+    onAgentLimit: () => void,
+  ): Promise<Connected> {
     for (;;) {
-      const opened = await this.open(() => withResumeOffer(initialize()), INITIALIZE_TIMEOUT_MS, signal)
-      const { message } = fieldsOf(opened.response.error)
-      if (message !== NOT_INITIALIZED) return this.#connected(opened, signal)
-      void opened.socket.close()
-      await this.#waitToRetry({ error: createError('not_initialized', NOT_INITIALIZED) }, signal)
+      const outcome = await this.#attempt(withResumeOffer(initialize()), INITIALIZE_TIMEOUT_MS, signal)
+      if ('error' in outcome) {
+        // The message ends with the reason of the close.
+        if (String(fieldsOf(outcome.error).message).endsWith(TOO_MANY_AGENTS)) onAgentLimit()
+        await this.#waitToRetry(outcome, signal)
+      } else if (fieldsOf(outcome.response.error).message === NOT_INITIALIZED) {
+        void outcome.socket.close()
+        await this.#waitToRetry({ error: createError('not_initialized', NOT_INITIALIZED) }, signal)
+      } else return this.#connected(outcome, signal)
     }
   }
 
@@ -85,13 +93,11 @@ export class ClientSocketTransport implements Transport {
     first: () => Message,
     timeoutMs: number,
     signal: AbortSignal,
-    lost?: ClientSocket,
+    lost: ClientSocket,
   ): Promise<OpenedSocket> {
-    if (lost) {
-      const { error } = await lost.ended
-      this.#retries.schedule.isPathInDoubt = lost.wentSilent
-      await this.#waitToRetry({ error, hasWorked: true }, signal)
-    }
+    const { error } = await lost.ended
+    this.#retries.schedule.isPathInDoubt = lost.wentSilent
+    await this.#waitToRetry({ error, hasWorked: true }, signal)
     for (;;) {
       const outcome = await this.#attempt(first(), timeoutMs, signal)
       if (!('error' in outcome)) return outcome

@@ -8,8 +8,11 @@ export const INITIALIZE_TIMEOUT_MS = 120_000
 export interface Transport {
   /** Opens a connection with the user's `initialize`. It arrives at most once, since each one may start an agent. */
   connect(initialize: Message, signal: AbortSignal): Promise<Connected>
-  /** Replaces a lost connection, retrying as the options allow. `initialize` is called for each attempt. */
-  reconnect(initialize: () => Message, signal: AbortSignal): Promise<Connected>
+  /**
+   * Replaces a lost connection, retrying as the options allow. `initialize` is called for each attempt, and `onAgentLimit` for each
+   * that the bridge refuses with `TOO_MANY_AGENTS`.
+   */
+  reconnect(initialize: () => Message, signal: AbortSignal, onAgentLimit: () => void): Promise<Connected>
 }
 
 export interface Connected {

@@ -167,197 +167,28 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     },
   )
 
-  describe('a chat that returns, after a turn elsewhere, to a process that was spared', () => {
-    async function movedAway(before?: (scene: Awaited<ReturnType<typeof twoChats>>) => unknown) {
-      const scene = await twoChats(setup, {}, { loadSession: true, sessionCapabilities: { close: {} } })
-      const { site, agents, editor, prompt, vanish } = scene
-      agents.keeps = 'a copy'
-      await before?.(scene)
-      await prompt('s1')
-      agents.ask('s1')
-      await vanish()
-      const other = await site.connect({ query: '?other' })
-      await openWith(other, { sessionId: 's0' })
-      void other.request('session/prompt', { sessionId: 's0', prompt: [textBlock('away')] })
-      await flush()
-      agents.turns.get('s0')?.()
-      await flush()
-      await other.close()
-      editor.network.goOnline()
-      await passSeconds(3)
-      expect([scene.isStopped(), [...agents.waiting]]).toEqual([false, ['s1']])
-      async function finishOther() {
-        editor.select('yes')
-        await flush()
-        agents.turns.get('s1')?.()
-        await flush()
-      }
-      return { ...scene, finishOther }
-    }
-
-    async function addChat({ agents, editor, prompt }: Awaited<ReturnType<typeof twoChats>>) {
-      await editor.request('session/new', { cwd: '/', mcpServers: [] })
-      await prompt('s2')
-      agents.turns.get('s2')?.()
-      await flush()
-    }
-
-    test('gets a new process, which also opens the other chat', async () => {
-      const { agents, editor, prompt, isStopped, finishOther } = await movedAway()
-      await finishOther()
-      expect(await openWith(editor, { sessionId: 's0' })).toHaveProperty('result')
-      await prompt('s0')
-      expect([isStopped(), agents.holdersOf('s1'), agents.violations]).toEqual([true, [''], []])
-      expect(editor.resyncReasons).toEqual(['session_moved', 'session_reopened'])
+  test('a chat returns to a spared process once it is opened again, and the other chat keeps its turn', async () => {
+    const capabilities = { loadSession: true, sessionCapabilities: { close: {} } }
+    const { site, agents, editor, prompt, vanish, isStopped } = await twoChats(setup, {}, capabilities)
+    await prompt('s1')
+    agents.ask('s1')
+    await vanish()
+    const other = await site.connect({ query: '?other' })
+    await openWith(other, { sessionId: 's0' })
+    void other.request('session/prompt', { sessionId: 's0', prompt: [textBlock('away')] })
+    await flush()
+    agents.turns.get('s0')?.()
+    await flush()
+    await other.close()
+    editor.network.goOnline()
+    await passSeconds(3)
+    expect(await editor.request('session/prompt', { sessionId: 's0', prompt: [] })).toMatchObject({
+      error: { message: expect.stringContaining('open it again'), data: { code: 'session_in_use' } },
     })
-
-    test('leaves the other chat its options', async () => {
-      const { agents, editor, finishOther } = await movedAway()
-      await finishOther()
-      await editor.request('session/set_config_option', { sessionId: 's1', configId: 'mode', value: 'plan' })
-      await openWith(editor, { sessionId: 's0' })
-      expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
-    })
-
-    if (setup.version === 1) {
-      test('leaves the other chat its latest mode, although an option has an earlier one', async () => {
-        const { agents, editor, finishOther } = await movedAway()
-        await finishOther()
-        await editor.request('session/set_mode', { sessionId: 's1', modeId: 'ask' })
-        await editor.request('session/set_config_option', {
-          sessionId: 's1',
-          configId: 'mode',
-          value: 'edit',
-        })
-        await editor.request('session/set_mode', { sessionId: 's1', modeId: 'plan' })
-        await openWith(editor, { sessionId: 's0' })
-        expect(agents.processes.map(({ setting }) => setting)).toEqual(['plan', undefined, 'plan'])
-      })
-
-      test('leaves the other chat an option that was chosen again after the agent had left that mode', async () => {
-        const { agents, editor, finishOther } = await movedAway()
-        await finishOther()
-        const plan = { sessionId: 's1', configId: 'mode', value: 'plan' }
-        await editor.request('session/set_config_option', plan)
-        agents.processes[0]?.send({
-          method: 'session/update',
-          params: { sessionId: 's1', update: mode('edit') },
-        })
-        await editor.request('session/set_config_option', plan)
-        await openWith(editor, { sessionId: 's0' })
-        expect(agents.processes[2]?.setting).toBe('plan')
-      })
-
-      /** Lets the other chat report these updates. Returns what the new process accepts, and how the client is told. */
-      async function restoredAfter(
-        updates: object[],
-        accepts = (_value: string, _accepted: string[]) => true,
-      ) {
-        const { agents, editor, finishOther } = await movedAway()
-        await finishOther()
-        for (const update of updates) {
-          agents.processes[0]?.send({ method: 'session/update', params: { sessionId: 's1', update } })
-        }
-        await flush()
-        const accepted: string[] = []
-        agents.intercept = ({ id, params }, proceed, { send }) => {
-          const value = params?.modeId ?? params?.value
-          if (value && !accepts(value, accepted)) return send({ id, error: { code: -32603, message: 'No' } })
-          if (value) accepted.push(value)
-          proceed()
-        }
-        await openWith(editor, { sessionId: 's0' })
-        return [[...new Set(accepted)], editor.resyncReasons.at(-1)]
-      }
-      const mode = (currentModeId: string) => ({ sessionUpdate: 'current_mode_update', currentModeId })
-      const options = (values: object) => ({
-        sessionUpdate: 'config_option_update',
-        configOptions: Object.entries(values).map(([id, currentValue]) => ({ id, currentValue })),
-      })
-
-      test('restores the current choices in the order of their last change', async () => {
-        const first = options({ mode: 'edit', effort: 'low', withdrawn: 'on' })
-        expect(await restoredAfter([first, mode('plan'), options({ mode: 'edit', effort: 'high' })])).toEqual(
-          [['edit', 'plan', 'high'], 'session_reopened'],
-        )
-      })
-
-      test('restores a mode that needs a model which was chosen later', async () => {
-        const accepts = (value: string, accepted: string[]) => value !== 'auto' || accepted.includes('large')
-        const [accepted] = await restoredAfter([mode('auto'), options({ model: 'large' })], accepts)
-        expect(accepted).toContain('auto')
-      })
-
-      test('keeps the other chat of an agent that lists no modes and cannot set one', async () => {
-        expect(await restoredAfter([mode('plan')], () => false)).toEqual([[], 'session_reopened'])
-      })
-
-      test('closes a chat whose listed mode the new process refuses', async () => {
-        const { agents, editor, finishOther } = await movedAway((scene) => {
-          scene.agents.created = { modes: { currentModeId: 'plan', availableModes: [] } }
-          return addChat(scene)
-        })
-        await finishOther()
-        agents.intercept = ({ id, method }, proceed, { send }) =>
-          method === 'session/set_mode' ? send({ id, error: { code: -32603, message: 'No' } }) : proceed()
-        await openWith(editor, { sessionId: 's0' })
-        expect([agents.holdersOf('s1'), agents.holdersOf('s2')]).toEqual([[''], []])
-      })
-    }
-
-    test('asks for all other chats at once, and waits as long as responses keep coming', async () => {
-      const { agents, editor, finishOther } = await movedAway(addChat)
-      await finishOther()
-      const held: (() => void)[] = []
-      agents.intercept = ({ params }, proceed) =>
-        /s[12]/.test(params?.sessionId) ? held.push(proceed) : proceed()
-      const opened = openWith(editor, { sessionId: 's0' })
-      await passSeconds(1)
-      expect(held).toHaveLength(2)
-      for (const proceed of held.splice(0)) {
-        await passSeconds(20)
-        proceed()
-      }
-      expect(await opened).toHaveProperty('result')
-      expect(editor.resyncReasons).toEqual(['session_moved', 'session_reopened', 'session_reopened'])
-    })
-
-    test('opens although the new process never opens the other chat', async () => {
-      const { agents, editor, finishOther } = await movedAway()
-      await finishOther()
-      agents.ignored.add('session/load').add('session/resume')
-      const opened = openWith(editor, { sessionId: 's0' })
-      await flush()
-      agents.ignored.clear()
-      await passSeconds(31)
-      expect(await opened).toHaveProperty('result')
-      expect(editor.resyncReasons).toContain('session_closed')
-    })
-
-    test('is refused while the other chat waits for a connected user', async () => {
-      const { editor, isStopped } = await movedAway()
-      expect([(await openWith(editor, { sessionId: 's0' })).error.data.code, isStopped()]).toEqual([
-        'session_in_use',
-        false,
-      ])
-    })
-
-    test('makes a client that has logged in reconnect, which restores the login and both chats', async () => {
-      const login = setup.version === 1 ? 'authenticate' : 'auth/login'
-      const { agents, editor, prompt, finishOther } = await movedAway(({ editor }) =>
-        editor.request(login, { methodId: 'key' }),
-      )
-      await finishOther()
-      agents.needsLogin = true
-      void openWith(editor, { sessionId: 's0' })
-      await passSeconds(5)
-      await prompt('s0')
-      expect([agents.stored.get('s0'), agents.holdersOf('s1'), agents.violations]).toEqual([
-        ['away', 'go'],
-        [''],
-        [],
-      ])
-    })
+    expect(await openWith(editor, { sessionId: 's0' })).toHaveProperty('result')
+    await prompt('s0')
+    expect([agents.stored.get('s0'), agents.violations]).toEqual([['away', 'go'], []])
+    expect([isStopped(), [...agents.waiting]]).toEqual([false, ['s1']])
   })
 
   test('work in another chat keeps the process running', async () => {

@@ -16,8 +16,6 @@ import type { Page } from '../support/page.ts'
 import { openWith, passSeconds } from '../support/scenes.ts'
 import { StoringAgents } from '../support/storing-agents.ts'
 
-/** The bridge relies on its `session/close`. */
-const CLAUDE = '@agentclientprotocol/claude-agent-acp'
 const GRACE_MS = 1000
 const WAIT_MS = 600
 
@@ -143,7 +141,7 @@ test.each(SETUPS)(
     fakeClock()
     await fc.assert(
       fc.asyncProperty(fc.array(STEP, { maxLength: 50, size: 'max' }), async (steps) => {
-        const agents = Object.assign(new StoringAgents(setup.version), { name: CLAUDE })
+        const agents = new StoringAgents(setup.version)
         const site = new Deployment(setup, { connectAgent: agents.connect, agentGraceMs: GRACE_MS })
         await run(site, agents, steps).finally(() => site.close())
       }),
@@ -177,33 +175,21 @@ async function visit(site: Deployment, agents: StoringAgents, visits: Visit[]): 
     // A client gives up on connections that keep ending within ten seconds.
     await passSeconds(12)
     expect(waiting(), 'after a reconnect').toEqual(before)
-    let isOpen = false
     if (action !== 'wake') {
-      const holdsOn = agents.processes.some(({ query, signal, open, closed }) => {
-        if (signal.aborted || agents.keeps === 'nothing') return false
-        if (query !== page.options.query)
-          return agents.keeps === 'a lock' && (open.has(chat) || closed.has(chat))
-        return (
-          !open.has(chat) && (closed.get(chat)?.length ?? Infinity) < (agents.stored.get(chat)?.length ?? 0)
+      const holdsOn =
+        agents.keeps === 'a lock' &&
+        agents.processes.some(
+          ({ query, signal, open, closed }) =>
+            !signal.aborted && query !== page.options.query && (open.has(chat) || closed.has(chat)),
         )
-      })
-      const { error } = await openWith(page, { sessionId: chat })
-      // The process cannot drop its stale copy while this device shows the other chat's turn.
-      if (error)
-        expect([error.data.code, agents.keeps, holdsOn, before.length > 0]).toEqual([
-          'session_in_use',
-          'a copy',
-          true,
-          true,
-        ])
-      isOpen = !error
+      expect(await openWith(page, { sessionId: chat })).toHaveProperty('result')
       await flush()
       if (!holdsOn)
         expect(waiting(), 'after opening a chat').toEqual(
           expect.arrayContaining(before.filter((id) => id !== chat)),
         )
     }
-    if (isOpen && action !== 'read' && !agents.turns.has(chat)) {
+    if (action !== 'wake' && action !== 'read' && !agents.turns.has(chat)) {
       void page.request('session/prompt', { sessionId: chat, prompt: [textBlock('go')] })
       await flush()
       if (action === 'ask') agents.ask(chat)
@@ -226,17 +212,13 @@ const AWAY_AND_BACK = [step(0, 's1', 'ask'), step(1, 's0', 'say'), step(0, 's0',
 const WAKING = [step(1, 's0', 'ask'), step(0, 's0', 'wake')]
 
 describe.each(SETUPS)('two devices with two chats, in version $version over $transport', (setup) => {
-  test.each(['nothing', 'a lock', 'a copy'] as const)(
-    "no reconnect ends a turn, and only a lock or a stale copy ends another chat's, if closing leaves %s",
+  test.each(['nothing', 'a lock'] as const)(
+    "no reconnect ends a turn, and only a lock ends another chat's, if closing leaves %s",
     async (keeps) => {
       fakeClock()
       await fc.assert(
         fc.asyncProperty(fc.array(VISIT, { maxLength: 10, size: 'max' }), async (visits) => {
-          const agents = Object.assign(
-            new StoringAgents(setup.version),
-            { keeps },
-            keeps === 'nothing' && { name: CLAUDE },
-          )
+          const agents = Object.assign(new StoringAgents(setup.version), { keeps })
           const site = new Deployment(setup, {
             connectAgent: agents.connect,
             retryMs: 500,

@@ -8,13 +8,11 @@ interface AgentProcess {
   readonly query: string
   /** The prompts of each open session. */
   readonly open: Map<string, string[]>
-  /** The prompts of each session when it was closed. */
-  readonly closed: Map<string, string[]>
+  readonly closed: Set<string>
   readonly signal: AbortSignal
   isLoggedIn?: boolean
-  /** The last mode or option that was set. */
-  setting?: unknown
   send(message: Message): void
+  exit(): void
 }
 
 export class StoringAgents {
@@ -34,12 +32,9 @@ export class StoringAgents {
   intercept = (_message: Message, proceed: () => void, _process: AgentProcess): unknown => proceed()
   /** How many loads and resumes have arrived. */
   openCount = 0
-  /** Further members of the result of `session/new`. */
-  created: object = {}
   needsLogin = false
   /** What a process keeps of a session that it has closed. */
-  keeps: 'nothing' | 'a lock' | 'a copy' = 'nothing'
-  name = 'storing'
+  keeps: 'nothing' | 'a lock' = 'nothing'
   readonly #version: Version
   #sessionCount = 0
 
@@ -64,7 +59,14 @@ export class StoringAgents {
   readonly connect = ({ signal, request }: AgentContext): MessageStream => {
     let output: ReadableStreamDefaultController<Message>
     const send = (message: Message) => signal.aborted || output.enqueue({ jsonrpc: '2.0', ...message })
-    const process = { query: new URL(request.url).search, open: new Map(), closed: new Map(), signal, send }
+    const process = {
+      query: new URL(request.url).search,
+      open: new Map(),
+      closed: new Set<string>(),
+      signal,
+      send,
+      exit: () => output.close(),
+    }
     this.processes.push(process)
     return {
       readable: new ReadableStream({
@@ -87,28 +89,20 @@ export class StoringAgents {
     const stored = this.stored.get(sessionId)
     if (method === 'initialize') {
       const fields =
-        this.#version === 2
-          ? { capabilities: { session: {} }, info: { name: this.name } }
-          : { agentCapabilities: this.capabilities, agentInfo: { name: this.name } }
+        this.#version === 2 ? { capabilities: { session: {} } } : { agentCapabilities: this.capabilities }
       send({ id, result: { protocolVersion: this.#version, ...fields } })
     } else if (method === 'authenticate' || method === 'auth/login') {
       process.isLoggedIn = true
       send({ id, result: {} })
     } else if (this.needsLogin && !process.isLoggedIn) {
       send({ id, error: { code: -32000, message: 'Authentication required' } })
-    } else if (method === 'session/set_mode') {
-      process.setting = params.modeId
-      send({ id, result: {} })
-    } else if (method === 'session/set_config_option') {
-      process.setting = params.value
-      send({ id, result: { configOptions: [{ id: params.configId, currentValue: params.value }] } })
     } else if (method === 'session/new') {
       this.stored.set(sessionId, [])
       open.set(sessionId, [])
-      send({ id, result: { sessionId, ...this.created } })
+      send({ id, result: { sessionId } })
     } else if (method === 'session/close' || method === 'session/delete') {
       if (this.turns.has(sessionId)) this.violations.push(`${sessionId} was closed during work`)
-      closed.set(sessionId, open.get(sessionId) ?? [])
+      closed.add(sessionId)
       open.delete(sessionId)
       if (method === 'session/delete') this.stored.delete(sessionId)
       send({ id, result: {} })
@@ -121,8 +115,7 @@ export class StoringAgents {
     } else if (this.#isLockedFor(process, sessionId)) send({ id, error: { code: -32603, message: 'Locked' } })
     else {
       this.openCount++
-      const copy = this.keeps === 'a copy' ? closed.get(sessionId) : undefined
-      if (!open.has(sessionId)) open.set(sessionId, copy ?? [...stored])
+      if (!open.has(sessionId)) open.set(sessionId, [...stored])
       if (this.holdersOf(sessionId).length > 1) this.violations.push(`${sessionId} is open twice`)
       send({ id, result: {} })
     }

@@ -1,0 +1,122 @@
+import { beforeEach, describe, expect, test } from 'vitest'
+import type { Message } from '../../../support/acp/agent.ts'
+import { range } from '../../../support/bus/frames.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
+import { flush, SETUPS } from '../support/deployment.ts'
+import { textBlock } from '../support/model-agent.ts'
+import type { Page } from '../support/page.ts'
+import { deploy, passSeconds } from '../support/scenes.ts'
+import { StoringAgents } from '../support/storing-agents.ts'
+
+beforeEach(() => void fakeClock())
+
+const HOUR = 3_600_000
+const STOP = { method: 'session/cancel', params: { sessionId: 's0' } }
+
+const prompt = (page: Page, sessionId: string, text: string) =>
+  page.request('session/prompt', { sessionId, prompt: [textBlock(text)] })
+
+describe.each(SETUPS)('at the agent limit, in version $version over $transport', (setup) => {
+  /** Both devices are offline with a permission pending, and the desktop has taken the laptop's place. */
+  async function displaced() {
+    const agents = new StoringAgents(setup.version)
+    const received: Message[] = []
+    agents.intercept = (message, proceed) => received.push(message) && proceed()
+    const { site } = deploy(setup, {
+      connectAgent: agents.connect,
+      sessionGraceMs: HOUR,
+      connectionGraceMs: HOUR,
+      limits: { maxAgentsPerOwner: 1 },
+    })
+    async function device(sessionId: string) {
+      const page = await site.create({ query: `?${sessionId}`, clientCapabilities: { terminal: true } })
+      void prompt(page, sessionId, 'ask')
+      await flush()
+      agents.ask(sessionId)
+      await flush()
+      page.network.goOffline()
+      await flush()
+      return page
+    }
+    const [laptop, desktop] = [await device('s0'), await device('s1')]
+    received.length = 0
+    return {
+      site,
+      agents,
+      laptop,
+      desktop,
+      received,
+      stopReasons: () =>
+        laptop.received.flatMap(({ result, params }) => (result ?? params?.update)?.stopReason ?? []),
+      async wake() {
+        laptop.network.goOnline()
+        await passSeconds(3)
+      },
+    }
+  }
+
+  test.each(['before', 'after'])('a Stop %s the refusal ends its own turn and no other', async (when) => {
+    const { agents, laptop, stopReasons, wake } = await displaced()
+    if (when === 'before') laptop.send(STOP)
+    await flush()
+    await wake()
+    if (when === 'after') laptop.send(STOP)
+    await passSeconds(20)
+    expect([stopReasons(), agents.holdersOf('s1')]).toEqual([['cancelled'], ['?s1']])
+    void prompt(laptop, 's0', 'next')
+    await passSeconds(20)
+    expect([agents.stored.get('s0'), stopReasons()]).toEqual([['ask', 'next'], ['cancelled']])
+  })
+
+  test.each([STOP, { method: '$/cancel_request', params: { requestId: 'waiting' } }])(
+    '$method withdraws a prompt that waits for room',
+    async (cancel) => {
+      const { agents, laptop, desktop, wake } = await displaced()
+      desktop.network.goOnline()
+      await wake()
+      laptop.send({
+        id: 'waiting',
+        method: 'session/prompt',
+        params: { sessionId: 's0', prompt: [textBlock('withdrawn')] },
+      })
+      laptop.send(cancel)
+      await flush()
+      expect(laptop.received.filter(({ id }) => id === 'waiting')).toHaveLength(1)
+      desktop.network.goOffline()
+      void prompt(laptop, 's0', 'next')
+      await passSeconds(20)
+      expect(agents.stored.get('s0')).toEqual(['ask', 'next'])
+    },
+  )
+
+  test('notifications keep their place before the prompt that makes room', async () => {
+    const { laptop, received, stopReasons, wake } = await displaced()
+    await wake()
+    for (const n of range(1, 30)) laptop.send({ method: '_editor/changed', params: { n } })
+    void prompt(laptop, 's0', 'next')
+    await passSeconds(20)
+    expect(received.flatMap(({ params }) => params?.n ?? params?.prompt?.[0].text ?? [])).toEqual([
+      ...range(1, 30),
+      'next',
+    ])
+    expect(stopReasons()).toEqual([])
+  })
+
+  test('writes wait once 1,000 are buffered', async () => {
+    const { laptop, stopReasons, wake } = await displaced()
+    await wake()
+    for (const n of range(1, 1001)) laptop.send({ method: '_editor/changed', params: { n } })
+    laptop.send(STOP)
+    await passSeconds(3)
+    expect(stopReasons()).toEqual([])
+  })
+
+  test('a Stop still waits for the agent after any other refusal', async () => {
+    const { site, laptop, stopReasons, wake } = await displaced()
+    await site.bridge.close()
+    await wake()
+    laptop.send(STOP)
+    await passSeconds(10)
+    expect(stopReasons()).toEqual([])
+  })
+})
