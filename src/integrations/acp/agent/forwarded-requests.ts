@@ -6,7 +6,7 @@ import { errorResponse, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
-import { AGENT_GONE, type ClientRequest } from './client-request.ts'
+import { AGENT_GONE, type ClientRequest, SESSION_CLOSED } from './client-request.ts'
 
 /** The first ID that the bridge assigns. Clients count from 0, or use strings. */
 const FIRST_ASSIGNED_ID = 1_000_000_000
@@ -135,6 +135,14 @@ export class ForwardedRequests {
     this.#deadlines.delete(forwarded)
   }
 
+  /** Fails a prompt of a closed session, unless the agent has responded. */
+  abandon(prompt: ClientRequest): void {
+    const forwarded = [...this.#pending.values()].find(({ request }) => request === prompt)
+    if (!forwarded) return
+    this.#stopWaiting(forwarded)
+    prompt.fail('gone', SESSION_CLOSED)
+  }
+
   /** The agent is gone. */
   failAll(): void {
     for (const { request, agentId } of [...this.#pending.values()]) {
@@ -160,7 +168,7 @@ export class ForwardedRequests {
     deadline.expectProgress()
   }
 
-  #timeOut({ request: { message }, agentId, onResponse }: Forwarded): void {
+  #stopWaiting({ request: { message }, agentId }: Forwarded): void {
     const sessionId = sessionOf(message)
     this.#remove(agentId)
     const { effect } = ruleOf(message)
@@ -172,7 +180,13 @@ export class ForwardedRequests {
       request: { method: message.method, params: { sessionId } },
     })
     evictOldest(this.#timedOut, MAX_TIMED_OUT)
-    this.#host.onTimeout(agentId, message)
+  }
+
+  #timeOut(forwarded: Forwarded): void {
+    const { request, agentId, onResponse } = forwarded
+    const { effect } = ruleOf(request.message)
+    this.#stopWaiting(forwarded)
+    this.#host.onTimeout(agentId, request.message)
     const reason = `the agent did not ${effect === 'end' ? 'close' : 'open'} the session in time`
     onResponse(errorResponse(agentId, reason, { code: 'open_timeout' }))
   }

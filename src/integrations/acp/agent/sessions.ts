@@ -35,6 +35,9 @@ const MAX_UNUSED_SESSIONS = 16
 /** How many ended sessions are remembered, in case another agent opens them. */
 const MAX_ENDED_SESSIONS = 10_000
 
+/** An agent may confirm a close before it responds to the prompt that this has canceled. */
+const LATE_RESPONSE_MS = 1000
+
 type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
 
 /** The state of an ended session in the agent's process. A promise is a pending `session/close`. */
@@ -299,6 +302,10 @@ export class Sessions implements SessionHost {
       if (session.isLive && ending !== 'moved') this.#moved.delete(sessionId)
       if (session.turns.isRunning && ending !== 'confirmed') {
         this.agent.peer.send(notification('session/cancel', { sessionId }))
+      }
+      if (ending === 'confirmed' || ending === 'closed') {
+        for (const prompt of session.turns.prompts)
+          after(LATE_RESPONSE_MS, () => this.forwarded.abandon(prompt))
       }
       this.agentRequests.cancelAll(sessionId)
       // The clients of a stopped agent lose their connections instead.

@@ -3,8 +3,15 @@
  * cancellation could cost another device its turn.
  */
 
-import { cancelledResponse, type Fields, type Message, sessionOf } from '../messages.ts'
-import { updateNotification } from '../protocol.ts'
+import {
+  cancelledResponse,
+  fieldsOf,
+  type Message,
+  OWN_METHODS,
+  ownNotification,
+  sessionOf,
+} from '../messages.ts'
+import { updateIn, updateNotification } from '../protocol.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import type { IncomingRequests } from './agent-requests.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
@@ -20,7 +27,7 @@ export class Cancellations {
   readonly #deliver: (message: Message) => void
   readonly #parts: CancellationParts
   readonly #canceledRequests = new WeakSet<PendingRequest>()
-  /** The turns that a version 2 agent has reported, by session. They outlast their prompts. */
+  /** The turns that were reported, by session. In version 2 or after a reload, they have no pending prompt. */
   readonly #turns = new Map<string, 'running' | 'canceled'>()
 
   constructor(deliver: (message: Message) => void, parts: CancellationParts) {
@@ -28,8 +35,12 @@ export class Cancellations {
     this.#parts = parts
   }
 
-  observeUpdate(session: string, { sessionUpdate, state }: Fields): void {
-    if (sessionUpdate !== 'state_update') return
+  observeNotification(message: Message): void {
+    const session = sessionOf(message)
+    const update = updateIn(message)
+    const isState = message.method === `${OWN_METHODS}turn` || update?.sessionUpdate === 'state_update'
+    if (!isState || session === undefined) return
+    const { state } = update ?? fieldsOf(message.params)
     if (state === 'idle') this.#turns.delete(session)
     else if (!this.#turns.has(session)) this.#turns.set(session, 'running')
   }
@@ -59,8 +70,11 @@ export class Cancellations {
       if (state !== 'canceled') continue
       this.#turns.delete(session)
       agentRequests.cancelUnconfirmed(session)
+      const idle = { state: 'idle', ...CANCELED }
       this.#deliver(
-        updateNotification(session, { sessionUpdate: 'state_update', state: 'idle', ...CANCELED }),
+        agentManagesTurns
+          ? updateNotification(session, { sessionUpdate: 'state_update', ...idle })
+          : ownNotification('turn', { sessionId: session, ...idle }),
       )
     }
   }

@@ -1,6 +1,5 @@
 /* Delivers the agent's messages to the user, except duplicates and the history that reopening a session replays. */
 
-import { after } from '../../../util/timer.ts'
 import {
   fieldsOf,
   isRequest,
@@ -25,9 +24,6 @@ import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
 import { closeStreamIfUnused } from './unused-stream.ts'
-
-/** An agent may confirm a close just before it responds to the prompt that this has canceled. */
-const LATE_RESPONSE_MS = 1000
 
 interface InboxParts {
   readonly cancellations: Cancellations
@@ -77,7 +73,7 @@ export class Inbox {
   }
 
   #succeeded(request: PendingRequest, response: Message): void {
-    const { connector, requests, sessions, setup } = this.#parts
+    const { connector, sessions, setup } = this.#parts
     const { params, session } = request
     const { effect } = ruleOf(request)
     setup.succeeded(request)
@@ -93,10 +89,6 @@ export class Inbox {
       sessions.forget(session)
       this.#reportedTooLarge.delete(session)
       connector.connection?.closeSession(session)
-      // Over HTTP, the end of the session's stream does this sooner.
-      for (const prompt of requests.promptsOf(session)) {
-        if (prompt.state !== 'sending') after(LATE_RESPONSE_MS, () => requests.fail(prompt, 'gone'))
-      }
     }
     sessions.configured(session, fieldsOf(response.result))
   }
@@ -122,7 +114,7 @@ export class Inbox {
       if (!reopener.whenReopened(session)) sessions.updated(session)
       const update = updateIn(message)
       if (update) sessions.configured(sessionOf(message), update)
-      if (update) cancellations.observeUpdate(sessionOf(message) ?? session, update)
+      cancellations.observeNotification(message)
     }
     this.#context.deliver(message)
   }

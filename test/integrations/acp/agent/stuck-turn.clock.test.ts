@@ -75,3 +75,12 @@ test("over WebSocket, a prompt still gets the agent's response just after the cl
   agents.turns.get('s0')?.()
   expect(await prompted).toHaveProperty('result')
 })
+
+test('over WebSocket, a prompt outlasts a close that leaves the session to another client', async () => {
+  const { site, agents, page, prompted } = await stuck({ version: 1, transport: 'WebSocket' })
+  await openWith(await site.connect(), CHAT)
+  await page.request('session/close', CHAT)
+  await passSeconds(2)
+  agents.turns.get('s0')?.()
+  expect(await prompted).toHaveProperty('result')
+})

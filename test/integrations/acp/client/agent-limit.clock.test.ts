@@ -18,7 +18,7 @@ const prompt = (page: Page, sessionId: string, text: string) =>
 
 describe.each(SETUPS)('at the agent limit, in version $version over $transport', (setup) => {
   /** Both devices are offline with a permission pending, and the desktop has taken the laptop's place. */
-  async function displaced() {
+  async function displaced({ isReloaded = false } = {}) {
     const agents = new StoringAgents(setup.version)
     const received: Message[] = []
     agents.intercept = (message, proceed) => received.push(message) && proceed()
@@ -29,11 +29,12 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
       limits: { maxAgentsPerOwner: 1 },
     })
     async function device(sessionId: string) {
-      const page = await site.create({ query: `?${sessionId}`, clientCapabilities: { terminal: true } })
+      let page = await site.create({ query: `?${sessionId}`, clientCapabilities: { terminal: true } })
       void prompt(page, sessionId, 'ask')
       await flush()
       agents.ask(sessionId)
       await flush()
+      if (isReloaded) page = await site.reload(page)
       page.network.goOffline()
       await flush()
       return page
@@ -47,7 +48,9 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
       desktop,
       received,
       stopReasons: () =>
-        laptop.received.flatMap(({ result, params }) => (result ?? params?.update)?.stopReason ?? []),
+        laptop.received.flatMap(
+          ({ result, params }) => (result ?? params?.update ?? params)?.stopReason ?? [],
+        ),
       async wake() {
         laptop.network.goOnline()
         await passSeconds(3)
@@ -88,6 +91,14 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
       expect(agents.stored.get('s0')).toEqual(['ask', 'next'])
     },
   )
+
+  test('a Stop ends the turn that a reloaded page has joined', async () => {
+    const { laptop, stopReasons, wake } = await displaced({ isReloaded: true })
+    await wake()
+    laptop.send(STOP)
+    await flush()
+    expect([stopReasons(), laptop.pendingRequests]).toEqual([['cancelled'], []])
+  })
 
   test('notifications keep their place before the prompt that makes room', async () => {
     const { laptop, received, stopReasons, wake } = await displaced()
