@@ -1,4 +1,5 @@
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { pathToFileURL } from 'node:url'
 import { defineConfig } from 'tsup'
 
 const entry = {
@@ -47,6 +48,30 @@ writeFileSync(
 for (const [name, path] of Object.entries(entry)) {
   writeFileSync(`${SIDE_BY_SIDE}/${name}.ts`, `export * from '../${path}'\n`)
 }
+
+/**
+ * Replaces the ES module declarations with re-exports of the CommonJS ones. A class with private members would otherwise be another type in
+ * each format. The other direction does not compile under `module: node16`.
+ */
+async function shareDeclarations(): Promise<void> {
+  // The demos build without declarations.
+  if (process.exitCode || !existsSync('dist/index.d.cts')) return
+  for (const file of readdirSync('dist')) if (file.endsWith('.d.ts')) rmSync(`dist/${file}`)
+  // fast-check declares its classes once per format, so this entry must import them in the user's.
+  copyFileSync('dist/testing.d.cts', 'dist/testing.d.ts')
+  for (const name of Object.keys(entry).filter((name) => name !== 'testing')) {
+    // ESLint's import plugin does not follow `export *` into a `.d.cts` file.
+    const values = Object.keys(await import(pathToFileURL(`dist/${name}.js`).href))
+    const source = `'./${name}.cjs'`
+    writeFileSync(
+      `dist/${name}.d.ts`,
+      `export * from ${source}\nexport { ${values.join(', ')} } from ${source}\n`,
+    )
+  }
+}
+
+// tsup calls `onSuccess` before it has written the declarations, and has no later hook.
+process.once('beforeExit', shareDeclarations)
 
 export default defineConfig({
   entry: { ...entry, ...ownChunks },

@@ -7,6 +7,7 @@ import { pathToFileURL } from 'node:url'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
 import { addressOf } from '../demo/demo.ts'
+import { compile } from '../package/support/compile.ts'
 import { ROOT, usePackedProject } from '../package/support/project.ts'
 import {
   BUILD_MS,
@@ -67,7 +68,12 @@ async function expectQuickStartToRun(app: string): Promise<void> {
   expect(await execute(app, 'node', '-p', "typeof require('resumable-bus/fetch').resumable")).toBe(
     'function\n',
   )
-  expect(existsSync(join(app, 'node_modules/resumable-bus/dist/fetch.d.ts'))).toBe(true)
+  const header = "import { EventBus } from 'resumable-bus'\n"
+  await writeFile(join(app, 'shared.cts'), `${header}export const bus = new EventBus()`)
+  await writeFile(join(app, 'app.mts'), `${header}import { bus } from './shared.cjs'\nbus satisfies EventBus`)
+  expect(
+    compile({ directory: app, files: [join(app, 'app.mts')], resolution: 'node16', nodeTypes: false }),
+  ).toEqual([])
 }
 
 describeOnNode24('installing the package', () => {

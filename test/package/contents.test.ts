@@ -13,7 +13,7 @@ const project = usePackedProject()
 /** What a user needs, and nothing else. */
 const WANTED = [
   /^dist\/[a-z-]+\.(js|cjs|d\.ts|d\.cts)$/,
-  /^dist\/[\w-]+-[\w-]{8}\.(js|cjs|d\.ts|d\.cts)$/,
+  /^dist\/[\w-]+-[\w-]{8}\.(js|cjs|d\.cts)$/,
   /^docs\/([a-z-]+\/)?([a-z-]+|README)\.(md|svg)$/,
   /^examples\/recipes\/([a-z-]+\/)?[\w.+-]+\.(ts|tsx|mjs|svelte|vue|html|yaml|md)$/,
   /^examples\/board\/presence\.mjs$/,
@@ -42,6 +42,11 @@ describe('the tarball', () => {
     const wanted = names.flatMap((name) => ['js', 'cjs', 'd.ts', 'd.cts'].map((end) => `dist/${name}.${end}`))
     expect(project().files.map((file) => file.path)).toEqual(expect.arrayContaining(wanted))
     expect(project().files.filter((file) => file.size === 0)).toEqual([])
+  })
+
+  test("names each value in the declarations for `import`, as ESLint's import plugin needs", async () => {
+    const text = await readFile(join(project().packageDirectory, 'dist/node.d.ts'), 'utf8')
+    expect(text).toMatch(/^export \{.* serveSse,.*\} from '\.\/node\.cjs'$/m)
   })
 
   test('holds every file that its pages link to', async () => {
