@@ -14,9 +14,9 @@ import { bindContext } from '../util/async-context.ts'
 import { check, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
+import { markOpaque } from '../util/mark-opaque.ts'
 import { printUnhandled } from '../util/print-unhandled.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
-import { tagClass } from '../util/tag-class.ts'
 import { PendingReads, type ReadResult } from './frames/pending-reads.ts'
 
 const GATE_RULES = {
@@ -329,7 +329,7 @@ class GatedFrames<Events> implements AsyncIterableIterator<Frame<Events>, undefi
   #isOver = false
 
   constructor(gate: Gate<Events>, source: AsyncIterator<Frame<Events>>) {
-    tagClass(GatedFrames, 'GatedFrames')
+    markOpaque(this)
     this.#gate = gate
     this.#source = source
   }

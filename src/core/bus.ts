@@ -1,5 +1,5 @@
 import { dispose } from '../util/dispose.ts'
-import { tagClass } from '../util/tag-class.ts'
+import { markOpaque } from '../util/mark-opaque.ts'
 import { BusCore } from './bus-core.ts'
 import { attachHooks } from './bus-hooks.ts'
 import type { CloseOptions, SubscribeOptions, Subscription } from './bus-like.ts'
@@ -78,7 +78,7 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    */
   constructor(options?: EventBusOptions & SchemaOptions<Events, Inputs>)
   constructor(options: EventBusOptions = {}) {
-    tagClass(EventBus, 'EventBus')
+    markOpaque(this)
     this.#options = checkBusOptions(options)
     this.#ring = new EventRing(this.#options)
     this.#core = new BusCore(this.#options, this.#ring)

@@ -1,3 +1,5 @@
+import { printUnhandled } from '../util/print-unhandled.ts'
+
 /**
  * Returns the `id` of a `Cursor` that was passed as options, or spread into them. `known` has the options of the function.
  *
@@ -9,5 +11,9 @@ export function cursorIdIn(options: object, known: object): number | undefined {
   if (typeof id !== 'number' || !Number.isSafeInteger(id) || id < 0) return undefined
   const isCursor =
     typeof epoch === 'string' || Object.keys(options).every((name) => name === 'id' || name in known)
-  return isCursor ? id : undefined
+  if (isCursor) return id
+  printUnhandled(
+    'the option id is ignored beside unknown options. If it is a cursor, pass it as lastEventId. Otherwise, remove it',
+  )
+  return undefined
 }

@@ -5,9 +5,9 @@
 
 import { check, option, wrongType } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
+import { markOpaque } from '../util/mark-opaque.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { runSoon } from '../util/run-soon.ts'
-import { tagClass } from '../util/tag-class.ts'
 import type { CloseOptions } from './bus-like.ts'
 import { checkCloseOptions } from './options.ts'
 
@@ -100,7 +100,7 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
    * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
    */
   constructor(options: BoundedAsyncQueueOptions) {
-    tagClass(BoundedAsyncQueue, 'BoundedAsyncQueue')
+    markOpaque(this)
     // A subscription passes options that are checked already.
     if (new.target === BoundedAsyncQueue) warnOfMisspelledOptions(options, QUEUE_OPTIONS)
     this.maxSize = check('maxSize', check('options', options, 'object').maxSize, 'number')

@@ -34,6 +34,8 @@ export const PARAMETER_RULES = {
   timeout: { type: 'number' },
 } as const satisfies OptionRules<Pick<CheckParameters, 'numRuns' | 'seed' | 'timeout'>>
 
+/** That of fast-check. */
+const DEFAULT_NUM_RUNS = 100
 const MIN_SHRINK_TIMEOUT_MS = 50
 /** A longer timer would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1
@@ -190,8 +192,10 @@ export async function assertProperty<Scenario>(
   if (!failure) return
   const { steps, error, scenario } = failure
   const code = error instanceof Violation ? error.code : 'subject_threw'
+  const isLate = numRuns > Math.min(DEFAULT_NUM_RUNS, readConfigureGlobal().numRuns ?? Infinity)
+  const repeat = isLate ? `{ seed: ${seed}, numRuns: ${numRuns} }` : `{ seed: ${seed} }`
   const report = [
-    `${name} failed ${rule ? 'a strict check' : `on run ${numRuns}`}. Repeat it with { seed: ${seed} }`,
+    `${name} failed ${rule ? 'a strict check' : `on run ${numRuns}`}. Repeat it with ${repeat}`,
     ...(rule ? [rule] : []),
     ...steps.slice(0, MAX_REPORTED_STEPS).map((step, index) => `  ${index + 1}. ${step}`),
     `${code}: ${(error as Error | undefined)?.message ?? show(error)}`,

@@ -1,4 +1,4 @@
-/** `./testing` from the packed package, under each test runner. */
+/** The packed package, under each test runner. */
 
 import { rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -35,7 +35,7 @@ test('bug', () => assert.rejects(
 test('hang', () => assert.rejects(checkEndpoint(() => () => new Promise(() => {}), { timeout: 50 }), { code: 'hung' }))
 `
 
-describeOnNode24('the testing kit', () => {
+describeOnNode24('a test suite', () => {
   const project = usePackedProject()
 
   const vitest = [
@@ -47,6 +47,37 @@ describeOnNode24('the testing kit', () => {
   ]
   const jest = [join(import.meta.dirname, 'node_modules/jest/bin/jest.js'), '--testTimeout=60000', '--json']
   const nodeTest = ['--test', '--test-reporter=tap']
+
+  test.each([
+    ['jest', 'cjs', jest],
+    ['vi', 'mjs', vitest],
+  ])("automocks an app's bus and registry with %s.mock", async (runner, extension, command) => {
+    const { directory } = project()
+    const isEsm = extension === 'mjs'
+    const importOf = (names: string, from: string) =>
+      isEsm ? `import { ${names} } from '${from}'` : `const { ${names} } = require('${from}')`
+    await writeFile(
+      join(directory, `events.${extension}`),
+      `${importOf('BusRegistry, EventBus', 'resumable-bus')}
+      const bus = new EventBus(), rooms = new BusRegistry()
+      ${isEsm ? 'export' : 'module.exports ='} { bus, rooms }`,
+    )
+    await writeFile(
+      join(directory, `automock.test.${extension}`),
+      `${runner}.mock('./events.${extension}')
+      ${importOf('bus, rooms', `./events.${extension}`)}
+      ${importOf('EventBus', 'resumable-bus')}
+      test('automock', () => {
+        expect([bus.publish({ type: 'said' }), rooms.get('a')]).toEqual([undefined, undefined])
+        expect(bus.publish).toHaveBeenCalledWith({ type: 'said' })
+        expect(EventBus.name).toBe('EventBus')
+      })`,
+    )
+    expect(await execute(directory, 'node', ...command, `automock.test.${extension}`)).toContain(
+      '"numPassedTests":1,',
+    )
+  })
+
   // Version 5 needs Node 22 and has no CommonJS build.
   const installedIn = { 4: ROOT, 5: import.meta.dirname }
   test.each([
@@ -55,7 +86,7 @@ describeOnNode24('the testing kit', () => {
     ['node.test.mjs', 4, `import { test } from 'node:test'\n${ESM}`, nodeTest],
     ['node.test.cjs', 5, `const { test } = require('node:test')\n${CJS}`, nodeTest],
   ] as const)(
-    'runs as %s with fast-check %i, and lets the process exit',
+    'runs the testing kit as %s with fast-check %i, and lets the process exit',
     async (file, version, imports, command) => {
       const peer = join(project().directory, 'node_modules/fast-check')
       await rm(peer, { force: true })

@@ -195,6 +195,23 @@ describe('a subject fails with its scenario if it', () => {
   })
 })
 
+test('the printed parameters repeat a failure after run 100', async () => {
+  function check(parameters: object) {
+    let count = 0
+    const createBus = busWith()
+    return failureOf(
+      checkBus((options) => (++count < 120 ? createBus(options) : Promise.reject('late')), {
+        ...seeded,
+        endOnFailure: true,
+        ...parameters,
+      }),
+    )
+  }
+  const { message } = await check({ numRuns: 500 })
+  const [, seed, numRuns] = (/{ seed: (\S+), numRuns: (\d+) }/.exec(message) ?? []).map(Number)
+  expect((await check({ seed, numRuns })).message).toBe(message)
+})
+
 test('a seed repeats the report', async () => {
   const check = (parameters = {}) =>
     failureOf(checkConsumer({ ...texts, consume: consumerWith('never advances its cursor') }, parameters))

@@ -33,8 +33,8 @@ import { check } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
 import { hasCode } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { after } from '../../util/timer.ts'
 import { Backend } from './backend.ts'
 import { storedJsonOf } from './entries.ts'
@@ -139,7 +139,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   /** @internal Use `createLogBus`. */
   constructor(options: never, tail: never)
   constructor(options: CheckedLogOptions, tail: LogTail) {
-    tagClass(LogBus, 'LogBus')
+    markOpaque(this)
     const core = new BusCore(options, tail.window.ring)
     const queue = new PublishQueue(tail, options)
     attachHooks(this, core)

@@ -8,7 +8,7 @@
 import { EPHEMERAL_EVENT } from '../../protocol/stream-params.ts'
 import { callSafely } from '../../util/call-safely.ts'
 import { asyncDispose } from '../../util/dispose.ts'
-import { tagClass } from '../../util/tag-class.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { controlTypeOf } from '../frames/control-type.ts'
 import { FrameBuffer } from '../frames/frame-buffer.ts'
 import type { EndDetails } from '../frames/last-frame.ts'
@@ -112,7 +112,7 @@ export abstract class BaseStream<T> implements SseStream<T> {
     createReader: ReaderFactory<T>,
     onEphemeral: ConnectBusOptions['onEphemeral'],
   ) {
-    tagClass(BaseStream, 'SseStream')
+    markOpaque(this)
     this.options = options
     this.onEphemeral = onEphemeral
     this.buffer = new FrameBuffer<T>(startCursor)

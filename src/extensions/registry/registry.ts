@@ -24,8 +24,8 @@ import { bindContext } from '../../util/async-context.ts'
 import { check, checkBus } from '../../util/check.ts'
 import { asyncDispose, dispose } from '../../util/dispose.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { after, now } from '../../util/timer.ts'
 import { WeakValues } from '../../util/weak-values.ts'
 import { HistoryBudget } from './history-budget.ts'
@@ -124,7 +124,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option.
    */
   constructor(options: BusRegistryOptions<Made> = {}) {
-    tagClass(BusRegistry, 'BusRegistry')
+    markOpaque(this)
     const { create, idleMs, maxBuses, maxTotalBytes, onDiagnostic } = readOptions(options, REGISTRY_RULES)
     this.#create = create ?? (() => new EventBus() as BusLike as Made)
     this.#idleMs = idleMs || Infinity

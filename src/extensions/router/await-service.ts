@@ -9,9 +9,9 @@ import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { checkBus } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { stoppedError } from './errors.ts'
 import { listen, onEnd } from './listen.ts'
 import { parseEventPattern, patternFilter } from './match-events.ts'
@@ -105,7 +105,7 @@ export class AwaitService<Bus extends BusLike = BusLike> {
    * (`code: 'invalid_argument'`) if `bus` is not a bus.
    */
   constructor(bus: Bus) {
-    tagClass(AwaitService, 'AwaitService')
+    markOpaque(this)
     this.#bus = checkBus(bus)
   }
 

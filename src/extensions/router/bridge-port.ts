@@ -6,8 +6,8 @@ import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { listen, onEnd } from './listen.ts'
 import { type EventPattern, parseEventPattern } from './match-events.ts'
 import type { PatternSegment } from './pattern.ts'
@@ -142,7 +142,7 @@ class Bridge implements PortBridge {
   ] as const
 
   constructor(bus: BusLike, port: PortLike, label: string | undefined) {
-    tagClass(Bridge, 'PortBridge')
+    markOpaque(this)
     this.#port = port
     this.#hooks = hooksOf(bus)
     this.#subscription = listen(

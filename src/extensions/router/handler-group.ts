@@ -1,7 +1,7 @@
 /* The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
 
 import type { BusEvent } from '../../core/event.ts'
-import { tagClass } from '../../util/tag-class.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 
 /** A subscriber, as far as its calls and its group need it. */
 export interface GroupMember {
@@ -42,7 +42,7 @@ export class HandlerCall implements HandlerContext {
   declare hasTakenSignal?: boolean
 
   constructor(subscriber: GroupMember, event: BusEvent) {
-    tagClass(HandlerCall, 'HandlerContext')
+    markOpaque(this)
     this.subscriber = subscriber
     this.event = event
   }

@@ -4,8 +4,8 @@ import type { BusLike } from '../../core/bus-like.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { stoppedError } from './errors.ts'
 import { type ErrorSource, Subscriber } from './handle-events.ts'
 import { type HandlerContext, HandlerGroup } from './handler-group.ts'
@@ -89,7 +89,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
 
   /** @internal Use `startRouter`, which validates the options. */
   constructor(bus: Bus, options: SharedOptions) {
-    tagClass(EventRouter, 'EventRouter')
+    markOpaque(this)
     this.#bus = bus
     this.#options = options
   }

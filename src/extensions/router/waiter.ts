@@ -7,8 +7,8 @@ import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { dispose } from '../../util/dispose.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { onAbort } from '../../util/on-abort.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { after } from '../../util/timer.ts'
 import { AwaitTimeoutError, abortError, stoppedError } from './errors.ts'
 
@@ -50,7 +50,7 @@ export class Waiter {
   #endCallbacks: (() => void)[] | undefined = []
 
   constructor(bus: BusLike, { type, path, where, timeoutMs, signal }: WaiterOptions) {
-    tagClass(Waiter, 'ReplyWaiter')
+    markOpaque(this)
     this.path = path
     this.#where = bindContext(where)
     this.#bus = bus

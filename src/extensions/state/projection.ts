@@ -22,8 +22,8 @@ import { lossOf } from '../../core/lost-event.ts'
 import type { WithJsonEvent } from '../../core/typed-bus.ts'
 import { checkBus } from '../../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { after } from '../../util/timer.ts'
 import {
   checkSnapshot,
@@ -116,7 +116,7 @@ class BusProjection<State> implements Projection<State> {
   #failures = 0
 
   constructor(bus: BusLike, options: ProjectionOptions<State>) {
-    tagClass(BusProjection, 'Projection')
+    markOpaque(this)
     this.#value = freezeState(options.initial)
     this.epoch = bus.epoch
     this.#bus = bus

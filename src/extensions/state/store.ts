@@ -26,9 +26,9 @@ import { callSafely } from '../../util/call-safely.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { plainOptions } from '../../util/instance-options.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import { endedEarly } from './errors.ts'
 import { freezeState } from './freeze.ts'
 import { nextState, type Reducer } from './next-state.ts'
@@ -152,7 +152,7 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   #isNotifying = false
 
   constructor(url: string | URL | Channel, options: StoreOptions<State, Event>) {
-    tagClass(Store, 'StateStore')
+    markOpaque(this)
     const { initial, lazy } = readOptions(options, STORE_RULES, KNOWN_OPTIONS)
     this.#url = url
     this.#options = options

@@ -10,7 +10,7 @@ import type { Cursor } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
 import { toJson } from '../../util/json-depth.ts'
-import { tagClass } from '../../util/tag-class.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type DroppedMessages, droppedMessagesOf, MESSAGE_TYPE } from './dropped-messages.ts'
 import { EventRejectedError, replayFailure } from './errors.ts'
 import { formatEventId, type MessageAddress, parseEventId } from './event-id.ts'
@@ -65,7 +65,7 @@ export class BusEventStore implements EventStore {
   readonly #found = new Set<string>()
 
   constructor(bus: MessageBus, namespace: string) {
-    tagClass(BusEventStore, 'BusEventStore')
+    markOpaque(this)
     this.#bus = bus
     this.#dropped = droppedMessagesOf(bus)
     this.#namespace = namespace

@@ -4,6 +4,7 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import type { Server, Socket } from 'node:net'
 import { afterTurn } from '../../util/after-turn.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
 import { resetOnDestroy, responseOn } from './private-fields.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
@@ -154,7 +155,10 @@ const MERGED_HEADERS = ['access-control-expose-headers', 'vary']
 
 /** Writes status and headers. Headers that were set before stay, unless `headers` names them. Cookies and lists are merged. */
 export function writeHead(res: NodeResponse, status: number, headers: Headers): void {
-  if (res.headersSent) return
+  if (res.headersSent) {
+    reportEarlyHead(res, status, headers)
+    return
+  }
   const response = res as ServerResponse
   const given: OutgoingHttpHeaders = Object.fromEntries(headers)
   // The server's wish to close the connection outranks the route's to keep it.
@@ -168,4 +172,16 @@ export function writeHead(res: NodeResponse, status: number, headers: Headers): 
   }
   // Not `setHeader`: the response would keep each header, 400 bytes for a stream.
   response.writeHead(status, given)
+}
+
+function reportEarlyHead(res: NodeResponse, status: number, headers: Headers): void {
+  // Other middleware has responded, as after a timeout. Compression and sessions delay the end.
+  if (res.writableEnded || res.statusCode >= 300) return
+  // Without its header, the client of `resumable` takes the end mark for data.
+  if (res.statusCode === status && isEventStream(headers) && !headers.has('resumable-run')) return
+  printUnhandled(
+    'the status and headers of a response are lost, because others were already sent. Remove res.flushHeaders() and res.writeHead() from the route and its middleware',
+    undefined,
+    `status ${status}`,
+  )
 }

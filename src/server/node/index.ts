@@ -55,7 +55,7 @@ export type {
 } from '../web/index.ts'
 export type { NodeRequest, NodeResponse } from './exchange.ts'
 export { type AgentStream, type SpawnAgentOptions, spawnAgent } from './spawn-agent/spawn-agent.ts'
-export { toNodeHandler } from './to-node-handler.ts'
+export { type FetchHandler, toNodeHandler } from './to-node-handler.ts'
 export {
   toNodeUpgradeHandler,
   type UpgradeHandler,

@@ -33,6 +33,7 @@ import { requestOf } from './request.ts'
 import { ResponseWriter } from './response-writer.ts'
 import { earlierSetback, sendAway } from './send-away.ts'
 
+/** A handler of the Fetch API, as `toNodeHandler` takes it. */
 export type FetchHandler = (request: Request) => Response | Promise<Response>
 
 /**

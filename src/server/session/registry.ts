@@ -2,8 +2,8 @@ import type { BusLike } from '../../core/bus-like.ts'
 import { check } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
 import { createError } from '../../util/errors.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
-import { tagClass } from '../../util/tag-class.ts'
 import type { SessionOptions } from './options.ts'
 import { ReplyBudget } from './replies.ts'
 import { createOwnedSession, type ResumableSession, type SessionOwner } from './session.ts'
@@ -54,7 +54,7 @@ export class SessionRegistry {
 
   /** Creates an empty registry of sessions. Throws a `TypeError` or `RangeError` for an invalid option. */
   constructor(options: SessionRegistryOptions = {}) {
-    tagClass(SessionRegistry, 'SessionRegistry')
+    markOpaque(this)
     const { maxSessions, maxReplyBytes, closeLargest } = readOptions(options, REGISTRY_RULES)
     this.#maxSessions = maxSessions
     this.#owner = {

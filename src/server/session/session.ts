@@ -39,7 +39,7 @@ import { captureContext } from '../../util/async-context.ts'
 import { dispose } from '../../util/dispose.ts'
 import type { ErrorCode } from '../../util/error-code.ts'
 import { createError } from '../../util/errors.ts'
-import { tagClass } from '../../util/tag-class.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { after } from '../../util/timer.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { type DeliveryHost, SessionDelivery } from './delivery.ts'
@@ -140,7 +140,7 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
    * session starts closed. Throws a `TypeError` or `RangeError` for an invalid option.
    */
   constructor(options: SessionOptions<Bus>) {
-    tagClass(ResumableSession, 'ResumableSession')
+    markOpaque(this)
     const checked = checkSessionOptions(options as SessionOptions)
     const { id, bus, limits, stallTimeoutMs, translate } = checked
     this.id = id

@@ -1,5 +1,5 @@
 import { check, wrongType } from '../../util/check.ts'
-import { tagClass } from '../../util/tag-class.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
 import { after } from '../../util/timer.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 
@@ -76,7 +76,7 @@ export class WebSocketTransport implements TransportStream {
   readonly #endWaits = new Set<() => void>()
 
   constructor(socket: WebSocketLike) {
-    tagClass(WebSocketTransport, 'WebSocketTransport')
+    markOpaque(this)
     this.#socket = socket
     this.#callsBack = typeof (socket as { on?: unknown }).on === 'function'
     this.closed = new Promise((resolve) => {

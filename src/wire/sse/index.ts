@@ -17,6 +17,7 @@ import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { cursorBlock, frameBlock, prefixed } from './block.ts'
 
@@ -171,8 +172,20 @@ export function formatSseRetry(retry: number): string {
 
 function checkText(name: string, value: unknown, pattern = /^/): string {
   const text = typeof value === 'object' && value ? `${value}` : value
+  if (text !== value && isPlaceholder(value, text as string)) {
+    printUnhandled(
+      `an object was passed as the ${name} of an SSE block, so clients get text like [object Object]. Pass JSON.stringify(value)`,
+    )
+  }
   if (typeof text === 'string' && pattern.test(text)) return text
   throw invalidArgument(`${name} must be a string that matches ${pattern}`)
+}
+
+/** Whether an object, or an item of an array, has no text of its own. */
+function isPlaceholder(value: unknown, text: string): boolean {
+  return Array.isArray(value)
+    ? text.includes('[object Object]')
+    : text === Object.prototype.toString.call(value)
 }
 
 function checkInteger(name: string, value: number): number {

@@ -1,3 +1,4 @@
+import { createPinia, defineStore } from 'pinia'
 import { expect, it, onTestFinished } from 'vitest'
 import { ref } from 'vue'
 import { createSqliteBus } from '../../src/backends/sqlite/index.ts'
@@ -13,7 +14,7 @@ const options = { signal: AbortSignal.abort() }
 const counter = { initial: 0, reduce: (count: number) => count + 1 }
 
 it.each<[string, (bus: EventBus) => object]>([
-  ['bus', (bus) => bus],
+  ['bus', () => new EventBus()],
   ['SQLite bus', () => createSqliteBus({ database: new TestDatabase(':memory:').database, key: 'room' })],
   ['subscription', (bus) => bus.subscribe()],
   ['queue', () => new BoundedAsyncQueue({ maxSize: 1 })],
@@ -29,11 +30,39 @@ it.each<[string, (bus: EventBus) => object]>([
   ['bridge', (bus) => bridgePort(bus, new MessageChannel().port1)],
   ['session', (bus) => new ResumableSession({ bus, id: 'a' })],
   ['session registry', () => new SessionRegistry()],
-])("Vue's ref holds a %s without a Proxy", (_, create) => {
+])("Vue's ref holds a %s without a Proxy, and Pinia's patch replaces it", (_, create) => {
   const bus = new EventBus()
-  const value: { close?(): unknown } = create(bus)
-  onTestFinished(() => void [value.close?.(), bus.close()])
-  expect(ref(value).value).toBe(value)
+  const [first, second] = [create(bus), create(bus)]
+  onTestFinished(() => {
+    for (const value of [first, second, bus] as { close?(): unknown }[]) value.close?.()
+  })
+  expect(ref(first).value).toBe(first)
+  const store = defineStore('page', { state: () => ({ held: first }) })(createPinia())
+  store.$patch({ held: second })
+  expect(store.held).toBe(second)
+})
+
+it('the JSON and the snapshot of a bus have its current fields, and a cycle is still found', () => {
+  class Room extends EventBus {
+    topic = 'old'
+    peer?: Room
+  }
+  const room = new Room()
+  room.peer = room
+  expect(() => JSON.stringify(room)).toThrow(/circular/)
+  delete room.peer
+  room.topic = 'new'
+  expect(JSON.stringify(room)).toBe('{"topic":"new"}')
+  expect(new BusRegistry()).toMatchInlineSnapshot('BusRegistry {}')
+})
+
+it('a subclass keeps its own toJSON', () => {
+  class Rooms extends BusRegistry {
+    toJSON() {
+      return 'rooms'
+    }
+  }
+  expect(JSON.stringify(new Rooms())).toBe('"rooms"')
 })
 
 it('a subclass may assign a tag of its own', () => {
