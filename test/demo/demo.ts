@@ -1,9 +1,11 @@
 /** Starts the examples as a person would, and talks to the live demo. */
+
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { assertNoNotice } from '../support/notices.ts'
 
 const START = fileURLToPath(new URL('../../examples/live/start.mjs', import.meta.url))
 const PUBLISHED_URL = /http:\/\/127\.0\.0\.1:\d+/
@@ -57,6 +59,7 @@ export function addressOf(child: ChildProcess) {
   const url = new Promise<string>((resolve, reject) => {
     const read = (chunk: Buffer) => {
       output += chunk
+      assertNoNotice(`${chunk}`)
       const found = PUBLISHED_URL.exec(output)
       if (found) resolve(found[0])
     }

@@ -10,6 +10,7 @@ import { describe, onTestFinished } from 'vitest'
 import { ROOT } from '../package/support/project.ts'
 import { type Fence, fencesOf } from '../package/support/readme.ts'
 import { runtime, SKIPPED } from '../runtimes/installed.ts'
+import { assertNoNotice } from '../support/notices.ts'
 
 /** The time limit for an install and a build, in milliseconds. */
 export const BUILD_MS = 600_000
@@ -81,6 +82,7 @@ export async function serve(cwd: string, args: string[], env: NodeJS.ProcessEnv 
   onTestFinished(async () => {
     child.kill('SIGKILL')
     await exited
+    assertNoNotice(output)
   })
   const port = await new Promise<number>((resolve, reject) => {
     child.once('message', resolve)

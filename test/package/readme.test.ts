@@ -7,6 +7,7 @@ import { transform } from 'esbuild'
 import ts from 'typescript'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { printedWith } from '../support/manual/printed.ts'
+import { assertNoNotice } from '../support/notices.ts'
 import { compile, textOf } from './support/compile.ts'
 import { copyPrograms, link, ROOT, run, usePackedProject } from './support/project.ts'
 import { deadLinksOf, fencesOf, mistakesOf, readPages, type Snippet, snippetsOf } from './support/readme.ts'
@@ -162,7 +163,8 @@ describe('the manual', () => {
 
   const programs = snippets.filter((snippet) => snippet.run === 'run')
   test.concurrent.each(programs)('$file runs to its end', async (snippet) => {
-    const { stdout } = await run(project(), process.execPath, [programOf(snippet)])
+    const { stdout, stderr } = await run(project(), process.execPath, [programOf(snippet)])
+    assertNoNotice(stderr)
     if (snippet.prints !== undefined) expect(stdout.trimEnd()).toBe(snippet.prints.trimEnd())
   })
 
@@ -170,8 +172,9 @@ describe('the manual', () => {
   test.each(servers)('$file serves $path', async (snippet) => {
     const child = spawn(process.execPath, ['--import', './any-port.mjs', programOf(snippet)], {
       cwd: project().directory,
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     })
+    child.stderr?.on('data', (text) => assertNoNotice(`${text}`)).pipe(process.stderr)
     try {
       const response = await fetch(`http://127.0.0.1:${await portOf(child)}${snippet.path}`)
       expect(response.status).toBe(200)

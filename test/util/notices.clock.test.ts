@@ -1,7 +1,7 @@
 /** Mistakes that change no behavior, and are printed with their remedy. */
 
 import type { ServerResponse } from 'node:http'
-import { describe, expect, test } from 'vitest'
+import { afterEach, describe, expect, test } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { type NodeRequest, type NodeResponse, serveSse, toNodeHandler } from '../../src/server/node/index.ts'
@@ -9,8 +9,13 @@ import { sseResponse } from '../../src/server/web/index.ts'
 import { formatSseFields } from '../../src/wire/sse/index.ts'
 import { useConsole } from '../support/console.ts'
 import { serve } from '../support/http/server.ts'
+import { assertNoNotice } from '../support/notices.ts'
 
 const printed = useConsole()
+// Keeps the check of the examples in step with the wording.
+afterEach(() => {
+  for (const line of printed) expect(() => assertNoNotice(line)).toThrow()
+})
 const STREAM = { 'content-type': 'text/event-stream' }
 
 describe('headers that were sent early', () => {
