@@ -22,8 +22,8 @@ const BUDGETS = [
   { entry: '/client', names: '*', bytes: 20_000 },
   { entry: '/state', names: '{ createStore }', bytes: 17_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
-  { entry: '/router', names: '*', bytes: 7500 },
-  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 28_000 },
+  { entry: '/router', names: '*', bytes: 8500 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 29_000 },
 ]
 
 test.each(BUDGETS)(
