@@ -55,6 +55,15 @@ describe('headers that were sent early', () => {
     })
   })
 
+  test('are reported for a stream that has lost its content type', async () => {
+    const server = await serve((req, res) => {
+      ;(res as ServerResponse).flushHeaders()
+      return serveSse(endedBus(), req, res)
+    })
+    await (await fetch(server.url('/?lastEventId=0'))).text()
+    expect(printed).toEqual([expect.stringContaining('status 200')])
+  })
+
   test('are reported for a resumable stream', async () => {
     await requestTwice(
       toNodeHandler(resumable(() => new Response('data: 1\n\n', { headers: STREAM }))),

@@ -5,7 +5,7 @@ import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import type { Server, Socket } from 'node:net'
 import { afterTurn } from '../../util/after-turn.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
-import { resetOnDestroy, responseOn } from './private-fields.ts'
+import { resetOnDestroy, responseOn, wasSentWithoutType } from './private-fields.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
 const HTTP2_INTERNAL_ERROR = 2
@@ -177,8 +177,9 @@ export function writeHead(res: NodeResponse, status: number, headers: Headers): 
 function reportEarlyHead(res: NodeResponse, status: number, headers: Headers): void {
   // Other middleware has responded, as after a timeout. Compression and sessions delay the end.
   if (res.writableEnded || res.statusCode >= 300) return
+  const isStream = isEventStream(headers) && !wasSentWithoutType(res, 'text/event-stream')
   // Without its header, the client of `resumable` takes the end mark for data.
-  if (res.statusCode === status && isEventStream(headers) && !headers.has('resumable-run')) return
+  if (res.statusCode === status && isStream && !headers.has('resumable-run')) return
   printUnhandled(
     'the status and headers of a response are lost, because others were already sent. Remove res.flushHeaders() and res.writeHead() from the route and its middleware',
     undefined,

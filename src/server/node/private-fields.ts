@@ -20,3 +20,10 @@ export function queuedBytesOf(socket: object | null): number {
 export function resetOnDestroy(socket: object): void {
   ;(socket as PrivateSocket).resetAndClosing = true
 }
+
+/** Whether the head that was sent is known to lack this media type. In HTTP/1, `getHeader` misses what was passed to `writeHead`. */
+export function wasSentWithoutType(res: object, type: string): boolean {
+  const { _header, stream } = res as { _header?: string; stream?: { sentHeaders?: object } }
+  const head = _header ?? stream?.sentHeaders
+  return !!head && !JSON.stringify(head).toLowerCase().includes(type)
+}

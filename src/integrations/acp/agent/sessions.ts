@@ -36,7 +36,7 @@ const MAX_UNUSED_SESSIONS = 16
 const MAX_ENDED_SESSIONS = 10_000
 
 /** An agent may confirm a close before it responds to the prompt that this has canceled. */
-const LATE_RESPONSE_MS = 1000
+const LATE_RESPONSE_MS = 3000
 
 type Ending = 'confirmed' | 'closed' | 'moved' | 'forgotten' | 'stopped'
 

@@ -43,7 +43,7 @@ describe.each(SETUPS)('a stuck turn in version $version over $transport', (setup
     expect(await stateAfterLoad(page)).toBe('running')
     expect(await stateAfterReopening(page)).toBe('idle')
     const next = page.request('session/prompt', { ...CHAT, prompt: [textBlock('next')] })
-    await passSeconds(2)
+    await passSeconds(4)
     expect(await prompted).toMatchObject(
       setup.version === 1 ? { error: { data: { code: 'gone' } } } : { result: {} },
     )
@@ -80,7 +80,7 @@ test('over WebSocket, a prompt outlasts a close that leaves the session to anoth
   const { site, agents, page, prompted } = await stuck({ version: 1, transport: 'WebSocket' })
   await openWith(await site.connect(), CHAT)
   await page.request('session/close', CHAT)
-  await passSeconds(2)
+  await passSeconds(4)
   agents.turns.get('s0')?.()
   expect(await prompted).toHaveProperty('result')
 })
