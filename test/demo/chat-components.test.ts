@@ -135,6 +135,47 @@ describeInBrowser('the chat component', () => {
       return { ...server, page, click, shows }
     }
 
+    /** The run ends between the page's first load and its join. The load that follows is held. */
+    async function missedAnswer() {
+      const chat = await scene([QUESTION])
+      const { page, url } = chat
+      const hold = (path: string) =>
+        new Promise<Route>((resolve) => void page.route(path, resolve, { times: 1 }))
+      await chat.startRun()
+      const joining = hold('**/stream')
+      await page.clock.install({ time: 0 })
+      await page.clock.pauseAt(3_600_000)
+      await page.goto(url)
+      const stream = await joining
+      const loading = hold('**/api/chat/c')
+      chat.finish()
+      await page.fill('input', 'Next')
+      await stream.fulfill({ status: 204 })
+      return { ...chat, lastLoad: await loading }
+    }
+
+    it('keeps an answer that ended just before it joined', async () => {
+      const { page, requests, lastLoad, click } = await missedAnswer()
+      await page.press('input', 'Enter')
+      expect(await page.locator('[type=submit]:disabled').count()).toBe(1)
+      await lastLoad.continue()
+      await click('Send')
+      await expect.poll(() => requests.slice(1), PATIENCE).toEqual([['Where?', 'two three', 'Next']])
+    })
+
+    it('enables Send if the last load stalls, and ignores that load after a question', async () => {
+      const { page, requests, lastLoad, finish, click, shows } = await missedAnswer()
+      await page.clock.runFor(10_000)
+      await click('Send')
+      await shows('Nexttwo')
+      await lastLoad.fulfill({ json: [QUESTION] })
+      await (await lastLoad.request().response())?.finished()
+      finish()
+      await page.fill('input', 'Last')
+      await click('Send')
+      await expect.poll(() => requests[2]?.slice(-3), PATIENCE).toEqual(['Next', 'two three', 'Last'])
+    })
+
     it.each([
       ['a client-side tool', AFTER_OUTPUT],
       ['a tool approval', AFTER_APPROVAL],

@@ -60,10 +60,16 @@ function Chat({ id, saved }) {
     const joined = lastAssistantMessageIsCompleteWithToolCalls({ messages: saved })
       ? sendMessage(undefined, { metadata: 'join' })
       : resumeStream()
+    async function refresh() {
+      if (hasActed.current) return
+      const latest = await load(id)
+      if (!hasActed.current) setMessages(latest)
+    }
     joined
+      // A question sent before this load could erase the last answer, so Send waits for it, unless it stalls.
+      .then(() => Promise.race([refresh(), new Promise((resolve) => setTimeout(resolve, 10_000))]))
       .finally(() => setIsJoining(false))
-      .then(() => load(id))
-      .then((latest) => hasActed.current || setMessages(latest), console.warn)
+      .catch(console.warn)
   }, [id, saved, resumeStream, sendMessage, setMessages])
   const isAnswering = status === 'submitted' || status === 'streaming'
   // A message sent during a response would save the page's partial copy of it.

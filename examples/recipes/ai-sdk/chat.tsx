@@ -62,8 +62,9 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
         return initial // join anyway, which reports an expired login
       })
       .then(join)
+      // A question sent before this load could erase the last answer, so Send waits for it, unless it stalls.
+      .then(() => Promise.race([refresh(), new Promise((resolve) => setTimeout(resolve, 10_000))]))
       .finally(() => joining.current === controller && setIsJoining(false))
-      .then(refresh)
       .catch((error) => controller.signal.aborted || console.warn(error))
     return () => controller.abort()
   }, [id, initial, resumeStream, sendMessage, setMessages])
