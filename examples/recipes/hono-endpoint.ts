@@ -1,13 +1,18 @@
 // Manual: docs/integrations/own-endpoint.md
-import { Hono } from 'hono'
+import { Hono, type MiddlewareHandler } from 'hono'
 import { streamSSE } from 'hono/streaming'
 import { type BusLike, followBus } from 'resumable-bus'
 import { type Cursor, parseCursor } from 'resumable-bus/last-event-id'
 import { formatSseCursor, formatSseFrame } from 'resumable-bus/sse'
 import { checkEndpoint } from 'resumable-bus/testing'
 
+const noTransform: MiddlewareHandler = async (context, next) => {
+  await next() // streamSSE overwrites this header
+  context.header('cache-control', 'no-cache, no-transform')
+}
+
 export const createApp = (bus: BusLike) =>
-  new Hono().get('/events', (context) =>
+  new Hono().get('/events', noTransform, (context) =>
     streamSSE(context, async (stream) => {
       const items = followBus(bus, { cursor: context.req.header('last-event-id') })
       stream.onAbort(() => void items.return())

@@ -144,7 +144,9 @@ describeOnNode24('clients of a route that has switched', () => {
       'version 4 resumes after a 502, and shows a gap and an end while %s',
       async (state) => {
         const markup = await markupOf('docs/integrations/htmx.md')
-        const { bus, drop, loseRow5, shown } = await check(HTMX_4, markup, { badGateways: 2 })
+        // The script has already run once, as when the fragment is swapped in again.
+        const earlier = `${markup.replace(/hx-sse:connect=".*?"/, '')}<script>document.querySelector('#log').remove()</script>`
+        const { bus, drop, loseRow5, shown } = await check(HTMX_4, earlier + markup, { badGateways: 2 })
         const rows = '1,2,3,4,Some rows are missing,6,7,8'
         loseRow5()
         await eventually(shown).toBe(rows)

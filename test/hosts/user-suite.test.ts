@@ -50,7 +50,7 @@ describeOnNode24("an application's tests", () => {
     )
   })
 
-  test.concurrent('pass under Vitest, as do the two of the testing guide', async () => {
+  test.concurrent('pass under Vitest, as do the three of the testing guide', async () => {
     const files = ['node', 'jsdom', 'happy-dom'].map((name) => [
       `vitest-${name}.test.mjs`,
       suite(`// @vitest-environment ${name}`, 'await import', clockOf('vi')),
@@ -60,7 +60,7 @@ describeOnNode24("an application's tests", () => {
       ...Object.fromEntries(files),
       ...(await filesIn('docs/guides/testing.md')),
     })
-    expect(output).toContain(` ${3 * TESTS_WITH_FETCH + 2} passed`)
+    expect(output).toContain(` ${3 * TESTS_WITH_FETCH + 3} passed`)
   })
 
   test.concurrent('pass under node:test', async () => {

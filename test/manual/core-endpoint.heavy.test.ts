@@ -1,18 +1,26 @@
-/** The endpoint of docs/integrations/own-endpoint.md, as printed. */
+/** The routes of docs/integrations/own-endpoint.md, as printed. */
 
-import type { RequestListener } from 'node:http'
+import { getRequestListener } from '@hono/node-server'
+import compression from 'compression'
+import express from 'express'
 import { expect, test } from 'vitest'
 import type { EventBus } from '../../src/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
-import * as lastEventId from '../../src/wire/last-event-id/index.ts'
-import * as sse from '../../src/wire/sse/index.ts'
-import { evaluate, printedWith } from '../support/manual/printed.ts'
-
-const { createHandler } = evaluate<{ createHandler(bus: EventBus): RequestListener }>(
-  printedWith('integrations/own-endpoint.md', 'createHandler'),
-  { 'resumable-bus/last-event-id': lastEventId, 'resumable-bus/sse': sse },
-)
+import { createApp, createHandler } from './own-endpoint.ts'
 
 test('the endpoint from the core passes the strict checks', async () => {
   await expect(checkEndpoint(createHandler, { strict: true })).resolves.toBeUndefined()
+})
+
+test.each([
+  ['Node', createHandler],
+  ['Hono', (bus: EventBus) => getRequestListener(createApp(bus).fetch, { overrideGlobalObjects: false })],
+])("the %s route delivers behind Express's compression", async (_, createRoute) => {
+  const check = checkEndpoint((bus) => express().use(compression()).get('/events', createRoute(bus)), {
+    seed: 1,
+    numRuns: 10,
+    timeout: 10_000,
+    endOnFailure: true,
+  })
+  await expect(check).resolves.toBeUndefined()
 })

@@ -1,26 +1,11 @@
 /** The endpoint of docs/integrations/own-endpoint.md, as printed. test/package/readme.test.ts runs its `checkEndpoint`. */
 
-import * as hono from 'hono'
-import * as streaming from 'hono/streaming'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
 import * as root from '../../src/index.ts'
-import * as lastEventId from '../../src/wire/last-event-id/index.ts'
-import * as sse from '../../src/wire/sse/index.ts'
 import { range } from '../support/bus/frames.ts'
-import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
-
-const { createApp } = evaluate<{ createApp(bus: root.BusLike): hono.Hono }>(
-  printedWith('integrations/own-endpoint.md', 'streamSSE').replace(/^await checkEndpoint.*/m, ''),
-  {
-    hono,
-    'hono/streaming': streaming,
-    'resumable-bus': root,
-    'resumable-bus/last-event-id': lastEventId,
-    'resumable-bus/sse': sse,
-  },
-)
+import { createApp } from './own-endpoint.ts'
 
 /** Collects event IDs and resync reasons until the stream ends. */
 function read(bus: root.BusLike, headers: Record<string, string> = {}) {

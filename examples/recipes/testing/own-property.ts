@@ -1,4 +1,4 @@
-// Manual: docs/guides/testing.md
+// Manual: docs/reference/testing.md
 import * as fc from 'fast-check'
 import { EventBus } from 'resumable-bus'
 import { connectBus } from 'resumable-bus/client'

@@ -1,5 +1,6 @@
 // Manual: docs/guides/testing.md
 import { BusRegistry } from 'resumable-bus'
+import { checkEndpoint } from 'resumable-bus/testing'
 import { sseResponse } from 'resumable-bus/web'
 import { afterEach, expect, test, vi } from 'vitest'
 
@@ -23,3 +24,7 @@ test('replays one room, and releases idle rooms', async () => {
   await vi.advanceTimersByTimeAsync(180_000)
   expect(rooms.size).toBe(0)
 })
+
+test('resumes', async () => {
+  await checkEndpoint((bus) => createRoute(new BusRegistry({ create: () => bus })))
+}, 60_000)

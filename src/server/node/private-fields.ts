@@ -1,4 +1,4 @@
-/* The private fields of Node's sockets that this package uses. Each is optional, since other runtimes may lack it. */
+/* The private fields of Node's sockets and responses that this package uses. Each is optional, since other runtimes may lack it. */
 
 interface PrivateSocket {
   readonly _httpMessage?: object | null

@@ -42,6 +42,7 @@ export type FetchHandler = (request: Request) => Response | Promise<Response>
  *
  * The body is streamed with backpressure. When the client disconnects, `request.signal` aborts and the body is
  * canceled. A malformed `Host`, or a `.` or `..` path segment, gets a 400 without a call of the handler.
+ * The request has the headers that the client sent, whatever middleware has changed in `req.headers`.
  *
  * If the handler throws, rejects or returns no `Response`, the client gets a 500. If the body fails midway, the client
  * receives the bytes written so far and sees an incomplete response. Either error is printed, unless the client has
