@@ -29,20 +29,26 @@ function express(passport) {
     responses.push(res)
     next()
   })
+  app.use(require('compression')())
   app.use(require('express-session')({ secret, resave: true, saveUninitialized: false, ...options }))
   if (passport) {
     passport.serializeUser((user, done) => done(null, user))
     passport.deserializeUser((user, done) => done(null, user))
     app.use(passport.session())
+  } else {
+    app.use((req, _res, next) => {
+      req.user = req.session.user
+      next()
+    })
   }
-  const requireLogin = (req, res, next) => (req.user || req.session.user ? next() : res.sendStatus(401))
+  const requireLogin = (req, res, next) => (req.user ? next() : res.sendStatus(401))
+  printed({ require, module: {}, app, bus, requireLogin })
   app.post('/login', (req, res) => {
-    if (passport) return req.login('ann', () => res.end())
-    req.session.user = 'ann'
+    if (passport) return req.login({ id: 'ann' }, () => res.end())
+    req.session.user = { id: 'ann' }
     res.end()
   })
   app.get('/account', requireLogin, (_req, res) => res.end())
-  printed({ require, app, bus, requireLogin })
   app.listen(0, '127.0.0.1')
 }
 

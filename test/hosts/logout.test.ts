@@ -9,15 +9,15 @@ import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode, printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
 import { until } from '../support/until.ts'
-import { BUILD_MS, describeOnNode24, execute, serve, temporaryFolder } from './support.ts'
+import { BUILD_MS, describeOnNode24, execute, filesIn, serve, temporaryFolder } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
 const routeAt = (start: string) => {
   const code = printedWith('integrations/frameworks.md', start)
   return `${code.slice(code.indexOf(start)).split('\n})')[0]}\n})`
 }
-const EXPRESS = printedCode('production/security.md', 'logout.ts')
-const PASSPORT = EXPRESS.replace('req.session.destroy(', 'req.logout(')
+const PASSPORT = printedCode('production/security.md', 'logout.ts')
+const EXPRESS = PASSPORT.replace('req.logout((', 'req.session.destroy((')
 const FASTIFY = routeAt("app.get('/events', (request, reply)")
 const KOA = routeAt('new Koa()').replace('new Koa()', 'app')
 
@@ -46,7 +46,16 @@ describeOnNode24('logging out', () => {
   const project = usePackedProject()
 
   beforeAll(async () => {
-    await link(project(), 'express', 'fastify', 'koa', '@types/express', '@types/node')
+    await link(
+      project(),
+      'compression',
+      'express',
+      'fastify',
+      'koa',
+      '@types/express',
+      '@types/node',
+      '@types/ws',
+    )
     for (const name of LIBRARIES) {
       const target = join(project().directory, 'node_modules', name)
       await mkdir(dirname(target), { recursive: true })
@@ -64,13 +73,24 @@ describeOnNode24('logging out', () => {
     return send('GET', '/account')
   }
 
-  test('compiles', async () => {
-    const given = `import 'express-session'
-      declare const app: import('express').Express
-      declare const requireLogin: import('express').RequestHandler
-      declare const bus: import('resumable-bus').EventBus`
-    await writeFile(join(project().directory, 'logout.ts'), `${given}\n${EXPRESS}`)
-    await typeCheck(project(), '--noEmit', '--strict', '--skipLibCheck', 'logout.ts')
+  test('compiles, as do the recipes that build on it', async () => {
+    const files = {
+      'given.d.ts': `declare const app: import('express').Express
+        declare const server: import('node:http').Server
+        declare const requireLogin: import('express').RequestHandler
+        declare const bus: import('resumable-bus').EventBus
+        declare const respond: import('resumable-bus/node').FetchHandler
+        declare const connectAgent: import('resumable-bus/acp').AcpBridgeOptions['connectAgent']
+        declare namespace Express {
+          interface Request { user?: { id: string }; logout(done: (error: unknown) => void): void }
+        }`,
+      ...(await filesIn('docs/production/security.md')),
+      'without-passport.ts': `import 'express-session'\n${EXPRESS}`,
+      'route.ts': printedWith('guides/pages.md', 'user.projects'),
+      'page.ts': printedWith('guides/pages.md', "location.assign('/login')"),
+    }
+    for (const [name, text] of Object.entries(files)) await writeFile(join(project().directory, name), text)
+    await typeCheck(project(), '--noEmit', '--strict', '--skipLibCheck', ...Object.keys(files))
   })
 
   test.each([
@@ -99,7 +119,7 @@ describeOnNode24('logging out', () => {
     timeout: BUILD_MS,
   }, async () => {
     const app = await temporaryFolder()
-    const dependencies = { express: '^4', 'express-session': '^1', redis: '^4' }
+    const dependencies = { compression: '^1', express: '^4', 'express-session': '^1', redis: '^4' }
     await writeFile(join(app, 'package.json'), JSON.stringify({ private: true, dependencies }))
     await execute(app, 'npm', 'install', project().tarball)
     const require = createRequire(join(app, 'package.json'))

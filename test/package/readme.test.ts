@@ -72,6 +72,9 @@ const HOST_FILES = [
   'docs-backends-redis-md/instrumentations.ts',
   'docs-backends-redis-md/sentry.ts',
   'docs-integrations-frameworks-md/main.ts',
+  'docs-production-security-md/agents.ts',
+  'docs-production-security-md/as-user.ts',
+  'docs-production-security-md/chat.ts',
   'docs-production-security-md/logout.ts',
 ]
 
