@@ -11,7 +11,7 @@ const IDLE_MS = 600_000
 const hosts = ['127.0.0.1', 'localhost', '[::1]']
 const sessions = new Map<
   string,
-  { user: string; handle(req: IncomingMessage, res: ServerResponse): Promise<void> }
+  { user: string; handle(req: IncomingMessage, res: ServerResponse): Promise<void>; close(): Promise<void> }
 >()
 const notFound = { jsonrpc: '2.0', id: null, error: { code: -32001, message: 'Session not found' } }
 
@@ -26,6 +26,11 @@ createServer(async (req, res) => {
   // A 404 tells the client to start a new session.
   res.writeHead(404, { 'content-type': 'application/json' }).end(JSON.stringify(notFound))
 }).listen(3000, '127.0.0.1')
+
+/** Call it after a logout, or the user's open streams continue. */
+export async function closeSessions(user: string) {
+  for (const session of [...sessions.values()]) if (session.user === user) await session.close()
+}
 
 async function begin(user: string, req: IncomingMessage, res: ServerResponse) {
   const owned = [...sessions.values()].filter((session) => session.user === user)
@@ -52,7 +57,8 @@ async function begin(user: string, req: IncomingMessage, res: ServerResponse) {
     clearTimeout(idle)
     sessions.delete(id)
   }
-  sessions.set(id, { user, handle }) // before any await, so that concurrent requests count toward the limits
+  const close = () => transport.close()
+  sessions.set(id, { user, handle, close }) // before any await, so that concurrent requests count toward the limits
   await new McpServer({ name: 'mine', version: '1.0.0' }).connect(transport)
   await handle(req, res)
 }

@@ -6,7 +6,8 @@ import { serveChannels } from 'resumable-bus/node'
 import { createRedisBus } from 'resumable-bus/redis'
 import { presenceChannel } from './presence.mjs' // copy it from examples/board
 
-declare function authenticate(req: IncomingMessage): { id: string; rooms: string[] } | undefined
+type User = { id: string; rooms: string[]; signal: AbortSignal } // abort at logout
+declare function authenticate(req: IncomingMessage): User | undefined
 
 const client = createClient({ url: 'redis://127.0.0.1:6379' })
 const buses = new BusRegistry({
@@ -20,5 +21,5 @@ createServer((req, res) => {
   const resolve = async (name: string) =>
     user.rooms.some((room) => name === `room:${room}:presence`) &&
     presenceChannel(await buses.get(name), user.id)
-  void serveChannels(resolve, req, res, { maxDurationMs: 30_000 })
+  void serveChannels(resolve, req, res, { maxDurationMs: 30_000, signal: user.signal })
 }).listen(3000, '127.0.0.1')

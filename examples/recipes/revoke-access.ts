@@ -4,7 +4,7 @@ import type { EventBus } from 'resumable-bus'
 import { type ChannelSource, serveChannels } from 'resumable-bus/node'
 
 type Chat = { message: { to: string[]; text: string } }
-declare const accessChanges: EventBus<{ changed: { userId: string } }> // publish here after you update the database
+declare const accessChanges: EventBus<{ changed: { userId: string } }> // publish here after a logout or a change of access is stored
 declare function chatOf(userId: string, room: string): Promise<EventBus<Chat> | undefined> // checks the database
 
 export async function serveChats(userId: string, req: IncomingMessage, res: ServerResponse) {
