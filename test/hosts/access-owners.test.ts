@@ -1,0 +1,239 @@
+/** The recipes that give runs, agents and MCP sessions an owner. Every visitor sends a forged `x-user-id`. */
+
+import { join } from 'node:path'
+import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import * as node from '../../src/server/node/index.ts'
+import { MockAgent, update } from '../support/acp/agent.ts'
+import {
+  ACP_PARAMS,
+  type App,
+  openSession,
+  read,
+  SECURITY,
+  startApp,
+  type Untyped,
+  type Visitor,
+} from '../support/manual/access-app.ts'
+import { printedCode, printedWith } from '../support/manual/printed.ts'
+import { describeOnNode24, temporaryFolder } from './support.ts'
+
+const JSON_HEADERS = { 'content-type': 'application/json', accept: 'application/json, text/event-stream' }
+const initialize = (params: object) => JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'initialize', params })
+
+function runBridge(app: App, code: string, given: object) {
+  const { bridge } = app.run(`${code}export { bridge }`, given)
+  onTestFinished(() => bridge.close())
+}
+
+describeOnNode24('owners', () => {
+  test.each([SECURITY, 'guides/resumable-responses.md'])('only its user reads a run of %s', async (page) => {
+    const app = await startApp()
+    const { userOf, userRoute }: Untyped = app.modules['./as-user.js']
+    const runs: { user: string; body: ReadableStreamDefaultController }[] = []
+    const respond = (request: Request) =>
+      new Response(new ReadableStream({ start: (body) => void runs.push({ user: userOf(request), body }) }), {
+        headers: { 'content-type': 'text/event-stream' },
+      })
+    function write(n: number) {
+      for (const { user, body } of runs) body.enqueue(Buffer.from(`data: ${user}#${n}\n\n`))
+    }
+    const { POST, GET } = app.run(printedWith(page, 'resumable(respond'), { respond, userOf })
+    if (POST) app.express.route('/chat/:id').post(userRoute(POST)).get(userRoute(GET))
+    const post = (visitor: Visitor, more = {}) =>
+      visitor.send('POST', '/chat/1', { 'idempotency-key': 'same', ...more })
+
+    const ann = read(await post(app.ann))
+    expect((await app.bob.send('GET', '/chat/1')).status).toBe(204)
+    const bob = read(await post(app.bob))
+    write(1)
+    expect([await ann.upTo('ann#1'), await bob.upTo('bob#1')]).toEqual([['ann#1'], ['bob#1']])
+    write(2)
+    const rest = { range: 'bytes=13-' }
+    for (const user of ['ann', 'bob']) {
+      const phone = await app.logIn(user)
+      expect(await read(await phone.send('GET', '/chat/1')).upTo(`${user}#2`)).toEqual([
+        `${user}#1`,
+        `${user}#2`,
+      ])
+      expect(await read(await post(phone, rest)).upTo(`${user}#2`)).toEqual([`${user}#2`])
+    }
+    // A header would trim the first ID, and cannot hold the second.
+    for (const id of ['ann ', '安'])
+      expect((await (await app.logIn(id)).send('GET', '/chat/1')).status).toBe(204)
+
+    await app.ann.logOut()
+    write(3)
+    expect(await ann.upTo('ann#3')).toEqual(['ann#1', 'ann#2'])
+    expect(await bob.upTo('bob#3')).toEqual(['bob#1', 'bob#2', 'bob#3'])
+    for (const { body } of runs) body.close()
+    for (const visitor of [app.ann, app.stranger]) {
+      const responses = [await post(visitor), await post(visitor, rest), await visitor.send('GET', '/chat/1')]
+      expect(responses.map(({ status }) => status)).toEqual([401, 401, 401])
+    }
+  })
+
+  test('a handler sees the header that the client sent, not that of middleware, unless it is a userRoute', async () => {
+    const { express, modules, bob } = await startApp()
+    const { userOf, userRoute }: Untyped = modules['./as-user.js']
+    const handler = (request: Request) => new Response(userOf(request))
+    express.use((req, _res, next) => {
+      req.headers['x-user-id'] = 'middleware'
+      next()
+    })
+    express.get('/bare', node.toNodeHandler(handler)).get('/wrapped', userRoute(handler))
+    expect(await (await bob.send('GET', '/bare')).text()).toBe('ann')
+    expect(await (await bob.send('GET', '/wrapped')).text()).toBe('bob')
+  })
+
+  describe.each(['http', 'ws'])('the ACP bridge behind Express, over %s', (scheme) => {
+    async function start() {
+      const app = await startApp()
+      const agents = new Map<string, MockAgent>()
+      function connectAgent({ owner }: { owner: string }) {
+        const agent = new MockAgent()
+        agents.set(owner, agent)
+        return agent.stream
+      }
+      runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent })
+      const open = ({ headers }: Visitor, origin = 'https://app.example') =>
+        openSession(`${app.url.replace('http', scheme)}/acp`, { ...headers, origin })
+      return { app, agents, open }
+    }
+
+    test('gives each user their own agent, live and on a resume, until their logout', async () => {
+      const { app, agents, open } = await start()
+      const [ann, bob] = [await open(app.ann), await open(app.bob)]
+      expect([...agents.keys()]).toEqual(['ann', 'bob'])
+      function say(n: number) {
+        for (const [user, agent] of agents)
+          agent.send({ jsonrpc: '2.0', method: 'session/update', params: update('s1', `${user}#${n}`) })
+      }
+      say(1)
+      await Promise.all([ann('ann#1'), bob('bob#1')])
+      for (const user of agents.keys()) app.logout.endStreams(user)
+      say(2)
+      await ann('ann#2')
+      await app.ann.logOut()
+      say(3)
+      expect(await ann('ann#3')).toEqual(['ann#1', 'ann#2'])
+      expect(await bob('bob#3')).toEqual(['bob#1', 'bob#2', 'bob#3'])
+      expect((await app.ann.send('GET', '/account')).status).toBe(401)
+    })
+
+    test('refuses a stranger, and a page of another origin', async () => {
+      const { app, agents, open } = await start()
+      await expect(open(app.stranger)).rejects.toThrow(/401/)
+      await expect(open(app.ann, 'https://other.example')).rejects.toThrow(/403/)
+      expect(agents.size).toBe(0)
+    })
+  })
+
+  describe('the ACP guide', () => {
+    async function start() {
+      const app = await startApp()
+      const spawnAgent = vi.fn((..._args: Untyped[]) => new MockAgent().stream)
+      app.modules['resumable-bus/node'] = { ...node, spawnAgent }
+      return { app, spawnAgent }
+    }
+
+    test('needs the token to start an agent, and to read its connection', async () => {
+      const { app, spawnAgent } = await start()
+      runBridge(app, printedWith('guides/acp.md', 'createAcpBridge('), { console: { log() {} } })
+      const { send } = app.stranger
+      const token = { authorization: 'Bearer token' }
+      const begin = (headers: object) =>
+        send('POST', '/recipe', { ...JSON_HEADERS, ...headers }, initialize(ACP_PARAMS))
+      const stream = {
+        accept: 'text/event-stream',
+        'acp-connection-id': (await begin(token)).headers.get('acp-connection-id'),
+      }
+      for (const headers of [{}, { authorization: 'Bearer other' }, { 'last-event-id': '0' }]) {
+        expect((await begin(headers)).status).toBe(401)
+        expect((await send('GET', '/recipe', { ...stream, ...headers })).status).toBe(401)
+      }
+      expect((await send('GET', '/recipe', { ...stream, ...token })).status).toBe(200)
+      expect(spawnAgent).toHaveBeenCalledOnce()
+    })
+
+    test("gives each user a home, and none of the server's other variables", async () => {
+      const { app, spawnAgent } = await start()
+      const folder = await temporaryFolder()
+      app.modules['node:path'] = { resolve: (...parts: string[]) => join(folder, ...parts) }
+      const env = { PATH: '/bin', ANTHROPIC_API_KEY: 'key' }
+      const process = { env: { ...env, DATABASE_URL: 'private' } }
+      const { connectAgent } = app.run(printedWith('guides/acp.md', 'const HOME'), { process })
+      runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent })
+      for (const { headers } of [app.ann, app.bob, await app.logIn('../ann')])
+        await openSession(`${app.url}/acp`, headers)
+      await expect(connectAgent({})).rejects.toThrow('user ID')
+      const passed = spawnAgent.mock.calls.map((args) => args[2].env)
+      expect(passed).toEqual(Array(3).fill({ ...env, HOME: expect.stringMatching(/\/homes\/\w+$/) }))
+      expect(new Set(passed.map(({ HOME }) => HOME)).size).toBe(3)
+    })
+  })
+
+  test('only its user reads an MCP session, live and on a resume, until their logout', async () => {
+    const app = await startApp()
+    const servers: McpServer[] = []
+    app.modules['@modelcontextprotocol/sdk/server/mcp.js'] = {
+      McpServer: class extends McpServer {
+        constructor(info: Untyped) {
+          super(info, { capabilities: { logging: {} } })
+          servers.push(this)
+        }
+      },
+    }
+    const code = printedWith('integrations/mcp.md', 'closeSessions').replace(/^const userOf.*/m, '')
+    const { closeSessions } = app.run(code, { userOf: (req: Untyped) => app.userOf(req)?.id })
+    onTestFinished(() => closeSessions('bob'))
+    const hello = initialize({
+      protocolVersion: '2025-11-25',
+      capabilities: {},
+      clientInfo: { name: 'test', version: '1' },
+    })
+    async function begin({ send }: Visitor) {
+      const response = await send('POST', '/recipe', JSON_HEADERS, hello)
+      await response.text()
+      const headers = { ...JSON_HEADERS, 'mcp-session-id': response.headers.get('mcp-session-id') }
+      const server = servers.at(-1)?.server
+      const say = (data: string) => server?.transport && server.sendLoggingMessage({ level: 'info', data })
+      return {
+        headers,
+        say,
+        transport: server?.transport as Untyped,
+        live: read(await send('GET', '/recipe', headers)),
+      }
+    }
+    expect((await app.stranger.send('POST', '/recipe', JSON_HEADERS, hello)).status).toBe(401)
+    const [ann, bob] = [await begin(app.ann), await begin(app.bob)]
+    await bob.say('bob#1')
+    await ann.say('ann#1')
+    expect(await ann.live.upTo('ann#1')).toEqual(['ann#1'])
+    ann.transport.closeStandaloneSSEStream()
+    await ann.say('ann#2')
+    const resume = {
+      ...ann.headers,
+      'last-event-id': ann.live.values
+        .join('')
+        .match(/(?<=^id: ).*/gm)
+        ?.at(-1),
+    }
+    for (const headers of [ann.headers, resume]) {
+      expect((await app.bob.send('GET', '/recipe', headers)).status).toBe(404)
+      expect((await app.stranger.send('GET', '/recipe', headers)).status).toBe(401)
+    }
+    const resumed = read(await app.ann.send('GET', '/recipe', resume))
+    await resumed.upTo('ann#2')
+
+    await app.ann.logOut()
+    await closeSessions('ann')
+    await ann.say('ann#3')
+    await bob.say('bob#2')
+    expect([await resumed.upTo('ann#3'), await bob.live.upTo('bob#2')]).toEqual([
+      ['ann#2'],
+      ['bob#1', 'bob#2'],
+    ])
+    expect((await app.ann.send('GET', '/recipe', resume)).status).toBe(401)
+  })
+})

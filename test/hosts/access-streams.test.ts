@@ -1,0 +1,320 @@
+/** The recipes that decide who may read a bus, with two users and a stranger. */
+
+import { createClient } from 'redis'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { z } from 'zod'
+import { createProjection } from '../../src/extensions/state/index.ts'
+import { BusRegistry, EventBus } from '../../src/index.ts'
+import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
+import { type App, read, SECURITY, startApp, type Untyped } from '../support/manual/access-app.ts'
+import { loadRecipe } from '../support/manual/presence-recipe.ts'
+import { printedCode, printedWith } from '../support/manual/printed.ts'
+import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
+import { until } from '../support/until.ts'
+import { describeOnNode24 } from './support.ts'
+
+interface Recipe {
+  /** Mounts the recipe, and returns a function that publishes for one user. */
+  mount(app: App): (user: string, data: string) => unknown
+  /** Where a user's events are, if the client names them. */
+  target?: (user: string) => string
+  /** Announces that Ann has lost her room. */
+  revoke?: (app: App) => unknown
+}
+
+const type = 'note'
+const endStreams = (app: App) => app.logout.endStreams('ann')
+const announceChange = (app: App, userId = 'ann') => app.bus.publish({ type: 'changed', data: { userId } })
+
+const channels =
+  (prefix: string): Recipe['mount'] =>
+  (app) => {
+    app.guard()
+    const code = `export { buses }\n${printedWith('guides/channels.md', 'const buses')}`
+    const { buses } = app.route(code, 'void serveChannels', (user) => ({
+      user: { ...user, rooms: new Set(user.rooms) },
+    }))
+    return (user, data) => buses.get(`${prefix}:${user}`).publish({ type, data })
+  }
+
+function mountFilter(app: App) {
+  app.guard()
+  return app.route(printedWith(SECURITY, 'const announce'), 'void serveSse', ({ id, signal }) => ({
+    user: id,
+    signal,
+  }))
+}
+
+const RECIPES = {
+  'pages: the route': {
+    target: (user) => `/projects/${user}/events`,
+    revoke: endStreams,
+    mount({ run, userOf }) {
+      const { projects } = run(`${printedWith('guides/pages.md', 'const projects')}export { projects }`, {
+        userOf,
+      })
+      return (user, data) => projects.get(user).publish({ type, data })
+    },
+  },
+  'channels: an inbox': { target: () => '/recipe#inbox', mount: channels('inbox') },
+  'channels: a room': { target: (user) => `/recipe#${user}`, revoke: endStreams, mount: channels('room') },
+  'channels: revoking access': {
+    target: () => '/recipe#chat',
+    revoke: announceChange,
+    mount(app) {
+      const chat = new EventBus()
+      const { serveChats } = app.run(printedWith('guides/channels.md', 'serveChats'), {
+        accessChanges: app.bus,
+        chatOf: async (user: string) => (app.rooms[user]?.length ? chat : undefined),
+      })
+      app.guard().all('/recipe', (req, res) => {
+        const { id, signal } = app.userOf(req)
+        signal.onabort = () => announceChange(app, id)
+        return serveChats(id, req, res)
+      })
+      return (user, text) => chat.publish({ type, data: { to: [user], text } })
+    },
+  },
+  'live state: one store per login': {
+    target: (user) => `/recipe?user=${user}`,
+    mount({ route }) {
+      const buses = new BusRegistry({ maxTotalBytes: 2 ** 20 })
+      route(printedWith('guides/live-state.md', 'pageUser'), 'const pageUser', (user) => {
+        const bus = buses.get(`${user?.id}`)
+        const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1 })
+        return { bus, projection, session: user && { user: user.id, signal: user.signal } }
+      })
+      return (user, data) => buses.get(user).publish({ type, data })
+    },
+  },
+  'rooms: a bus per user': {
+    mount: ({ route }) =>
+      route(printedWith('guides/rooms.md', 'const inboxes'), '// In your route', (user) => ({ user })).notify,
+  },
+  'rooms: a shared bus': {
+    mount({ route }) {
+      const imports = printedWith('guides/rooms.md', 'const inboxes').split('\n\n')[0]
+      const code = `${imports}\nexport ${printedWith('guides/rooms.md', 'const shared')}`
+      const { shared } = route(code, 'if (', (user) => ({ user }))
+      return (user, text) => shared.publish({ type, data: { to: [user], text } })
+    },
+  },
+  'snapshots: per-user state': {
+    mount({ guard, route, bus }) {
+      guard()
+      route(printedWith('guides/snapshots.md', 'rowsOf'), 'void serveSse', (user) => ({
+        team: user.rooms[0],
+        permissionsChanged: user.signal,
+        rowsOf: (team: string) => [`row of ${team}`],
+      }))
+      return (user, data) => bus.publish({ type, data, path: `/teams/${user}` })
+    },
+  },
+  'security: a filter': { mount: (app) => mountFilter(app).notify },
+} satisfies Record<string, Recipe>
+
+describeOnNode24('access to streams', () => {
+  describe.each<[string, Recipe]>(Object.entries(RECIPES))(
+    '%s',
+    (_name, { mount, revoke, target = () => '/recipe' }) => {
+      async function start() {
+        const app = await startApp()
+        const publishFor = mount(app)
+        function publish(...numbers: number[]) {
+          for (const n of numbers) for (const user of ['ann', 'bob']) publishFor(user, `${user}#${n}`)
+        }
+        return {
+          app,
+          publish,
+          ann: await app.ann.open(target('ann')),
+          bob: await app.bob.open(target('bob')),
+        }
+      }
+
+      test('gives users only their own events, live and on a resume, and refuses a stranger', async () => {
+        const { app, publish, ...live } = await start()
+        publish(1, 2)
+        for (const user of ['ann', 'bob'] as const) {
+          expect(await live[user].upTo(`${user}#2`)).toEqual([`${user}#1`, `${user}#2`])
+          live[user].stream.close()
+        }
+        publish(3, 4)
+        for (const user of ['ann', 'bob'] as const) {
+          const resumed = await app[user].open(target(user), live[user].stream.cursor)
+          expect(await resumed.upTo(`${user}#4`)).toEqual([`${user}#3`, `${user}#4`])
+        }
+        for (const [index, cursor] of [undefined, 0, live.ann.stream.cursor].entries()) {
+          expect((await app.stranger.open(target('ann'), cursor)).error).toMatchObject({ status: 401 })
+          const bob = await app.bob.open(target('ann'), cursor)
+          expect(bob.isOver).toBe(target('ann') !== target('bob'))
+          publish(5 + index)
+          expect(`${await bob.upTo(`bob#${5 + index}`)}`).not.toContain('ann')
+        }
+      })
+
+      test.each(revoke ? ['logout', 'revocation'] : ['logout'])('sends nothing after a %s', async (end) => {
+        const { app, publish, ann, bob } = await start()
+        if (end === 'logout') await app.ann.logOut()
+        else {
+          app.rooms.ann = []
+          await revoke?.(app)
+        }
+        publish(1)
+        expect([await ann.upTo('ann#1'), await bob.upTo('bob#1')]).toEqual([[], ['bob#1']])
+        const refusal = target('ann').includes('#') ? { code: 'channel_refused' } : { status: 403 }
+        expect(ann.error).toMatchObject(end === 'logout' ? { status: 401 } : refusal)
+      })
+    },
+  )
+
+  test.each([
+    ['one login', undefined],
+    ['a second login', 'ann'],
+    ["Bob's login over Ann's session", 'bob'],
+  ])("a logout after %s ends the older tab's stream, and other devices miss nothing", async (_name, next) => {
+    const { ann, bus, logIn, logout } = await startApp()
+    const tab = await ann.open('/events', 0)
+    const phone = await (await logIn('ann')).open('/events', 0)
+    if (next) await ann.logIn(next)
+    await ann.logOut()
+    for (const data of ['ann#1', 'ann#2']) bus.publish({ type, data })
+    expect([await tab.upTo('ann#1'), await phone.upTo('ann#2')]).toEqual([[], ['ann#1', 'ann#2']])
+    expect(tab.error).toMatchObject({ status: 401 })
+    phone.stream.close()
+    await until(() => logout.streams.size === 0)
+  })
+
+  test('a page goes to the login after a 401, but not after a 403', async () => {
+    const app = await startApp()
+    RECIPES['pages: the route'].mount(app)
+    app.rooms.ann = ['website']
+    const client: Untyped = app.modules['resumable-bus/client']
+    const [ann, bob, stranger] = [app.ann, app.bob, app.stranger].map(({ headers }) => {
+      const page = { status: '', assign: vi.fn() }
+      function watchBus(path: string, options: Untyped) {
+        function onStatus(status: string, error: unknown) {
+          page.status = status
+          options.onStatus(status, error)
+        }
+        const stop = client.watchBus(app.url + path, { ...options, headers, onStatus, maxRetryMs: 10 })
+        onTestFinished(() => stop())
+      }
+      app.modules['resumable-bus/client'] = { ...client, watchBus }
+      app.run(printedWith('guides/pages.md', '/projects/website/events'), { location: page })
+      return page
+    })
+    await until(() => ann?.status === 'live' && bob?.status === 'closed' && stranger?.status === 'closed')
+    expect([ann, bob, stranger].map((page) => page?.assign.mock.calls)).toEqual([[], [], [['/login']]])
+    await app.ann.logOut()
+    await until(() => ann?.status === 'closed')
+    expect(ann?.assign.mock.calls).toEqual([['/login']])
+  })
+
+  test("a user who changes teams gets the new team's snapshot, and none of the old team's events", async () => {
+    const app = await startApp()
+    const publish = RECIPES['snapshots: per-user state'].mount(app)
+    const ann = await app.ann.open('/recipe')
+    await until(() => ann.values.length > 0)
+    app.rooms.ann = ['bob']
+    endStreams(app)
+    publish('ann', 'ann#1')
+    await until(() => ann.opens() === 2)
+    publish('ann', 'ann#2')
+    publish('bob', 'bob#1')
+    expect(await ann.upTo('bob#1')).toEqual(['bob#1'])
+    expect(JSON.stringify(ann.values).match(/row of \w+/g)).toEqual(['row of ann', 'row of bob'])
+  })
+
+  test('members read nothing from before they joined, or after their logout', async () => {
+    const { guard, route, bus, ann, bob, stranger } = await startApp()
+    guard()
+    route(printedWith('guides/switching.md', 'joinedAtId'), 'serveSse(bus', ({ id, signal }) => ({
+      member: { joinedAtId: id === 'ann' ? 1 : 2, signal },
+    }))
+    const publish = () => bus.publish({ type, data: `all#${bus.lastEventId + 1}` })
+    publish()
+    publish()
+    const request = ['GET', '/recipe', { 'last-event-id': '0' }] as const
+    const [hers, his] = [read(await ann.send(...request)), read(await bob.send(...request))]
+    expect((await stranger.send(...request)).status).toBe(401)
+    publish()
+    await hers.upTo('all#3')
+    await ann.logOut()
+    publish()
+    expect(await hers.upTo('all#4')).toEqual(['all#2', 'all#3'])
+    expect(await his.upTo('all#4')).toEqual(['all#3', 'all#4'])
+  })
+
+  test('the filter denies an event whose toJSON omits `to`, which a schema does not notice', async () => {
+    class Row {
+      readonly type = type
+      data = 'ann#1'
+      to = 'ann'
+      toJSON() {
+        return { type, data: this.data, unchecked: 1 }
+      }
+    }
+    const app = await startApp()
+    const { announce } = mountFilter(app)
+    const live = await app.bob.open('/recipe')
+    expect(app.bus.publish(new Row())).toMatchObject({ id: 1 })
+    announce('all#1')
+    for (const bob of [live, await app.bob.open('/recipe', 0)])
+      expect(await bob.upTo('all#1')).toEqual(['all#1'])
+    expect(new EventBus({ schemas: { note: z.string() } }).publish(new Row())).toMatchObject({ unchecked: 1 })
+  })
+
+  describeOnRedis('presence', () => {
+    const redis = sharedRedis()
+
+    test("is visible only to a room's members, until their logout", async () => {
+      const app = await startApp()
+      const client = createClient({ url: redis().url })
+      Object.assign(app.modules, { redis: { createClient: () => client }, './presence.mjs': loadRecipe() })
+      const code = `${printedCode('guides/presence.md', 'server.ts')}export { buses }`
+      const { buses } = app.run(code, { authenticate: app.userOf })
+      onTestFinished(async () => {
+        await buses.close()
+        if (client.isOpen) client.destroy()
+      })
+      const room = '/recipe#room:ann:presence'
+      const ann = await app.ann.open(room)
+      const bob = await app.bob.open('/recipe#room:bob:presence')
+      const usersOf = ({ values }: typeof ann) => JSON.stringify(values).match(/(?<=")(ann|bob)(?=")/g)
+      await until(() => Boolean(usersOf(ann) && usersOf(bob)))
+      for (const cursor of [undefined, ann.stream.cursor]) {
+        expect((await app.bob.open(room, cursor)).error).toMatchObject({ code: 'channel_refused' })
+        expect((await app.stranger.open(room, cursor)).error).toMatchObject({ status: 401 })
+        expect((await app.ann.open(room, cursor)).isOver).toBe(false)
+      }
+      expect([usersOf(ann), usersOf(bob)]).toEqual([['ann'], ['bob']])
+      await app.ann.logOut()
+      app.rooms['cy#1'] = ['ann']
+      await (await app.logIn('cy#1')).open(room)
+      expect(await ann.upTo('cy#1')).toEqual([])
+    })
+  })
+
+  describeInBrowser('CORS', () => {
+    test('lets only the named origin open and resume a stream with credentials', async () => {
+      const [api, named, other] = [await startApp(), await startApp(), await startApp()]
+      api.run(
+        printedWith('production/deploying.md', 'allow-credentials').replace('https://app.example', named.url),
+      )
+      const browser = await launchBrowser()
+      onTestFinished(() => browser.close())
+      const page = await browser.newPage()
+      for (const site of [named, other]) {
+        site.express.get('/', (_req, res) => res.send('<p>A page'))
+        await page.goto(site.url)
+        for (const headers of [{}, { authorization: 'Bearer token', 'last-event-id': '0' }]) {
+          const init = JSON.stringify({ credentials: 'include', headers })
+          const status = await page.evaluate(
+            `fetch('${api.url}/recipe', ${init}).then(({ status }) => status, () => 'blocked')`,
+          )
+          expect(status).toBe(site === named ? 200 : 'blocked')
+        }
+      }
+    })
+  })
+})
