@@ -74,7 +74,7 @@ async function shutDown() {
   for (const { stop } of jobs) stop.abort('restarting')
   await Promise.all(jobs.map(({ done }) => done)) // their final status ends their streams
   await closed
-  await buses.close()
+  await buses.close() // then close your database pool
 }
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, shutDown)
 

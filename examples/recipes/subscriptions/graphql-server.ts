@@ -24,4 +24,5 @@ const schema = createSchema({
 })
 
 const server = createServer(createYoga({ schema })).listen(3000, '127.0.0.1')
-useServer({ schema }, new WebSocketServer({ server, path: '/graphql' }))
+const wss = new WebSocketServer({ server, path: '/graphql' })
+useServer({ schema }, wss)

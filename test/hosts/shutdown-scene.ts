@@ -1,0 +1,111 @@
+/** What every shutdown recipe faces: a shared backend, an open stream and a running request. */
+
+import { once } from 'node:events'
+import { request } from 'node:http'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import pg from 'pg'
+import { createClient } from 'redis'
+import { expect, test } from 'vitest'
+import { createPostgresBus } from '../../src/backends/postgres/index.ts'
+import { createRedisBus } from '../../src/backends/redis/index.ts'
+import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
+import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
+import { untilAsync, within } from '../support/until.ts'
+import { serve } from './support.ts'
+
+const PATIENCE_MS = 30_000
+const PRELOAD = join(import.meta.dirname, 'shutdown-backend.mjs')
+
+type Server = Awaited<ReturnType<typeof serve>>
+export type Backend = ReturnType<typeof backendAt>
+
+/** Like `replace`, but fails if the recipe no longer has that text. */
+export function replaced(code: string, text: string | RegExp, replacement: string): string {
+  expect(code).toMatch(text)
+  return code.replace(text, replacement)
+}
+
+/** Does what the recipe's comment asks of the reader. */
+export const closingPool = (code: string) =>
+  replaced(code, '// then close your database pool', '\nawait globalThis.pool?.end()')
+
+function backendAt(url: string) {
+  return {
+    /** The server has the globals of shutdown-backend.mjs. */
+    serve: (cwd: string, args: string[], env: NodeJS.ProcessEnv = {}) =>
+      serve(cwd, ['--import', PRELOAD, ...args], { ...env, BACKEND: url }),
+
+    /** The events that the next process finds. */
+    async stored(key = 'app') {
+      const pool = url.startsWith('postgres') ? new pg.Pool({ connectionString: url }) : undefined
+      const bus = await (pool
+        ? createPostgresBus({ pool, key })
+        : createRedisBus({ client: createClient({ url }), key }))
+      const events = []
+      for await (const frame of bus.subscribe({ lastEventId: 0 })) {
+        if (frame.id === undefined) break
+        events.push(frame)
+      }
+      await bus.close()
+      await pool?.end()
+      return events
+    },
+  }
+}
+
+export function testOnSharedBackends(title: string, run: (backend: Backend) => Promise<void>): void {
+  describeOnRedis('on Redis', () => test(title, async () => run(backendAt((await RedisServer.start()).url))))
+  describeOnPostgres('on PostgreSQL', () =>
+    test(title, async () => run(backendAt((await PostgresServer.start()).url))),
+  )
+}
+
+/** Returns a function that waits for the stream's end, and rejects if its connection was dropped. */
+export async function openStream(url: string, init?: RequestInit): Promise<() => Promise<string>> {
+  const response = await fetch(url, init)
+  expect(response.status).toBe(200)
+  return () => within(response.text(), 'the stream to end', PATIENCE_MS)
+}
+
+/** Starts a POST, which runs until the returned function sends its body. */
+export async function startRequest(url: string): Promise<() => Promise<void>> {
+  const headers = { expect: '100-continue', 'content-type': 'application/json' }
+  const req = request(url, { method: 'POST', agent: false, headers })
+  const responded = once(req, 'response')
+  await Promise.race([once(req, 'continue'), responded])
+  return async () => {
+    req.end('{}')
+    const [res] = await responded
+    expect(res.resume().statusCode).toBeLessThan(300)
+  }
+}
+
+/** Sends SIGTERM, and resolves when the server has stopped listening. */
+export async function beginShutdown(server: Server): Promise<void> {
+  server.terminate()
+  await untilAsync(async () => {
+    const socket = connect(server.port, '127.0.0.1')
+    const isRefused = await once(socket, 'connect').then(
+      () => false,
+      () => true,
+    )
+    socket.destroy()
+    return isRefused
+  }, 'the server to stop listening')
+}
+
+export async function expectExit(server: Server, code = 0): Promise<void> {
+  expect(await within(server.exited, 'the process to exit', PATIENCE_MS), server.output()).toBe(code)
+  expect(server.output()).not.toMatch(/resumable-bus:|error/i)
+}
+
+/** The request to `post` publishes only after the shutdown has ended the stream of `/events`. */
+export async function expectGracefulExit(server: Server, { post = '/events', code = 0 } = {}): Promise<void> {
+  const streamEnd = await openStream(`${server.url}/events`)
+  const finishRequest = await startRequest(server.url + post)
+  await beginShutdown(server)
+  await streamEnd()
+  await finishRequest()
+  await expectExit(server, code)
+}

@@ -1,0 +1,202 @@
+/** The manual's shutdown recipes that need no build, as printed. Those of Next.js, SvelteKit and Nuxt are tested with their apps. */
+
+import { once } from 'node:events'
+import { symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { beforeAll, describe, expect, onTestFinished } from 'vitest'
+import { WebSocket } from 'ws'
+import { link, usePackedProject } from '../package/support/project.ts'
+import { printedCode, printedWith } from '../support/manual/printed.ts'
+import { until } from '../support/until.ts'
+import {
+  type Backend,
+  beginShutdown,
+  closingPool,
+  expectExit,
+  expectGracefulExit,
+  openStream,
+  replaced,
+  startRequest,
+  testOnSharedBackends,
+} from './shutdown-scene.ts'
+import { describeOnNode24 } from './support.ts'
+
+const MODULES = join(import.meta.dirname, 'node_modules')
+const DEPLOYING = 'production/deploying.md'
+const SUBSCRIPTIONS = 'integrations/subscriptions.md'
+
+const BUS = 'const bus = await openBus()'
+const SHUT_DOWN = closingPool(printedWith(DEPLOYING, 'function shutDown'))
+
+/** Adds a route that publishes to a recipe's `server`. */
+const SAY_ROUTE = `
+  const [printedRoute] = server.listeners('request')
+  server.off('request', printedRoute).on('request', async (req, res) => {
+    if (req.url !== '/say') return printedRoute(req, res)
+    await req.toArray()
+    await bus.publish({ type: 'said' })
+    res.end()
+  })`
+
+/** The server build of a React Router app with one resource route. */
+const ROUTER_BUILD = `
+  const loader = ({ request }) => streamEvents(request)
+  async function action({ request }) {
+    await request.text()
+    await bus.publish({ type: 'said' })
+    return new Response()
+  }
+  export const routes = { events: { id: 'events', path: 'events', module: { loader, action } } }
+  export const entry = { module: {} }, assets = { routes: {} }, future = {}, ssr = true, prerender = []
+  export const publicPath = '/', assetsBuildDirectory = 'client', routeDiscovery = { mode: 'initial' }`
+
+const QUERY = 'subscription { events { frame } }'
+const SUBSCRIPTION_SERVERS = [
+  {
+    file: 'trpc-server.ts',
+    path: '/events?input={}',
+    protocols: [],
+    messages: [{ id: 1, method: 'subscription', params: { path: 'events', input: {} } }],
+  },
+  {
+    file: 'graphql-server.ts',
+    path: `/graphql?query=${QUERY}`,
+    protocols: ['graphql-transport-ws'],
+    messages: [{ type: 'connection_init' }, { id: '1', type: 'subscribe', payload: { query: QUERY } }],
+  },
+]
+
+describeOnNode24('a shutdown', () => {
+  const project = usePackedProject()
+  beforeAll(async () => {
+    await link(project(), 'ws', 'zod')
+    for (const name of ['@trpc', 'graphql-ws', 'graphql-yoga']) {
+      await symlink(join(MODULES, name), join(project().directory, 'node_modules', name))
+    }
+  })
+
+  async function start(backend: Backend, code: string[], ...host: string[]) {
+    const { directory } = project()
+    await writeFile(join(directory, 'server.mts'), code.join('\n'))
+    // Without PORT, react-router-serve first listens to find a free one.
+    return backend.serve(directory, [...host, 'server.mts'], { PORT: '3000' })
+  }
+
+  testOnSharedBackends('of react-router-serve stores the event of a running request', async (backend) => {
+    const streams = printedWith(DEPLOYING, 'function streamEvents')
+    const close = closingPool(printedWith(DEPLOYING, 'function close'))
+    const host = join(MODULES, '.bin/react-router-serve')
+    await expectGracefulExit(await start(backend, [BUS, streams, close, ROUTER_BUILD], host))
+    expect(await backend.stored()).toMatchObject([{ type: 'said' }])
+  })
+
+  testOnSharedBackends(
+    'after a drain for a load balancer stores the event of a running request',
+    async (backend) => {
+      const server = await start(backend, [
+        BUS,
+        printedWith('reference/server.md', 'SIGUSR2'),
+        SAY_ROUTE,
+        SHUT_DOWN,
+      ])
+      const streamEnd = await openStream(server.url)
+      const finishRequest = await startRequest(`${server.url}/say`)
+      server.terminate('SIGUSR2')
+      await streamEnd()
+      const later = await fetch(server.url)
+      expect(later.headers.get('connection')).toBe('close')
+      await later.text()
+
+      await beginShutdown(server)
+      await finishRequest()
+      await expectExit(server)
+      expect(await backend.stored()).toMatchObject([{ type: 'said' }])
+    },
+  )
+
+  describe.each(SUBSCRIPTION_SERVERS)('of $file', ({ file, path, protocols, messages }) => {
+    testOnSharedBackends(
+      'drops its subscriptions, and stores the event of a running request',
+      async (backend) => {
+        const server = await start(backend, [
+          replaced(printedCode(SUBSCRIPTIONS, file), "import { bus } from './bus.js'", BUS),
+          SAY_ROUTE,
+          replaced(SHUT_DOWN, 'function shutDown() {', `$&\n${printedCode(SUBSCRIPTIONS, 'shutdown.ts')}`),
+        ])
+        const streamEnd = await openStream(server.url + path, { headers: { accept: 'text/event-stream' } })
+        const socket = new WebSocket(server.url + path, protocols)
+        onTestFinished(() => socket.terminate())
+        let received = ''
+        socket.on('message', (data) => {
+          received += data
+        })
+        await once(socket, 'open')
+        for (const message of messages) {
+          socket.send(JSON.stringify(message))
+          await once(socket, 'message')
+        }
+        await until(() => received.includes('replay_complete'))
+        const closed = once(socket, 'close')
+        const finishRequest = await startRequest(`${server.url}/say`)
+
+        await beginShutdown(server)
+        await finishRequest()
+        await expectExit(server)
+        expect(await backend.stored()).toMatchObject([{ type: 'said' }])
+        // A client does not resume a subscription that has completed.
+        await expect(streamEnd()).rejects.toThrow('terminated')
+        await closed
+        expect(received).not.toMatch(/"(complete|stopped)"/)
+      },
+    )
+  })
+
+  testOnSharedBackends('of the job server stores and sends the status of a running job', async (backend) => {
+    let code = closingPool(printedWith('guides/jobs.md', 'startJob'))
+    code = replaced(code, /new BusRegistry\(.*/, 'new BusRegistry({ create: (name) => openBus(name) })')
+    code = replaced(code, 'sleep(50,', 'sleep(3_600_000,')
+    code = replaced(code, /\/\/ The client\..*/s, 'server.listen(3000)')
+    const server = await start(backend, [code])
+    const id = await (await fetch(`${server.url}/jobs`, { method: 'POST' })).text()
+    const streamEnd = await openStream(`${server.url}/jobs/${id}`)
+
+    await beginShutdown(server)
+    expect(await streamEnd()).toContain('restarting')
+    await expectExit(server)
+    expect(await backend.stored(`demo/${id}`)).toMatchObject([{ type: 'status', data: 'restarting' }])
+  })
+
+  testOnSharedBackends(
+    'of resumable responses stores a run that finishes, and aborts one that does not',
+    async (backend) => {
+      const app = `
+      import { createServer } from 'node:http'
+      import { resumable } from 'resumable-bus/fetch'
+      import { toNodeHandler } from 'resumable-bus/node'
+      const respond = ({ url }) => new Response(new ReadableStream({
+        start(body) {
+          body.enqueue(Buffer.from('before'))
+          if (url.endsWith('/finishing')) process.once('SIGUSR2', () => (body.enqueue(Buffer.from(' after')), body.close()))
+        },
+      }))
+      const chat = resumable(respond, { open: (id) => openBus(id) })
+      const server = createServer(toNodeHandler(chat)).listen(3000)`
+      const recipe = closingPool(printedWith('guides/resumable-responses.md', 'function shutDown'))
+      const code = [app, recipe.replace('20_000', '5000')]
+      const run = (url: string, name: string) =>
+        openStream(`${url}/${name}`, { method: 'POST', headers: { 'idempotency-key': name.repeat(4) } })
+      const server = await start(backend, code)
+      const finishing = await run(server.url, 'finishing')
+      const endless = await run(server.url, 'endless')
+
+      await beginShutdown(server)
+      server.terminate('SIGUSR2')
+      expect(await finishing()).toBe('before after')
+      await expect(endless()).rejects.toThrow('terminated')
+      await expectExit(server)
+
+      const replayed = await run((await start(backend, code)).url, 'finishing')
+      expect(await replayed()).toBe('before after')
+    },
+  )
+})
