@@ -8,6 +8,7 @@ import { describeInBrowser, faultsOf, launchBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { range } from '../support/bus/frames.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
+import { closingPool, expectGracefulExit, replaced, testOnSharedBackends } from './shutdown-scene.ts'
 import { BUILD_MS, describeOnNode24, execute, fencesIn, serve } from './support.ts'
 
 const MODULES = join(import.meta.dirname, 'node_modules')
@@ -36,7 +37,8 @@ const FRAMEWORKS = [
       'src/routes/other/+page.svelte': 'Other',
       'src/routes/control/+server.ts': `
         import { chat, say } from '#lib/server/chat.ts'
-        export function GET({ url }) { ${CONTROL} }`,
+        export function GET({ url }) { ${CONTROL} }
+        export async function POST({ request }) { say(await request.text()); return new Response() }`,
     },
     build: ['node_modules/vite/bin/vite.js', 'build'],
     start: ['build/index.js'],
@@ -49,7 +51,9 @@ const FRAMEWORKS = [
       'package.json': JSON.stringify({ type: 'module' }),
       'app/app.vue': '<template><NuxtLink to="/other">Leave</NuxtLink><NuxtPage /></template>',
       'app/pages/other.vue': '<template>Other</template>',
-      'server/routes/control.ts': `
+      'server/routes/control.post.ts':
+        'export default defineEventHandler(async (event) => say(await readRawBody(event)))',
+      'server/routes/control.get.ts': `
         export default defineEventHandler((event) => { const url = getRequestURL(event); ${CONTROL} })`,
     },
     build: ['node_modules/nuxt/bin/nuxt.mjs', 'build'],
@@ -59,6 +63,9 @@ const FRAMEWORKS = [
 
 /** A shutdown that waits for a stream would then outlast the test. */
 const NO_SHUTDOWN_TIMEOUT = { SHUTDOWN_TIMEOUT: '3600', NITRO_SHUTDOWN_TIMEOUT: '3600000' }
+
+const onAnyBackend = (chat: string) =>
+  replaced(closingPool(chat), 'new EventBus<Events>()', '(await globalThis.openBus?.()) ?? $&')
 
 async function expectLive(page: Page, count: number): Promise<void> {
   const shown = () =>
@@ -86,7 +93,7 @@ describeOnNode24('the recipe of the manual', () =>
         const sources = Object.entries(files)
         for (const { directive, text } of await fencesIn('docs/integrations/sveltekit-and-nuxt.md')) {
           if (directive.kind !== 'file') continue
-          if (directive.file === 'chat.ts') sources.push([chat, text])
+          if (directive.file === 'chat.ts') sources.push([chat, onAnyBackend(text)])
           else if (printed.test(directive.file)) sources.push([directive.file, text])
         }
         for (const [path, text] of sources) {
@@ -143,6 +150,17 @@ describeOnNode24('the recipe of the manual', () =>
         expect(faults).toEqual([])
         expect(server.output()).toMatch(/^Listening on .*\n$/)
       })
+
+      testOnSharedBackends(
+        'stores the event of a running request, closes the bus and exits',
+        async (backend) => {
+          const server = await backend.serve(project().directory, start, NO_SHUTDOWN_TIMEOUT)
+          await expectGracefulExit(server, { post: '/control' })
+          expect(await backend.stored()).toMatchObject([{ type: 'said' }])
+          // Nuxt calls process.exit(), whether or not the bus has stored its pending events.
+          expect(server.output()).toContain('the bus has closed')
+        },
+      )
 
       test('exits on SIGTERM with a stream open, and the page is not live if it fails to load again', async () => {
         const { server, proxy, page, say } = await scene()
