@@ -7,6 +7,7 @@ import { createStore } from '../../src/extensions/state/index.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
+import { expectGracefulExit, replaced, testOnSharedBackends } from './shutdown-scene.ts'
 import { BUILD_MS, describeOnNode24, filesIn, serve } from './support.ts'
 
 describeOnNode24("the manual's Next.js app", () => {
@@ -17,6 +18,14 @@ describeOnNode24("the manual's Next.js app", () => {
   beforeAll(async () => {
     const files = await filesIn('docs/integrations/nextjs.md')
     files['lib/create-chat.ts'] = printedWith('integrations/ai-sdk.md', '// create-chat.ts')
+    files['lib/live.ts'] = replaced(
+      `declare const openBus: undefined | (() => Promise<import('resumable-bus/redis').RedisBus>)\n${files['lib/live.ts']}`,
+      'const bus = ',
+      "$&typeof openBus === 'function' ? await openBus() : ",
+    )
+    files['app/slow/route.ts'] = `
+      import { POST as like } from '../events/route'
+      export const POST = (request: Request) => request.text().then(like)`
     app = await buildApp(project(), files, ['app', 'components', 'lib'])
     hasBuildOpenedFile = existsSync(join(app, 'events.db'))
   }, BUILD_MS)
@@ -38,6 +47,14 @@ describeOnNode24("the manual's Next.js app", () => {
       expect(await server.exited).toBe(AFTER_SIGTERM)
       store.close()
     }
+  })
+
+  testOnSharedBackends('stores the event of a running request, and exits', async (backend) => {
+    const server = await backend.serve(app, NEXT_START)
+    await expectGracefulExit(server, { post: '/slow', code: AFTER_SIGTERM })
+    expect(await backend.stored()).toMatchObject([{ type: 'like' }])
+    // Next.js calls process.exit(), so the bus cannot finish closing.
+    expect(server.output()).toContain('the bus is closing')
   })
 
   test('requires a login to join a chat', async () => {
