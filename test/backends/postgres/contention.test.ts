@@ -7,6 +7,18 @@ import { clientOf, HOUR, node, pagedIds, poolOf, roleOn, sql } from '../../suppo
 import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
 import { settle, until, untilAsync } from '../../support/until.ts'
 
+async function expectRoomsToWork(url: string, pool: pg.Pool) {
+  await node(url, { pool })
+  const rooms = await Promise.all(range(1, 30).map((key) => node(url, { pool, key: `${key}`, ttlMs: HOUR })))
+  await Promise.all(rooms.map(({ bus }) => bus.close()))
+  // Closing renews a log, and is not retried.
+  await untilAsync(
+    async () => (await sql(url, 'select from resumable_bus.holds')).length === 0,
+    'each renewal',
+  )
+  expect(rooms.flatMap(({ reports }) => reports)).toEqual([])
+}
+
 describeOnPostgres('buses that share connections', () => {
   it('open, sync and read while the commits of others wait for a standby', async () => {
     const { url } = await PostgresServer.start()
@@ -45,18 +57,7 @@ describeOnPostgres('buses that share connections', () => {
     const { url } = await PostgresServer.start()
     const role = await roleOn(url, 'connection limit 2')
     await sql(url, `grant create on database postgres to ${role.name}`)
-    const pool = poolOf(role.url)
-    await node(url, { pool })
-    const rooms = await Promise.all(
-      range(1, 30).map((key) => node(url, { pool, key: `${key}`, ttlMs: HOUR })),
-    )
-    await Promise.all(rooms.map(({ bus }) => bus.close()))
-    // Closing renews a log, and is not retried.
-    await untilAsync(
-      async () => (await sql(url, 'select from resumable_bus.holds')).length === 0,
-      'each renewal',
-    )
-    expect(rooms.flatMap(({ reports }) => reports)).toEqual([])
+    await expectRoomsToWork(url, poolOf(role.url))
   })
 
   it.each([
@@ -76,16 +77,7 @@ describeOnPostgres('buses that share connections', () => {
         return setImmediate(callback as (error: Error) => void, refusal) as never
       }
     }
-    const pool = poolOf(url, { Client: Client as never })
-    await node(url, { pool })
-    const rooms = await Promise.all(
-      range(1, 30).map((key) => node(url, { pool, key: `${key}`, ttlMs: HOUR })),
-    )
-    await Promise.all(rooms.map(({ bus }) => bus.close()))
-    await untilAsync(
-      async () => (await sql(url, 'select from resumable_bus.holds')).length === 0,
-      'each renewal',
-    )
+    await expectRoomsToWork(url, poolOf(url, { Client: Client as never }))
   })
 
   it.each(['safety checks', 'catch-ups after a reconnect'])(
