@@ -9,6 +9,7 @@ import { sseResponse } from '../../src/server/web/index.ts'
 import { formatSseFields } from '../../src/wire/sse/index.ts'
 import { useConsole } from '../support/console.ts'
 import { serve } from '../support/http/server.ts'
+import { http2Open } from '../support/http/surfaces.ts'
 import { assertNoNotice } from '../support/notices.ts'
 
 const printed = useConsole()
@@ -62,6 +63,21 @@ describe('headers that were sent early', () => {
     })
     await (await fetch(server.url('/?lastEventId=0'))).text()
     expect(printed).toEqual([expect.stringContaining('status 200')])
+  })
+
+  test.each([
+    [STREAM, 0],
+    [{}, 1],
+  ])('with %o are reported %i times over HTTP/2', async (headers, count) => {
+    const server = await serve(
+      (req, res) => {
+        ;(res as ServerResponse).writeHead(200, headers)
+        return serveSse(endedBus(), req, res)
+      },
+      { http2: true },
+    )
+    await http2Open(server.port, { headers: { 'last-event-id': '0' } })
+    expect(printed).toHaveLength(count)
   })
 
   test('are reported for a resumable stream', async () => {

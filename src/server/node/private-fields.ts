@@ -23,7 +23,8 @@ export function resetOnDestroy(socket: object): void {
 
 /** Whether the head that was sent is known to lack this media type. In HTTP/1, `getHeader` misses what was passed to `writeHead`. */
 export function wasSentWithoutType(res: object, type: string): boolean {
-  const { _header, stream } = res as { _header?: string; stream?: { sentHeaders?: object } }
-  const head = _header ?? stream?.sentHeaders
-  return !!head && !JSON.stringify(head).toLowerCase().includes(type)
+  const { _header, stream } = res as { _header?: string | boolean; stream?: { sentHeaders?: object } }
+  // In HTTP/2, `_header` is only a flag.
+  const head = stream?.sentHeaders ?? _header
+  return !!head && head !== true && !JSON.stringify(head).toLowerCase().includes(type)
 }
