@@ -1,5 +1,6 @@
 /** The recipes that decide who may read a bus, with two users and a stranger. */
 
+import { PassThrough } from 'node:stream'
 import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { z } from 'zod'
@@ -182,6 +183,22 @@ describeOnNode24('access to streams', () => {
     expect(tab.error).toMatchObject({ status: 401 })
     phone.stream.close()
     await until(() => logout.streams.size === 0)
+  })
+
+  test('a visit to the login page ends no stream', async () => {
+    const { ann, bus } = await startApp()
+    const tab = await ann.open('/events')
+    await (await ann.send('GET', '/login')).text()
+    bus.publish({ type: 'said', data: 'ann#1' })
+    expect([await tab.upTo('ann#1'), tab.opens()]).toEqual([['ann#1'], 1])
+  })
+
+  test('the logout recipe matches a numeric ID, and refuses a user without one', async () => {
+    const { logout } = await startApp()
+    const signal = logout.untilLogout({ user: { id: 1 } }, new PassThrough())
+    logout.endStreams('1')
+    expect(signal.aborted).toBe(true)
+    expect(() => logout.untilLogout({ user: { sub: 'ann' } }, new PassThrough())).toThrow('needs an id')
   })
 
   test('a page goes to the login after a 401, but not after a 403', async () => {
