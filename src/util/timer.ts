@@ -5,7 +5,7 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 export const now = (): number => (hasNodeMockTimers() ? Date.now() : performance.now())
 
 /** The mock timers of `node:test` advance its `Date`, but not `performance`. A test may also mock `Date` alone. */
-function hasNodeMockTimers(): boolean {
+export function hasNodeMockTimers(): boolean {
   return (Date as { isMock?: boolean }).isMock === true && setTimeout.name === 'bound #createTimer'
 }
 

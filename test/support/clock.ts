@@ -15,3 +15,8 @@ export async function passWithTurns(ms: number): Promise<void> {
   await pass(ms)
   await turns()
 }
+
+/** Moves a fake clock as a blocking call does: the timers that fall due meanwhile fire late, at its end. Needs fake `Date` and `performance`. */
+export function block(ms: number): void {
+  ;(setTimeout as unknown as { clock: { jump(ms: number): void } }).clock.jump(ms)
+}

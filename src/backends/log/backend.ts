@@ -4,11 +4,12 @@ import { type AsyncContext, callDirectly } from '../../util/async-context.ts'
 import { hasCode } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
-import { after, sleep } from '../../util/timer.ts'
+import { sleep } from '../../util/timer.ts'
 import type { CheckQueue } from './check-queue.ts'
 import { BackendUnavailableError } from './errors.ts'
 import { type Ability, Health, type Probe } from './health.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
+import { afterTimeout } from './timeout.ts'
 
 const FIRST_RETRY_MS = 100
 const LONGEST_RETRY_MS = 1000
@@ -125,7 +126,7 @@ export class Backend {
   confirm<T>(what: string, request: (timeout: AbortSignal) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const timeout = new AbortController()
-      const cancelTimeout = after(
+      const cancelTimeout = afterTimeout(
         this.timeoutMs,
         () => {
           reject(this.unavailable(what))

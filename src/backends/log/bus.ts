@@ -35,7 +35,6 @@ import { hasCode } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { after } from '../../util/timer.ts'
 import { Backend } from './backend.ts'
 import { storedJsonOf } from './entries.ts'
 import { EphemeralRelay } from './ephemeral-relay.ts'
@@ -48,6 +47,7 @@ import { LogReplay } from './replay.ts'
 import type { SharedLog } from './shared-log.ts'
 import { LogSubscription } from './subscription.ts'
 import { LogTail } from './tail.ts'
+import { afterTimeout } from './timeout.ts'
 import { TrimTarget, trimLog } from './trim.ts'
 
 /**
@@ -226,11 +226,11 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * cursor do not receive it. Resolves with undefined if the bus has ended or the input is invalid, including data that
    * is not JSON-serializable. The `event_rejected` diagnostic gives the reason.
    *
-   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend does not confirm within
-   * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. Rejects immediately if the backend is
-   * unavailable and 10,000 publishes are pending. The event may still be stored, so use an `idempotencyKey` if you
-   * retry. Also rejects, without waiting, with `code: 'event_too_large'` above `maxEventBytes`, with `'read_only'`, and with a fatal
-   * error of the driver, such as a missing permission.
+   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend stores nothing for this bus within
+   * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. A publish may wait longer behind a burst, but
+   * rejects if that backlog keeps growing. Rejects immediately if the backend is unavailable and 10,000 publishes are pending. The event
+   * may still be stored, so use an `idempotencyKey` if you retry. Also rejects, without waiting, with `code: 'event_too_large'` above
+   * `maxEventBytes`, with `'read_only'`, and with a fatal error of the driver, such as a missing permission.
    *
    * With `{ idempotencyKey }`, a retry in any process resolves with the first event and delivers nothing, for as long as that event is
    * retained. A backend that cannot store keys rejects with `code: 'backend_unsupported'` or `'schema_outdated'`.
@@ -330,7 +330,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * Ends the bus in every process. The end is recorded after this bus's earlier publishes, and each bus sets `ended`
    * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
    *
-   * If the backend does not confirm within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open,
+   * If the backend stores nothing for this bus within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open,
    * though the end may still be recorded. Also rejects with `code: 'read_only'`, and with a fatal error of the driver. Idempotent.
    */
   end(): Promise<void> {
@@ -350,8 +350,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * Closes the bus in this process only. Queued frames stay readable unless `drain` is false. Replays in progress deliver
    * the events in memory and report the rest as a gap.
    *
-   * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. Never
-   * rejects, but throws a `TypeError` for an invalid option.
+   * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. After
+   * a burst, that can take longer than `timeoutMs`. Never rejects, but throws a `TypeError` for an invalid option.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const drain = checkCloseOptions(options)
@@ -388,7 +388,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   /** @internal Use `save` of `createProjection`, for which this makes `close` wait up to `timeoutMs`. */
   stayOpenFor(saving: Promise<void>): void {
     const over = new Promise<void>((resolve) => {
-      saving.finally(after(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
+      saving.finally(afterTimeout(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
     })
     // Without a value, which would hold those of all earlier ones.
     this.#saving = Promise.all([this.#saving, over]).then(() => {})
@@ -462,7 +462,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       const { publishedCount } = this.#queue
       const event = await this.#queue.publish(json, key)
       // A duplicate does not show that the backend can write.
-      if (event && this.#queue.publishedCount > publishedCount) this.#tail.backend.health.onSuccess('store')
+      const isStored = event && this.#queue.publishedCount > publishedCount
+      if (isStored && !this.#queue.isOverloaded) this.#tail.backend.health.onSuccess('store')
       return event as EventOf<Events> | undefined
     } catch (error) {
       const lacksKeys = key && (hasCode(error, 'backend_unsupported') || hasCode(error, 'schema_outdated'))

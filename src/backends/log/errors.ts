@@ -36,6 +36,14 @@ export function eventTooLarge(bytes: number, limit: number): RangeError {
   return createError('event_too_large', message, { type: RangeError })
 }
 
+/** The cause of a publish that failed although the backend works. */
+export function overloaded(): Error {
+  return createError(
+    'backend_unavailable',
+    'events are published faster than the backend stores them. Await the publishes in groups, such as 1,000 at a time',
+  )
+}
+
 /** A driver lacks the optional part of `SharedLog` that a feature needs. */
 export function unsupported(feature: string, requirement: string): Error {
   return createError('backend_unsupported', `${feature} requires ${requirement}`)

@@ -1,7 +1,7 @@
 /* Times how long a bus has been unable to follow its log, whether the backend is down, silent or refusing. */
 
 import type { Outage } from '../../core/bus-hooks.ts'
-import { after } from '../../util/timer.ts'
+import { afterTimeout } from './timeout.ts'
 
 /** Long enough for a restart or a failover to pass unnoticed. */
 export const PROLONGED_MS = 10_000
@@ -26,7 +26,7 @@ export class OutageTimer implements Outage {
 
   /** The bus waits for its backend. Does nothing if it was waiting already. */
   start(): void {
-    this.#cancel ??= after(PROLONGED_MS, () => this.expire())
+    this.#cancel ??= afterTimeout(PROLONGED_MS, () => this.expire())
   }
 
   /** The bus has waited for `PROLONGED_MS`. Repeats until `stop`. */

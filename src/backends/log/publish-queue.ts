@@ -18,12 +18,13 @@
 import type { BusEvent } from '../../core/event.ts'
 import { freshEpoch } from '../../core/options.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { after, now, sleep } from '../../util/timer.ts'
+import { now, sleep } from '../../util/timer.ts'
 import { retryDelay } from './backend.ts'
 import { checkDuplicates, readRetained } from './duplicates.ts'
 import { checkId, parseEvent } from './entries.ts'
-import { invalidLog, unsupported } from './errors.ts'
+import { invalidLog, overloaded, unsupported } from './errors.ts'
 import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
+import { PublishDeadlines, type Ticket } from './publish-deadlines.ts'
 import type { LogTail, Restart } from './tail.ts'
 
 const MAX_BATCH_EVENTS = 500
@@ -39,7 +40,7 @@ interface PendingPublish {
   readonly json: string | undefined
   /** Its idempotency key, or empty. */
   readonly key: string
-  readonly deadline: number
+  readonly ticket: Ticket
   readonly resolve: (event: BusEvent | undefined) => void
   readonly reject: (error: unknown) => void
 }
@@ -64,6 +65,7 @@ export class PublishQueue {
   publishedCount = 0
   readonly #tail: LogTail
   readonly #options: CheckedLogOptions
+  readonly #deadlines: PublishDeadlines
   /** Names this bus in its dedup keys. */
   readonly #publisher = freshEpoch()
   /** Unsettled publishes, the oldest first. */
@@ -79,12 +81,15 @@ export class PublishQueue {
   #failures = 0
   #lastError: unknown
   #lastLossAt = -Infinity
-  #cancelTimer: (() => void) | undefined
   #onIdle: (() => void)[] = []
 
   constructor(tail: LogTail, options: CheckedLogOptions) {
     this.#tail = tail
     this.#options = options
+    this.#deadlines = new PublishDeadlines(options.timeoutMs, MAX_BATCH_LENGTH, {
+      oldest: () => this.#pending.values().next().value?.ticket,
+      expire: (time) => this.#expire(time),
+    })
   }
 
   /** How many events may still get an ID. */
@@ -95,6 +100,11 @@ export class PublishQueue {
   /** Whether publishes are waiting because the backend does not store them. */
   get isFailing(): boolean {
     return this.#pending.size > 0 && this.#lastError !== undefined
+  }
+
+  /** Whether publishes have failed because they come faster than the backend stores them, and it has not caught up since. */
+  get isOverloaded(): boolean {
+    return this.#deadlines.isOverloaded
   }
 
   /** Whether this bus published the event that has this dedup key. */
@@ -139,6 +149,7 @@ export class PublishQueue {
     if (batch === undefined || !dedupKey?.startsWith(`${batch.dedupKey}.`)) return
     const place = Number(dedupKey.slice(batch.dedupKey.length + 1))
     if (!(place >= 1 && place <= batch.publishes.length)) return
+    this.#deadlines.onProgress()
     batch.firstId = event.id + 1 - place
     this.#confirm(batch, place, event)
   }
@@ -189,10 +200,11 @@ export class PublishQueue {
       return Promise.reject(this.#timeoutOf(json))
     }
     const outcome = new Promise<BusEvent | undefined>((resolve, reject) => {
-      const publish = { json, key, deadline: now() + this.#options.timeoutMs, resolve, reject }
+      // A small event counts as its share of a batch.
+      const size = Math.max(json?.length ?? 0, MAX_BATCH_LENGTH / MAX_BATCH_EVENTS)
+      const publish = { json, key, ticket: this.#deadlines.add(size), resolve, reject }
       this.#pending.add(publish)
       this.#unsent.push(publish)
-      this.#startTimer()
       this.flushSoon()
     })
     if (key) this.#outcomes = (this.#outcomes ?? new Map()).set(key, outcome)
@@ -201,12 +213,21 @@ export class PublishQueue {
 
   #flush(): void {
     if (this.#batch !== undefined || this.#unsent.length === 0) return
-    if (this.#tail.isFollowing) void this.#send(this.#takeUnsent())
-    // Leads to `flushSoon` or to `onFailure`.
-    else {
+    if (this.#tail.isFollowing) {
+      void this.#send(this.#takeUnsent())
+      this.#shedExcess()
+    } else {
+      // Leads to `flushSoon` or to `onFailure`.
       this.#tail.backend.followSettings()
       this.#tail.onChange()
     }
+  }
+
+  #shedExcess(): void {
+    const count = this.#deadlines.excessOf(this.#unsent)
+    if (count === 0) return
+    const error = this.#tail.backend.unavailable('publish', overloaded())
+    for (const publish of this.#unsent.splice(0, count)) this.#fail(publish, error)
   }
 
   /** Takes as many publishes as fit into one batch. */
@@ -287,6 +308,7 @@ export class PublishQueue {
   }
 
   async #resolveDuplicates(batch: Batch, ids: readonly number[]): Promise<void> {
+    this.#deadlines.onProgress()
     const events = await readRetained(this.#tail, batch.epoch, ids)
     for (const [at, publish] of batch.publishes.entries()) {
       const id = ids[at] as number
@@ -319,6 +341,7 @@ export class PublishQueue {
     const tail = this.#tail
     const { epoch, dedupKey, publishes } = batch
     const firstId = lastId + 1 - publishes.length
+    this.#deadlines.onProgress()
     batch.firstId = firstId
     // The hints for the events before these have usually arrived too, on another connection.
     if (firstId > tail.head + 1) await tail.nextTurn()
@@ -409,34 +432,18 @@ export class PublishQueue {
 
   #checkIdle(): void {
     if (this.#pending.size > 0) return
-    this.#cancelTimer?.()
-    this.#cancelTimer = undefined
+    this.#deadlines.reset()
     for (const resolve of this.#onIdle.splice(0)) resolve()
   }
 
-  /** One timer, for the oldest publish: all wait equally long. */
-  #startTimer(): void {
-    if (this.#cancelTimer !== undefined) return
-    const [oldest] = this.#pending
-    if (oldest === undefined) return
-    this.#cancelTimer = after(
-      Math.ceil(Math.max(0, oldest.deadline - now())),
-      () => this.#expire(),
-      'awaited',
-    )
-  }
-
-  #expire(): void {
-    this.#cancelTimer = undefined
-    const time = now()
+  #expire(time: number): void {
     const batch = this.#batch
     for (const publish of this.#pending) {
-      if (publish.deadline > time) break
+      if (publish.ticket.overdueAt > time) break
       // The event is in the log, though the bus could not read up to it.
       if (batch !== undefined && batch.firstId > 0 && batch.publishes.includes(publish)) this.#confirm(batch)
       else this.#fail(publish)
     }
     this.#unsent = this.#unsent.filter((publish) => this.#pending.has(publish))
-    this.#startTimer()
   }
 }

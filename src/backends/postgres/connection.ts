@@ -1,5 +1,7 @@
+import { createError } from '../../util/errors.ts'
+import { afterTimeout } from '../log/timeout.ts'
 import { explain } from './errors.ts'
-import type { Client, Pool } from './pool.ts'
+import { type Client, type Pool, SILENCE_MS } from './pool.ts'
 
 /**
  * Resolves with the rows. Every value is text, whatever type parsers the application has installed. Rejects with a
@@ -35,11 +37,13 @@ export class Connection {
     this.client = client
   }
 
+  /** After a timeout, the caller must destroy the client. */
   readonly query: Query = async (text, values) => {
     // Prepared statements save a tenth of a publish, but do not work through every pooler.
     const name = this.isDirect && values ? this.#nameOf(text) : undefined
     try {
-      return (await this.client.query({ name, text, values, rowMode: 'array', types: AS_TEXT })).rows
+      return (await unlessSilent(this.client.query({ name, text, values, rowMode: 'array', types: AS_TEXT })))
+        .rows
     } catch (error) {
       throw explain(error)
     }
@@ -57,4 +61,13 @@ export class Connection {
     if (!this.#names.has(text)) this.#names.set(text, `resumable_bus_${this.#names.size}`)
     return this.#names.get(text) as string
   }
+}
+
+function unlessSilent<T>(response: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const cancel = afterTimeout(SILENCE_MS, () =>
+      reject(createError('connection_timeout', `PostgreSQL has not responded for ${SILENCE_MS} ms`)),
+    )
+    Promise.resolve(response).finally(cancel).then(resolve, reject)
+  })
 }

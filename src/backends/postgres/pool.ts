@@ -55,7 +55,7 @@ export interface Pool {
 export type PoolModel = Pick<Pool, 'options' | 'Client' | 'listeners'>
 
 /** A connection or a query that takes longer is given up. */
-const SILENCE_MS = 15_000
+export const SILENCE_MS = 15_000
 /** Also ends idle connections to a server that went silent, before a request can pick one. */
 const IDLE_MS = 10_000
 /** An idle listening connection sends no queries, so only TCP keeps its route open and detects its loss. */
@@ -88,7 +88,9 @@ export function copyOf(pool: PoolModel, max: number): Pool {
     min: 0,
     max: Math.min(max, pool.options.max),
     connectionTimeoutMillis: SILENCE_MS,
-    query_timeout: SILENCE_MS,
+    // `Connection` has its own, which allows for a blocked event loop. A pipelined client would not end while its query hangs.
+    query_timeout: 0,
+    pipeline: false,
     idleTimeoutMillis: IDLE_MS,
     // `pg` before 8.7 lacks the method, but may be installed with a `pg-pool` that would call it.
     allowExitOnIdle: 'unref' in Client.prototype,

@@ -1,0 +1,103 @@
+/*
+ * How long the publishes of one bus may wait.
+ *
+ * A publish is *overdue* after `timeoutMs`. It fails then only if the backend has made no progress for as long, since it may just be
+ * waiting behind a burst. But an overdue backlog may not keep growing: above its limit, the oldest publishes fail, so that memory
+ * stays bounded and readers get recent events.
+ */
+
+import { now } from '../../util/timer.ts'
+import { afterTimeout } from './timeout.ts'
+
+/** A publish's place in the backlog. */
+export interface Ticket {
+  readonly overdueAt: number
+  /** The size of all publishes before it. */
+  readonly offset: number
+}
+
+interface Backlog {
+  /** The oldest publish that has not settled. */
+  oldest(): Ticket | undefined
+  /** Settles the publishes that are overdue at this time. */
+  expire(time: number): void
+}
+
+export class PublishDeadlines {
+  /** Publishes have failed for overload, and the backend has not caught up since. */
+  isOverloaded = false
+  readonly #timeoutMs: number
+  readonly #batchSize: number
+  readonly #backlog: Backlog
+  /** The size of all publishes so far. */
+  #total = 0
+  /** Set while an unsent publish is overdue. */
+  #limit: number | undefined
+  /** The time of the last progress, or when the backlog began. */
+  #progressAt = 0
+  #timerDueAt = Infinity
+  #cancelTimer: (() => void) | undefined
+
+  constructor(timeoutMs: number, batchSize: number, backlog: Backlog) {
+    this.#timeoutMs = timeoutMs
+    this.#batchSize = batchSize
+    this.#backlog = backlog
+  }
+
+  /** Starts the timeout of a new publish. */
+  add(size: number): Ticket {
+    const time = now()
+    const ticket = { overdueAt: time + this.#timeoutMs, offset: this.#total }
+    this.#total += size
+    if (!this.#cancelTimer) {
+      this.#progressAt = time
+      this.#startTimer(ticket)
+    }
+    return ticket
+  }
+
+  /** The backend has stored a batch of this bus or returned its duplicates, or the bus has delivered one of its events. */
+  onProgress(): void {
+    this.#progressAt = now()
+    // The timer is in its extra wait for a blocked event loop, which the next batch may need again.
+    if (this.#progressAt >= this.#timerDueAt) this.#startTimer(this.#backlog.oldest())
+  }
+
+  /** Takes what a new batch has left unsent, and returns how many of the oldest must fail for overload. */
+  excessOf(unsent: readonly { readonly ticket: Ticket }[]): number {
+    const time = now()
+    const overdueSizeFrom = (index: number): number => {
+      const ticket = unsent[index]?.ticket
+      return ticket && ticket.overdueAt <= time ? this.#total - ticket.offset : 0
+    }
+    const limit = this.#limit ?? overdueSizeFrom(0) + this.#batchSize
+    let count = 0
+    while (overdueSizeFrom(count) > limit) count++
+    this.#limit = overdueSizeFrom(count) > 0 ? limit : undefined
+    this.isOverloaded = count > 0 || (this.isOverloaded && unsent.length > 0)
+    return count
+  }
+
+  /** Nothing is pending. */
+  reset(): void {
+    this.#startTimer(undefined)
+    this.#limit = undefined
+    this.isOverloaded = false
+  }
+
+  /** One timer, for the oldest publish: none expires before it. */
+  #startTimer(oldest: Ticket | undefined): void {
+    this.#cancelTimer?.()
+    this.#cancelTimer = undefined
+    this.#timerDueAt = Math.max(oldest?.overdueAt ?? Infinity, this.#progressAt + this.#timeoutMs)
+    if (!oldest) return
+    const ms = Math.ceil(Math.max(0, this.#timerDueAt - now()))
+    this.#cancelTimer = afterTimeout(ms, () => this.#onTimeout(), 'awaited')
+  }
+
+  #onTimeout(): void {
+    const time = now()
+    if (this.#progressAt + this.#timeoutMs <= time) this.#backlog.expire(time)
+    this.#startTimer(this.#backlog.oldest())
+  }
+}

@@ -1,0 +1,23 @@
+import { after, hasNodeMockTimers } from '../../util/timer.ts'
+
+/** Twice this is long enough to reconnect to a distant server. */
+const MAX_HALF_MS = 1000
+
+/**
+ * Like `after`, for the time that a backend has to respond. A timer that fires late has waited for a blocked event loop, which has kept
+ * requests from being sent and responses from being read. It then waits once more, for twice as long as it was late.
+ */
+export function afterTimeout(ms: number, onTimeout: () => void, awaited?: 'awaited'): () => void {
+  const dueAt = performance.now() + ms
+  const dueDate = Date.now() + ms
+  const onTimer = (): void => {
+    // A fake clock fires on time by one of the two, and must reach the timeout in one step.
+    const lateMs = Math.floor(Math.min(performance.now() - dueAt, Date.now() - dueDate))
+    const halfMs = Math.min(lateMs, MAX_HALF_MS)
+    if (lateMs <= 0 || hasNodeMockTimers()) onTimeout()
+    // In two halves, so that the next blocking call cannot use up both.
+    else cancel = after(halfMs, () => (cancel = after(halfMs, onTimeout, awaited)), awaited)
+  }
+  let cancel = after(ms, onTimer, awaited)
+  return () => cancel()
+}
