@@ -17,8 +17,13 @@ export class ConcurrencyLimit {
     return this.#max
   }
 
+  /** Whether the next task would have to wait. */
+  get isFull(): boolean {
+    return this.#running >= this.#max
+  }
+
   async run<T>(task: () => Promise<T>): Promise<T> {
-    if (this.#running < this.#max) this.#running++
+    if (!this.isFull) this.#running++
     else await new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }))
     try {
       return await task()
@@ -43,7 +48,7 @@ export class ConcurrencyLimit {
   }
 
   #startNext(): void {
-    const next = this.#running < this.#max && this.#waiting.shift()
+    const next = !this.isFull && this.#waiting.shift()
     if (!next) return
     this.#running++
     next.resolve()

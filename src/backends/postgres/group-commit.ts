@@ -1,87 +1,82 @@
 /*
- * PostgreSQL commits transactions that notify one at a time, so while a process is publishing, the calls of its buses share
- * transactions. A group never waits for more members. It skips a log that is locked or fails, whose call is then sent alone,
- * to wait for the lock or to get its own error.
+ * Decides which calls of a process's buses share a statement. PostgreSQL commits transactions that notify one at a time, so while a
+ * process is publishing, its writes do. So do opens that would otherwise wait for a connection. A group skips a log that is locked or
+ * fails, whose call is then sent alone, to wait for the lock or to get its own error.
  */
 
-import type { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import { type Call, CallBatcher, type Requests } from './call-batcher.ts'
 import type { Query } from './connection.ts'
-import { classify } from './errors.ts'
-import { GROUP_REVISION } from './schema.ts'
 
-/** Each call is a subtransaction. From 64 in one transaction, PostgreSQL's snapshots overflow, which slows down other sessions. */
-const MAX_GROUP_SIZE = 60
 /** In characters. A longer append would delay its group. */
 const MAX_MEMBER_LENGTH = 32_768
 
-/** The functions in schema.sql that always write. A group locks its logs and waits for its commit, which a read must not. */
+/** The functions in schema.sql that always write. `call_group` locks their logs and waits for its commit, which a read must not. */
 export type CallName = 'append' | 'append_with_keys' | 'end_log' | 'sync_and_hold' | 'renew_hold'
 
-type Call = readonly [name: CallName, key: string, ...values: unknown[]]
+/** Those that open a log: with `ttlMs`, without it, and with `readOnly`. */
+export type OpenName = 'sync_and_hold' | 'sync_with_age' | 'inspect'
 
-/** Only these cause grouping. */
+/** While one of these is pending, the process is publishing. */
 const PUBLISHING: readonly CallName[] = ['append', 'append_with_keys', 'end_log']
 
-interface Requests {
-  readonly request: Query
-  readonly writes: ConcurrencyLimit
-  lacksRevision(revision: number): Promise<boolean>
-}
+/** The result of `inspect` for a log that does not exist or has expired. */
+const MISSING = 'null'
 
-interface Group {
-  readonly members: Call[]
-  /** The result of each member that was applied, at its index. */
-  readonly rows: Promise<string[][]>
-}
+/**
+ * Opens existing logs, which writes only if their retention has changed. For that case it takes the lock of `lock_log` without waiting.
+ * Unlike a row lock, that does not make the commit wait for a standby. It leaves out expired logs, which other groups may be deleting.
+ */
+const OPEN_EXISTING_SQL = `select case
+  when resumable_bus.inspect(call ->> 1, '', 0, '', null, null)::text = '${MISSING}' then '${MISSING}'
+  when pg_try_advisory_xact_lock(1919055219, resumable_bus.lock_of(call ->> 1)) then resumable_bus.sync_with_age(
+    call ->> 1, '', 0, '', (call ->> 5)::integer, (call ->> 6)::bigint, (call ->> 7)::interval, (call ->> 8)::interval)
+  end from jsonb_array_elements($1) as call`
+
+const INSPECT_SQL = `select resumable_bus.inspect(call ->> 1, '', 0, '', (call ->> 5)::bigint, (call ->> 6)::interval)
+  from jsonb_array_elements($1) as call`
 
 export class GroupCommit {
   readonly #database: Requests
-  /** The newest group, until it is sent. */
-  #next: Group | undefined
+  readonly #writes: CallBatcher
+  readonly #existingOpens: CallBatcher
+  readonly #inspections: CallBatcher
   #publishingCount = 0
 
   constructor(database: Requests) {
     this.#database = database
+    this.#writes = new CallBatcher(database, 'select resumable_bus.call_group($1)')
+    this.#existingOpens = new CallBatcher(database, OPEN_EXISTING_SQL)
+    this.#inspections = new CallBatcher(database, INSPECT_SQL)
   }
 
   /** Resolves with the result as JSON, and rejects like a request. `query` sends a call that is not part of a group. */
-  async run(call: Call, query?: Query): Promise<string> {
+  async run(call: Call<CallName>, query?: Query): Promise<string> {
     const { request, writes } = this.#database
     const joins = this.#publishingCount > 0 && lengthOf(call) <= MAX_MEMBER_LENGTH
     const isPublishing = PUBLISHING.includes(call[0])
     if (isPublishing) this.#publishingCount++
     try {
       // A call that was skipped waits for a lock, during which it must not take the place of a group.
-      if (joins) return (await this.#join(call)) || (await sendAlone(call, query ?? request))
+      if (joins) return (await this.#writes.join(call)) ?? (await sendAlone(call, query ?? request))
       return await (query ? sendAlone(call, query) : writes.run(() => sendAlone(call, request)))
     } finally {
       if (isPublishing) this.#publishingCount--
     }
   }
 
-  async #join(call: Call): Promise<string | undefined> {
-    if (!this.#next || this.#next.members.length === MAX_GROUP_SIZE) {
-      const members: Call[] = []
-      this.#next = { members, rows: this.#database.writes.run(() => this.#sendGroup(members)) }
-    }
-    const { members, rows } = this.#next
-    const index = members.push(call) - 1
-    return (await rows)[index]?.[0]
+  /** Like `run`, for the first sync of a bus. */
+  async open(call: Call<OpenName>): Promise<string> {
+    const { request, writes } = this.#database
+    if (call[0] === 'sync_and_hold' && this.#publishingCount > 0) return this.run(call as Call<CallName>)
+    const result = writes.isFull ? await this.#openInGroup(call) : undefined
+    return result ?? writes.run(() => sendAlone(call, request))
   }
 
-  async #sendGroup(members: readonly Call[]): Promise<string[][]> {
-    // Without a listening session, a renewal still works alone, and the other calls get that error themselves.
-    const isUnavailable = await this.#database.lacksRevision(GROUP_REVISION).catch(() => true)
-    if (this.#next?.members === members) this.#next = undefined
-    if (isUnavailable) return []
-    try {
-      return await this.#database.request('select resumable_bus.call_group($1)', [JSON.stringify(members)])
-    } catch (error) {
-      // The group may have committed, which each bus must find out from its log.
-      if (classify(error) === 'unknown') throw error
-      // One member may be the cause, as of a statement timeout.
-      return []
-    }
+  async #openInGroup(call: Call<OpenName>): Promise<string | undefined> {
+    if (call[0] === 'inspect') return this.#inspections.join(call)
+    if (call[0] === 'sync_and_hold') return this.#writes.join(call)
+    const result = await this.#existingOpens.join(call)
+    return result === MISSING ? this.#writes.join(call) : result
   }
 }
 

@@ -18,7 +18,7 @@ import type {
 } from '../log/shared-log.ts'
 import { Database } from './database.ts'
 import { classify, isLoginRefused } from './errors.ts'
-import type { CallName } from './group-commit.ts'
+import type { CallName, OpenName } from './group-commit.ts'
 import { type CheckedPostgresOptions, checkKey } from './options.ts'
 import { GROUP_REVISION, HISTORY_REVISION, KEYS_REVISION, OUTAGE_REVISION } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
@@ -94,9 +94,10 @@ export class PostgresLog implements Driver {
     const { ringSize, ttlMs } = this.#options
     const values = [epoch, lastId, dedupKey, maxEntriesOf(ringSize), byteLimitOf(maxBytes), intervalOf(ttlMs)]
     if (maxAgeMs) await this.#requireHistory('maxAgeMs')
-    if (epoch === '' && ttlMs > 0 && (await this.#hasRevision(GROUP_REVISION))) {
+    if (epoch === '' && (await this.#hasRevision(GROUP_REVISION))) {
+      if (ttlMs === 0) return this.#open('sync_with_age', ...values, intervalOf(maxAgeMs))
       this.#holder ??= freshEpoch()
-      const bounds = await this.#call<LogBounds>(
+      const bounds = await this.#open<LogBounds>(
         'sync_and_hold',
         ...values,
         intervalOf(maxAgeMs),
@@ -133,8 +134,9 @@ export class PostgresLog implements Driver {
     maxAgeMs?: number,
   ): Promise<InspectedLog | null> {
     await this.#requireHistory('readOnly')
-    const sql = 'select resumable_bus.inspect($1, $2, $3, $4, $5, $6)'
-    return this.#json(sql, epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs))
+    const values = [epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs)]
+    if (epoch === '') return this.#open('inspect', ...values)
+    return this.#json('select resumable_bus.inspect($1, $2, $3, $4, $5, $6)', ...values)
   }
 
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'> {
@@ -285,6 +287,12 @@ export class PostgresLog implements Driver {
   async #call<T>(name: CallName, ...values: unknown[]): Promise<T> {
     return JSON.parse(
       await this.#send((database) => database.calls.run([name, this.#options.key, ...values])),
+    )
+  }
+
+  async #open<T>(name: OpenName, ...values: unknown[]): Promise<T> {
+    return JSON.parse(
+      await this.#send((database) => database.calls.open([name, this.#options.key, ...values])),
     )
   }
 

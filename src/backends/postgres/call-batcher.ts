@@ -1,0 +1,63 @@
+/* Collects calls into groups, each sent as one statement when a connection is free. A group never waits for more members. */
+
+import type { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import type { Query } from './connection.ts'
+import { classify } from './errors.ts'
+import { GROUP_REVISION } from './schema.ts'
+
+/** In `call_group`, each call is a subtransaction. From 64 in one transaction, PostgreSQL's snapshots overflow, which slows down other sessions. */
+const MAX_GROUP_SIZE = 60
+
+/** A function in schema.sql, and its arguments. */
+export type Call<Name = string> = readonly [name: Name, key: string, ...values: unknown[]]
+
+export interface Requests {
+  readonly request: Query
+  readonly writes: ConcurrencyLimit
+  lacksRevision(revision: number): Promise<boolean>
+}
+
+interface Group {
+  readonly members: Call[]
+  /** The result of each member that was applied, at its index. */
+  readonly rows: Promise<string[][]>
+}
+
+export class CallBatcher {
+  readonly #database: Requests
+  readonly #sql: string
+  /** The newest group, until it is sent. */
+  #next: Group | undefined
+
+  /** `sql` takes the calls as JSON, and returns a row for each. */
+  constructor(database: Requests, sql: string) {
+    this.#database = database
+    this.#sql = sql
+  }
+
+  /** Resolves with the result as JSON, or with undefined if the call was not applied and must be sent alone. */
+  async join(call: Call): Promise<string | undefined> {
+    if (!this.#next || this.#next.members.length === MAX_GROUP_SIZE) {
+      const members: Call[] = []
+      this.#next = { members, rows: this.#database.writes.run(() => this.#send(members)) }
+    }
+    const { members, rows } = this.#next
+    const index = members.push(call) - 1
+    return (await rows)[index]?.[0] ?? undefined
+  }
+
+  async #send(members: readonly Call[]): Promise<string[][]> {
+    // Without a listening session, a renewal still works alone, and the other calls get that error themselves.
+    const isUnavailable = await this.#database.lacksRevision(GROUP_REVISION).catch(() => true)
+    if (this.#next?.members === members) this.#next = undefined
+    if (isUnavailable) return []
+    try {
+      return await this.#database.request(this.#sql, [JSON.stringify(members)])
+    } catch (error) {
+      // The group may have committed, which each bus must find out from its log.
+      if (classify(error) === 'unknown') throw error
+      // One member may be the cause, as of a statement timeout.
+      return []
+    }
+  }
+}
