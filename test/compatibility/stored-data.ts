@@ -9,6 +9,7 @@ import { type BusLike, type Frame, readHistory } from '../../src/index.ts'
 import { resumable } from '../../src/integrations/fetch/index.ts'
 import commit0a07283 from './fixtures/0a07283/written.json'
 import commit2ddedf8 from './fixtures/2ddedf8/written.json'
+import commit8d01851 from './fixtures/8d01851/written.json'
 import commit795e5b6 from './fixtures/795e5b6/written.json'
 import d4b5b25 from './fixtures/d4b5b25/written.json'
 import e173b88 from './fixtures/e173b88/written.json'
@@ -226,6 +227,7 @@ export const VERSIONS = [
   { version: 'e173b88', folder: 'e173b88', dump: 'e173b88', stored: e173b88 },
   { version: '795e5b6', folder: '795e5b6', dump: '795e5b6', stored: commit795e5b6 },
   { version: '0a07283', folder: '0a07283', dump: '0a07283', stored: commit0a07283 },
+  { version: '8d01851', folder: '8d01851', dump: '8d01851', stored: commit8d01851 },
 ]
 
 export function testBackend(
@@ -234,7 +236,9 @@ export function testBackend(
   load: Load,
 ): void {
   testStoredData(stored[backend], load)
-  const withKeys = [e173b88, commit795e5b6, commit0a07283].find((version) => version === stored)
+  const withKeys = [e173b88, commit795e5b6, commit0a07283, commit8d01851].find(
+    (version) => version === stored,
+  )
   const withHistory = [d4b5b25, commit2ddedf8, withKeys].find((version) => version === stored)
   if (stored === e65251c || withHistory) testRepeatedRequests(stored[backend], load)
   if (withHistory) testHistory(withHistory[backend].history, load)

@@ -12,6 +12,7 @@ const FOLDERS = {
   e173b88: 'consumer-e173b88',
   '795e5b6': 'consumer-795e5b6',
   '0a07283': 'consumer-0a07283',
+  '8d01851': 'consumer-8d01851',
 }
 
 export const FORMATS = [
