@@ -60,7 +60,7 @@ export function describeBursts(name: string, start: Start): void {
       const open = await start()
       const one = await open({ timeoutMs: TIMEOUT_MS })
       const { bus } = one
-      const outcomes: Promise<{ id?: number; waitedMs?: number; error?: Error }>[] = []
+      const outcomes: Promise<{ id?: number | undefined; waitedMs?: number; error?: Error }>[] = []
       let rounds = 12
       function produce(): void {
         for (const _ of range(1, rounds-- > 0 ? 3 * BATCH : 0)) {
