@@ -66,11 +66,11 @@ describeWithDatabases('the buses of a process', (databases) => {
     },
   )
 
-  it('open, end and close in groups, but only while one of them publishes', async () => {
+  it('open, end and close in groups while one of them publishes, and otherwise take a free connection', async () => {
     const url = await installed()
     const { pool, traffic } = recordingPool(url)
     const options = { pool, ttlMs: HOUR, checkIntervalMs: Infinity }
-    const nodes = await rooms(url, 3, options)
+    const nodes = await rooms(url, 2, options)
     expect(traffic.statements.filter((text) => text.startsWith('select resumable_bus.call_group'))).toEqual(
       [],
     )
