@@ -29,7 +29,7 @@ describeOnPostgres('tenants behind a Proxy on PostgreSQL', () => {
 
   it.each([
     { username: 'with_password', result: 1 },
-    { username: 'successor', result: 1 },
+    { username: 'successor', result: 'permission_denied' },
     { username: 'successor.project', result: 'permission_denied' },
   ])('get $result when a later request has new credentials for $username', async ({ username, result }) => {
     const { url, poolWith, disconnect } = await start()

@@ -2,6 +2,7 @@ import { Redis } from 'ioredis'
 import { createClient } from 'redis'
 import { describe, expect, it } from 'vitest'
 import { createRedisBus, type RedisClient } from '../../src/backends/redis/index.ts'
+import { TOLERANT_TIMEOUT_MS } from '../support/log/shared-bus.ts'
 import { node } from '../support/redis/bus.ts'
 import { RedisCluster } from '../support/redis/cluster.ts'
 import { RedisSentinel } from '../support/redis/sentinel.ts'
@@ -64,7 +65,7 @@ describeOnRedis('tenants behind a Proxy on Redis', () => {
     it.each([
       ['a server', startServer],
       ['a Cluster', startCluster],
-    ])('take a rotated password from a later request on %s', async (_, start) => {
+    ])('take a rotated password from a later request, but not another user, on %s', async (_, start) => {
       const { nodes, [library]: create } = await start()
       async function rotate(password: string) {
         for (const server of nodes)
@@ -72,7 +73,9 @@ describeOnRedis('tenants behind a Proxy on Redis', () => {
         return create({ username: 'app', password })
       }
       const { proxy, request } = tenantApp<RedisClient>('binds')
-      const { bus } = await request(await rotate('old'), () => node('', { client: proxy }))
+      const { bus } = await request(await rotate('old'), () =>
+        node('', { client: proxy, timeoutMs: TOLERANT_TIMEOUT_MS }),
+      )
       const client = await rotate('new')
       await disconnect(nodes)
       // An attempt opens several connections, and the bus must have seen one attempt fail.
@@ -80,6 +83,11 @@ describeOnRedis('tenants behind a Proxy on Redis', () => {
         async () => (await Promise.all(nodes.map(refusalsOf))).some((count) => count > 4),
         'refused logins',
       )
+      // With an ACL user per tenant, this is another tenant's request.
+      const foreign = request(create({ username: 'default', password: 'any' }), () =>
+        bus.publish({ type: 'said' }),
+      )
+      await expect(foreign).rejects.toMatchObject({ code: 'backend_unavailable' })
       expect(await request(client, () => bus.publish({ type: 'said' }))).toMatchObject({ id: 1 })
     })
   })

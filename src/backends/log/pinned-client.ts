@@ -30,18 +30,19 @@ export class PinnedClient<Client extends { readonly options?: object | undefined
 
   /**
    * Adopts a client that has new credentials for the same database, and returns the context for further connections. Never throws.
-   * The caller's client counts only after a refused login, since a long request may hold an outdated one.
+   * The caller's client counts only after a refused login, since a long request may hold an outdated one. It never changes the user,
+   * which on some hosts selects the tenant.
    */
   followRotation(context: AsyncContext, wasLoginRefused: boolean): AsyncContext {
-    const adopt = (): boolean => this.#adopt(wasLoginRefused)
-    return !context(adopt) && wasLoginRefused && adopt() ? captureContext() : context
+    if (context(() => this.#adopt(wasLoginRefused))) return context
+    return wasLoginRefused && this.#adopt(false) ? captureContext() : context
   }
 
-  #adopt(wasLoginRefused: boolean): boolean {
+  #adopt(mayChangeUser: boolean): boolean {
     try {
       const [known, next] = [this.current, this.#resolve()]
       const isSame = (known.options ?? known) === (next.options ?? next)
-      const isRotated = !isSame && isRotation(this.#loginOf(known), this.#loginOf(next), wasLoginRefused)
+      const isRotated = !isSame && isRotation(this.#loginOf(known), this.#loginOf(next), mayChangeUser)
       // The same pool may have gained listeners.
       if (isSame || isRotated) this.current = next
       return isRotated
@@ -52,8 +53,8 @@ export class PinnedClient<Client extends { readonly options?: object | undefined
   }
 }
 
-function isRotation(known: Login, next: Login, wasLoginRefused: boolean): boolean {
+function isRotation(known: Login, next: Login, mayChangeUser: boolean): boolean {
   if (identityOfSettings(known.address) !== identityOfSettings(next.address)) return false
   if (known.user === next.user) return identityOfSettings(known.secret) !== identityOfSettings(next.secret)
-  return wasLoginRefused && USER_SUFFIX.exec(known.user)?.[0] === USER_SUFFIX.exec(next.user)?.[0]
+  return mayChangeUser && USER_SUFFIX.exec(known.user)?.[0] === USER_SUFFIX.exec(next.user)?.[0]
 }

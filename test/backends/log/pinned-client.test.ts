@@ -36,6 +36,10 @@ test("a caller's client replaces only a login that was refused", () => {
   expect(loginAfter(FIRST, true, other)).toBe(other)
 })
 
+test("a caller's client never changes the user", () => {
+  expect(loginAfter(FIRST, true, { ...FIRST, user: 'next.project' })).toBe(FIRST)
+})
+
 test('unreadable settings count as unchanged', () => {
   expect(loginAfter(undefined)).toBe(FIRST)
   expect(
