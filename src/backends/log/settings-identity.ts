@@ -1,6 +1,8 @@
 /* Lets drivers share connections between clients that have the same settings. */
 
 const serials = /* @__PURE__ */ new WeakMap<object, number>()
+/** Never emptied: certificate authorities are public, and a process trusts few. */
+const authoritySerials = /* @__PURE__ */ new Map<string, number>()
 let lastSerial = 0
 
 /**
@@ -17,12 +19,23 @@ export function identityOfSettings(settings: unknown, ignored?: string): string 
     // A provider's methods may depend on `this`.
     if (isData && !('credentials' in object || 'subscribe' in object)) {
       return Object.entries(object).flatMap(([name, part]) =>
-        name === ignored ? [] : [name, comparable(part)],
+        name === ignored ? [] : [name, comparable(name === 'ca' ? [part].flat().map(shortAuthority) : part)],
       )
     }
     return { serial: serialOf(object) }
   }
   return JSON.stringify(comparable(settings))
+}
+
+/** A bundle has hundreds of kilobytes, and every bus compares its settings at each failure. So it is read once, and a number stands for it. */
+function shortAuthority(ca: unknown): unknown {
+  if (ca instanceof Uint8Array) {
+    if (!serials.has(ca)) serials.set(ca, shortAuthority(ca.join()) as number)
+    return serials.get(ca)
+  }
+  if (typeof ca !== 'string') return ca
+  if (!authoritySerials.has(ca)) authoritySerials.set(ca, ++lastSerial)
+  return authoritySerials.get(ca)
 }
 
 /** Tells objects apart by identity. */

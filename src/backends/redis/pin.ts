@@ -52,7 +52,7 @@ function loginOf(client: RedisClient): Login {
     ],
     // Another provider may name another user. `redis` also derives one from a password.
     user: identityOfSettings([password ? undefined : credentialsProvider]) + (username || 'default'),
-    secret: [password, sentinelPassword, tls?.cert, tls?.ca, startupNodes],
+    secret: [password, sentinelPassword, tls?.cert, { ca: tls?.ca }, startupNodes],
   }
 }
 
