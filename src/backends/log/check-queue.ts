@@ -3,24 +3,33 @@ import { OutageTimer } from './outage.ts'
 
 /**
  * Where the checks of many buses wait for a few connections, so that other requests can pass them. A long wait is no outage as long as
- * the queue moves.
+ * the queue moves. While a bus needs its check to end an outage, checks make up half of all requests, so that busy buses cannot keep
+ * quiet ones down.
  */
 export class CheckQueue {
   readonly limit: ConcurrencyLimit
   readonly #stall = new OutageTimer()
+  /** The waiting checks of buses that are in an outage. */
+  readonly #urgent = new Set<object>()
 
-  constructor(connections: number) {
-    this.limit = new ConcurrencyLimit(connections)
+  /** `countRequests` returns how many requests run or wait, including checks. */
+  constructor(connections: number, countRequests = (): number => 0) {
+    this.limit = new ConcurrencyLimit(connections, () => (this.#urgent.size > 0 ? countRequests() / 2 : 0))
   }
 
   /** Calls `onStall` if the queue stands still for as long as a prolonged outage while this check waits. */
-  run(check: () => Promise<void>, onStall: () => void): Promise<void> {
+  run(check: () => Promise<void>, onStall: () => void, isInOutage: boolean): Promise<void> {
+    if (isInOutage) this.#urgent.add(check)
     const stopWaiting = this.#stall.onProlonged(() => {
       stopWaiting()
+      this.#urgent.add(check)
       onStall()
     })
-    return this.limit.run(() => {
+    return this.limit.run(async () => {
       stopWaiting()
+      this.#urgent.delete(check)
+      // No check can finish within one synchronous step of a fake clock, which would otherwise fire the timer.
+      await undefined
       this.#stall.stop()
       this.#stall.start()
       return check().finally(() => this.#stall.stop())

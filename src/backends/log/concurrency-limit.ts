@@ -6,15 +6,23 @@ interface Waiter {
 /** Runs a limited number of tasks at a time, in the order of the calls. */
 export class ConcurrencyLimit {
   readonly #waiting: Waiter[] = []
+  readonly #raisedMax: () => number
   #max: number
   #running = 0
 
-  constructor(max: number) {
+  /** `raisedMax` applies while it is above `max`. It is asked whenever a task ends. */
+  constructor(max: number, raisedMax = (): number => 0) {
     this.#max = max
+    this.#raisedMax = raisedMax
   }
 
   get max(): number {
     return this.#max
+  }
+
+  /** The number of tasks that run or wait. */
+  get size(): number {
+    return this.#running + this.#waiting.length
   }
 
   /** Whether the next task would have to wait. */
@@ -48,9 +56,9 @@ export class ConcurrencyLimit {
   }
 
   #startNext(): void {
-    const next = !this.isFull && this.#waiting.shift()
-    if (!next) return
-    this.#running++
-    next.resolve()
+    while (this.#waiting.length > 0 && this.#running < Math.max(this.#max, this.#raisedMax())) {
+      this.#running++
+      this.#waiting.shift()?.resolve()
+    }
   }
 }

@@ -1,5 +1,6 @@
 /* The option `ttlMs`, for drivers whose logs expire unless an open bus renews them. */
 
+import type { AsyncContext } from '../../util/async-context.ts'
 import { after, settlesWithin } from '../../util/timer.ts'
 import { inBackground } from './background.ts'
 
@@ -22,9 +23,11 @@ export function effectiveTtl(ttlMs: number): number {
 export class Renewals {
   readonly #ttlMs: number
   readonly #renew: (isLast: boolean) => Promise<unknown>
+  readonly #context: AsyncContext
   #cancel: (() => void) | undefined
 
-  constructor(ttlMs: number, renew: (isLast: boolean) => Promise<unknown>) {
+  constructor(ttlMs: number, renew: (isLast: boolean) => Promise<unknown>, context = inBackground) {
+    this.#context = context
     this.#ttlMs = ttlMs
     this.#renew = renew
   }
@@ -32,7 +35,7 @@ export class Renewals {
   /** Returns whether this call has started them. */
   start(): boolean {
     if (this.#ttlMs === 0 || this.#cancel) return false
-    inBackground(() => this.#renewLater())
+    this.#context(() => this.#renewLater())
     return true
   }
 

@@ -274,7 +274,7 @@ export class LogTail implements LogFollower {
       // Only a sync ends the outage.
       this.#isCheckDue = true
     }
-    return this.backend.log.checkQueue?.run(check, onStall) ?? check()
+    return this.backend.log.checkQueue?.run(check, onStall, !this.isHealthy) ?? check()
   }
 
   #wait(needsRead: boolean, signal: AbortSignal | undefined): Promise<void> {

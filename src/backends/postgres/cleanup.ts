@@ -4,7 +4,6 @@
  */
 
 import { after, now } from '../../util/timer.ts'
-import { inBackground } from '../log/background.ts'
 import type { Query } from './connection.ts'
 import type { Listener } from './listener.ts'
 import { DUE_TIME_REVISION } from './schema.ts'
@@ -58,7 +57,7 @@ export class Cleanup {
       INTERVAL_MS - this.#listener.msSinceOutage,
     )
     if (delayMs > 0) this.#cancelTimer = after(Math.ceil(delayMs), () => this.#schedule())
-    else void inBackground(() => this.#run())
+    else void this.#listener.inBackground(() => this.#run())
   }
 
   async #run(): Promise<void> {

@@ -3,8 +3,9 @@
  * Read-only buses share another, which writes nothing.
  */
 
-import { captureContext } from '../../util/async-context.ts'
+import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { now, settlesWithin } from '../../util/timer.ts'
+import { inBackground } from '../log/background.ts'
 import type { CheckQueue } from '../log/check-queue.ts'
 import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import type { PinnedClient } from '../log/pinned-client.ts'
@@ -45,6 +46,8 @@ export class Database {
   readonly writes = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
   /** That of the first bus, which the connections keep anyway. */
   readonly context = captureContext()
+  /** For requests that no caller waits for. A `Client` subclass is user code, which may need the context of the first bus. */
+  readonly inBackground: AsyncContext
   readonly calls: GroupCommit = new GroupCommit(this)
   readonly #write: Query = (text, values) => this.writes.run(() => this.query(text, values))
   /** Like `query`, but fails at once during an outage. */
@@ -67,10 +70,12 @@ export class Database {
 
   private constructor(identity: string, { pool, listenPool, readOnly }: DatabaseSettings) {
     this.#identity = identity
-    this.#requests = new RequestPool(copyOf(pool.current, MAX_CONNECTIONS))
-    this.#listener = new Listener(copyOf(listenPool.current, 1), this.#requests, readOnly, (delayMs) =>
-      this.#cleanup?.runWithin(delayMs),
-    )
+    const hasSubclass = pool.current.options.Client || listenPool.current.options.Client
+    this.inBackground = hasSubclass ? this.context : inBackground
+    this.#requests = new RequestPool(copyOf(pool.current, MAX_CONNECTIONS), this.pageReads)
+    const onDue = (delayMs: number): void => this.#cleanup?.runWithin(delayMs)
+    const ownListenPool = copyOf(listenPool.current, 1)
+    this.#listener = new Listener(ownListenPool, this.#requests, readOnly, onDue, this.inBackground)
     this.#cleanup = readOnly ? undefined : new Cleanup(this.#write, this.#listener)
   }
 

@@ -9,9 +9,9 @@
  *   send no requests meanwhile.
  */
 
+import type { AsyncContext } from '../../util/async-context.ts'
 import { after, now } from '../../util/timer.ts'
 import { retryDelay } from '../log/backend.ts'
-import { inBackground } from '../log/background.ts'
 import { closedError, type Warning } from './errors.ts'
 import type { Pool } from './pool.ts'
 import type { RequestPool } from './request-pool.ts'
@@ -26,6 +26,7 @@ interface Outage {
 }
 
 export class Listener {
+  readonly inBackground: AsyncContext
   readonly #pool: Pool
   readonly #requests: RequestPool
   readonly #isReadOnly: boolean
@@ -42,7 +43,14 @@ export class Listener {
   readonly #reportedCodes = new Set<Warning['code']>()
 
   /** `onDue` is told when something in the database will expire. */
-  constructor(pool: Pool, requests: RequestPool, isReadOnly: boolean, onDue: (delayMs: number) => void) {
+  constructor(
+    pool: Pool,
+    requests: RequestPool,
+    isReadOnly: boolean,
+    onDue: (delayMs: number) => void,
+    inBackground: AsyncContext,
+  ) {
+    this.inBackground = inBackground
     this.#onDue = onDue
     this.#pool = pool
     this.#requests = requests
@@ -134,10 +142,11 @@ export class Listener {
       watchers: this.#watchers,
       followed: this.#followed,
       onDue: this.#onDue,
+      inBackground: this.inBackground,
       onEnd: (error) => this.#onEnd(error),
     })
     this.#session = session
-    this.#opening = inBackground(() => session.open(this.#pool)).then(() => {
+    this.#opening = this.inBackground(() => session.open(this.#pool)).then(() => {
       if (this.#session === session) this.#onOpen()
     })
   }

@@ -1,8 +1,8 @@
 /* The `SharedLog` of one bus. Each method is one call of a function in schema.sql. */
 
 import { freshEpoch } from '../../core/options.ts'
+import type { AsyncContext } from '../../util/async-context.ts'
 import type { Driver } from '../log/backend.ts'
-import { inBackground } from '../log/background.ts'
 import type { CheckQueue } from '../log/check-queue.ts'
 import { Renewals } from '../log/expiry.ts'
 import { maxEntriesOf, mayPause } from '../log/options.ts'
@@ -32,7 +32,7 @@ const MAX_INTERVAL_MS = 1e14
 
 export class PostgresLog implements Driver {
   readonly classify = classify
-  readonly backgroundContext = inBackground
+  readonly backgroundContext: AsyncContext = (...call) => this.#database.inBackground(...call)
   readonly #options: CheckedPostgresOptions
   readonly #renewals: Renewals
   // Set by `watch`, which is called first.
@@ -49,7 +49,7 @@ export class PostgresLog implements Driver {
 
   constructor(options: CheckedPostgresOptions) {
     this.#options = options
-    this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(!isLast))
+    this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(!isLast), this.backgroundContext)
   }
 
   watch(follower: LogFollower): void {

@@ -22,10 +22,11 @@ export class RequestPool {
   /** Set if the default isolation level is stricter. Each query then takes two more round trips. */
   #setsIsolation = false
 
-  constructor(pool: Pool) {
+  /** `pageReads` holds further requests, which wait before they get here. */
+  constructor(pool: Pool, pageReads: ConcurrencyLimit) {
     this.#pool = pool
     this.#limit = new ConcurrencyLimit(pool.options.max)
-    this.checkQueue = new CheckQueue(pool.options.max)
+    this.checkQueue = new CheckQueue(pool.options.max, () => this.#limit.size + pageReads.size)
   }
 
   /** Runs one statement in a transaction of its own. */

@@ -1,9 +1,9 @@
 /* One connection that tells the buses of a process about changes. It listens, or polls where `LISTEN` does not work. */
 
 import { freshEpoch } from '../../core/options.ts'
+import type { AsyncContext } from '../../util/async-context.ts'
 import { createError } from '../../util/errors.ts'
 import { now, settlesWithin } from '../../util/timer.ts'
-import { inBackground } from '../log/background.ts'
 import { Connection, type Query } from './connection.ts'
 import { isServerError, type Warning, warning } from './errors.ts'
 import { NotificationReader } from './notifications.ts'
@@ -26,6 +26,7 @@ interface SessionOwner {
   /** The watchers whose buses must stay current. */
   readonly followed: WatchersByKey
   readonly onDue: (delayMs: number) => void
+  readonly inBackground: AsyncContext
   /** Called once, also if the session fails to open. */
   onEnd(error: unknown): void
 }
@@ -204,7 +205,7 @@ export class Session {
 
   /** `pg` has deprecated sending a query while another one runs. The result causes no unhandled rejection. */
   #inTurn<T>(task: (query: Query) => Promise<T>): Promise<T> {
-    const result = this.#lastTask.then(() => inBackground(task, this.#connection.query))
+    const result = this.#lastTask.then(() => this.#owner.inBackground(task, this.#connection.query))
     this.#lastTask = result.catch((error) => this.end(error))
     return result
   }

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { CheckQueue } from '../../../src/backends/log/check-queue.ts'
 import { range } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
@@ -7,8 +7,8 @@ import { holdReply, open, settle, TICK, useFakeClock } from './scripted-log.ts'
 useFakeClock()
 
 /** Three followed buses, whose next syncs wait for `reply`. */
-async function rooms(checkIntervalMs = 1000) {
-  const checkQueue = new CheckQueue(1)
+async function rooms(checkIntervalMs = 1000, otherRequests = 0) {
+  const checkQueue = new CheckQueue(1, () => otherRequests)
   async function room() {
     const opened = await open({ checkIntervalMs }, undefined, { checkQueue })
     opened.bus.subscribe()
@@ -59,6 +59,27 @@ describe('checks that share one connection', () => {
     await all[2].reply()
     expect(syncs()).toEqual([1, 0, 1])
     expect(await published).toMatchObject({ id: 1 })
+  })
+
+  test.each([
+    ['get more turns beside busy buses after a reconnect', true, [1, 1]],
+    ['still go one at a time beside busy buses otherwise', false, [1, 0]],
+  ])('%s', async (_, reconnects, expected) => {
+    const { all, syncs } = await rooms(1000, 10)
+    for (const { follower } of reconnects ? all : []) {
+      follower.onUnavailable(new Error('down'))
+      follower.onAvailable()
+    }
+    await passWithTurns(1000)
+    await all[0].reply()
+    expect(syncs().slice(1)).toEqual(expected)
+  })
+
+  test('report no outage after one synchronous step of a fake clock', async () => {
+    const { all } = await rooms()
+    vi.advanceTimersByTime(12_000)
+    for (const { reply } of all) await reply()
+    expect(all.flatMap(({ reports }) => reports)).toEqual([])
   })
 
   test('report no outage while they move, however long they wait', async () => {
