@@ -30,9 +30,13 @@ export class ConcurrencyLimit {
     return this.#running >= this.#max
   }
 
-  async run<T>(task: () => Promise<T>): Promise<T> {
+  /** `hasWaited` puts it first in line, as the second step of a task that has had its turn. */
+  async run<T>(task: () => Promise<T>, hasWaited = false): Promise<T> {
     if (!this.isFull) this.#running++
-    else await new Promise<void>((resolve, reject) => this.#waiting.push({ resolve, reject }))
+    else
+      await new Promise<void>((resolve, reject) =>
+        this.#waiting[hasWaited ? 'unshift' : 'push']({ resolve, reject }),
+      )
     try {
       return await task()
     } finally {

@@ -31,8 +31,9 @@ export class PublishDeadlines {
   readonly #backlog: Backlog
   /** The size of all publishes so far. */
   #total = 0
-  /** Set while an unsent publish is overdue. */
-  #limit: number | undefined
+  /** One batch above the largest size that the backlog has had with nothing overdue. */
+  #limit = 0
+  #hasOverdue = false
   /** The time of the last progress, or when the backlog began. */
   #progressAt = 0
   #timerDueAt = Infinity
@@ -66,23 +67,26 @@ export class PublishDeadlines {
   /** Takes what a new batch has left unsent, and returns how many of the oldest must fail for overload. */
   excessOf(unsent: readonly { readonly ticket: Ticket }[]): number {
     const time = now()
-    const overdueSizeFrom = (index: number): number => {
-      const ticket = unsent[index]?.ticket
-      return ticket && ticket.overdueAt <= time ? this.#total - ticket.offset : 0
-    }
-    const limit = this.#limit ?? overdueSizeFrom(0) + this.#batchSize
+    const isOverdue = (index: number): boolean => (unsent[index]?.ticket.overdueAt ?? Infinity) <= time
+    const sizeFrom = (index: number): number => this.#total - (unsent[index]?.ticket.offset ?? this.#total)
+    if (!this.#hasOverdue) this.#limit = Math.max(this.#limit, sizeFrom(0) + this.#batchSize)
     let count = 0
-    while (overdueSizeFrom(count) > limit) count++
-    this.#limit = overdueSizeFrom(count) > 0 ? limit : undefined
-    this.isOverloaded = count > 0 || (this.isOverloaded && unsent.length > 0)
+    while (isOverdue(count) && sizeFrom(count) > this.#limit) count++
+    this.#hasOverdue = isOverdue(count)
+    if (count > 0) this.isOverloaded = true
+    if (unsent.length === 0) this.#onCaughtUp()
     return count
   }
 
   /** Nothing is pending. */
   reset(): void {
     this.#startTimer(undefined)
-    this.#limit = undefined
-    this.isOverloaded = false
+    this.#onCaughtUp()
+  }
+
+  #onCaughtUp(): void {
+    this.#limit = 0
+    this.#hasOverdue = this.isOverloaded = false
   }
 
   /** One timer, for the oldest publish: none expires before it. */

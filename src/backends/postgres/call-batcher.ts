@@ -36,10 +36,10 @@ export class CallBatcher {
   }
 
   /** Resolves with the result as JSON, or with undefined if the call was not applied and must be sent alone. */
-  async join(call: Call): Promise<string | undefined> {
+  async join(call: Call, hasWaited = false): Promise<string | undefined> {
     if (!this.#next || this.#next.members.length === MAX_GROUP_SIZE) {
       const members: Call[] = []
-      this.#next = { members, rows: this.#database.writes.run(() => this.#send(members)) }
+      this.#next = { members, rows: this.#database.writes.run(() => this.#send(members), hasWaited) }
     }
     const { members, rows } = this.#next
     const index = members.push(call) - 1

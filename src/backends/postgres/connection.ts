@@ -1,4 +1,5 @@
 import { createError } from '../../util/errors.ts'
+import { MAX_TIMER_MS } from '../../util/timer.ts'
 import { afterTimeout } from '../log/timeout.ts'
 import { explain } from './errors.ts'
 import { type Client, type Pool, SILENCE_MS } from './pool.ts'
@@ -41,9 +42,9 @@ export class Connection {
   readonly query: Query = async (text, values) => {
     // Prepared statements save a tenth of a publish, but do not work through every pooler.
     const name = this.isDirect && values ? this.#nameOf(text) : undefined
+    const config = { name, text, values, rowMode: 'array', types: AS_TEXT, query_timeout: MAX_TIMER_MS }
     try {
-      return (await unlessSilent(this.client.query({ name, text, values, rowMode: 'array', types: AS_TEXT })))
-        .rows
+      return (await unlessSilent(this.client.query(config))).rows
     } catch (error) {
       throw explain(error)
     }
@@ -63,6 +64,7 @@ export class Connection {
   }
 }
 
+/** Replaces the timeout of `pg`, which would take a blocked event loop for a silent server. */
 function unlessSilent<T>(response: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const cancel = afterTimeout(SILENCE_MS, () =>

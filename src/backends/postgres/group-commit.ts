@@ -23,8 +23,8 @@ const PUBLISHING: readonly CallName[] = ['append', 'append_with_keys', 'end_log'
 const MISSING = 'null'
 
 /**
- * Opens existing logs, which writes only if their retention has changed. For that case it takes the lock of `lock_log` without waiting.
- * Unlike a row lock, that does not make the commit wait for a standby. It leaves out expired logs, which other groups may be deleting.
+ * Opens existing logs, which writes only if the retention of one has changed. For that case it takes the lock of `lock_log` without waiting.
+ * Unlike a row lock, that lock does not make the commit wait for a standby. It leaves out expired logs, which other groups may be deleting.
  */
 const OPEN_EXISTING_SQL = `select case
   when resumable_bus.inspect(call ->> 1, '', 0, '', null, null)::text = '${MISSING}' then '${MISSING}'
@@ -32,19 +32,24 @@ const OPEN_EXISTING_SQL = `select case
     call ->> 1, '', 0, '', (call ->> 5)::integer, (call ->> 6)::bigint, (call ->> 7)::interval, (call ->> 8)::interval)
   end from jsonb_array_elements($1) as call`
 
+const CALL_GROUP_SQL = 'select resumable_bus.call_group($1)'
+
 const INSPECT_SQL = `select resumable_bus.inspect(call ->> 1, '', 0, '', (call ->> 5)::bigint, (call ->> 6)::interval)
   from jsonb_array_elements($1) as call`
 
 export class GroupCommit {
   readonly #database: Requests
   readonly #writes: CallBatcher
+  readonly #creations: CallBatcher
   readonly #existingOpens: CallBatcher
   readonly #inspections: CallBatcher
   #publishingCount = 0
+  #openingCount = 0
 
   constructor(database: Requests) {
     this.#database = database
-    this.#writes = new CallBatcher(database, 'select resumable_bus.call_group($1)')
+    this.#writes = new CallBatcher(database, CALL_GROUP_SQL)
+    this.#creations = new CallBatcher(database, CALL_GROUP_SQL)
     this.#existingOpens = new CallBatcher(database, OPEN_EXISTING_SQL)
     this.#inspections = new CallBatcher(database, INSPECT_SQL)
   }
@@ -68,15 +73,21 @@ export class GroupCommit {
   async open(call: Call<OpenName>): Promise<string> {
     const { request, writes } = this.#database
     if (call[0] === 'sync_and_hold' && this.#publishingCount > 0) return this.run(call as Call<CallName>)
-    const result = writes.isFull ? await this.#openInGroup(call) : undefined
-    return result ?? writes.run(() => sendAlone(call, request))
+    // A single open gains nothing from a group, and a new log would cost it a second round trip.
+    const joins = this.#openingCount++ > 0 && writes.isFull
+    try {
+      const result = joins ? await this.#openInGroup(call) : undefined
+      return result ?? (await writes.run(() => sendAlone(call, request), joins))
+    } finally {
+      this.#openingCount--
+    }
   }
 
   async #openInGroup(call: Call<OpenName>): Promise<string | undefined> {
     if (call[0] === 'inspect') return this.#inspections.join(call)
     if (call[0] === 'sync_and_hold') return this.#writes.join(call)
     const result = await this.#existingOpens.join(call)
-    return result === MISSING ? this.#writes.join(call) : result
+    return result === MISSING ? this.#creations.join(call, true) : result
   }
 }
 

@@ -88,8 +88,9 @@ export function copyOf(pool: PoolModel, max: number): Pool {
     min: 0,
     max: Math.min(max, pool.options.max),
     connectionTimeoutMillis: SILENCE_MS,
-    // `Connection` has its own, which allows for a blocked event loop. A pipelined client would not end while its query hangs.
-    query_timeout: 0,
+    // For the queries of the application's hooks. `Connection` has its own timeout, which allows for a blocked event loop.
+    query_timeout: SILENCE_MS,
+    // A pipelined client does not end while its query hangs.
     pipeline: false,
     idleTimeoutMillis: IDLE_MS,
     // `pg` before 8.7 lacks the method, but may be installed with a `pg-pool` that would call it.

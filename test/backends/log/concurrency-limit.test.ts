@@ -29,3 +29,11 @@ test('rejectWaiting fails every task that has not started, and no other', async 
   limit.rejectWaiting(reason)
   expect(await Promise.allSettled(results)).toMatchObject([{ value: 1 }, { reason }, { reason }])
 })
+
+test('a task that has waited before goes first', async () => {
+  const limit = new ConcurrencyLimit(1)
+  const order: string[] = []
+  const run = (name: string, hasWaited = false) => limit.run(async () => order.push(name), hasWaited)
+  await Promise.all([run('running'), run('waiting'), run('second step', true)])
+  expect(order).toEqual(['running', 'second step', 'waiting'])
+})

@@ -89,7 +89,7 @@ describe('an overdue publish', () => {
 })
 
 describe('an overdue backlog', () => {
-  /** Three batches are stored or in flight, and two more are overdue. */
+  /** Of 20 publishes that waited behind the first batch, 10 are unsent and overdue. */
   async function overdue() {
     const opened = await held()
     const outcomes = start(opened.bus, 25, LARGE)
@@ -97,12 +97,23 @@ describe('an overdue backlog', () => {
     return { ...opened, outcomes }
   }
 
-  test('may grow by one batch, above which its oldest unsent publishes fail', async () => {
+  test('may exceed its earlier peak by one batch, above which its oldest unsent publishes fail', async () => {
     const { bus, reply, outcomes, reports } = await overdue()
-    outcomes.push(...start(bus, 12, LARGE))
-    await reply(900, 5)
-    expect(lettersOf(outcomes)).toBe(`${'s'.repeat(20)}ff${'s'.repeat(15)}`)
+    outcomes.push(...start(bus, 22, LARGE))
+    await reply(900, 7)
+    expect(lettersOf(outcomes)).toBe(`${'s'.repeat(20)}ff${'s'.repeat(25)}`)
     expect(reports.map(({ type }) => type)).toEqual(['backend_unavailable', 'backend_available'])
+  })
+
+  test('does not keep the limit of a burst that is over', async () => {
+    const { bus, reply } = await held()
+    start(bus, 40, LARGE)
+    await reply(0, 7)
+    const outcomes = start(bus, 20, LARGE)
+    await reply(900, 2)
+    outcomes.push(...start(bus, 20, LARGE))
+    await reply(900, 7)
+    expect(lettersOf(outcomes)).toContain('f')
   })
 
   test('fails no publish that is not overdue, and gives the next burst its own limit', async () => {

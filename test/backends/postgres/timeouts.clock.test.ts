@@ -1,0 +1,45 @@
+import pg from 'pg'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { block } from '../../support/clock.ts'
+import { chaosProxy } from '../../support/network/chaos-proxy.ts'
+import { node, poolOf, recordingPool } from '../../support/postgres/bus.ts'
+import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
+import { until } from '../../support/until.ts'
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] }))
+afterEach(() => void vi.useRealTimers())
+
+describeOnPostgres('a query that takes more than 15 s', () => {
+  it('succeeds if a blocked event loop was the cause', async () => {
+    const { url } = await PostgresServer.start()
+    const results: Promise<unknown>[] = []
+    class Client extends pg.Client {
+      override query(config: unknown): never {
+        const result = super.query(config as pg.QueryConfig)
+        if ((config as pg.QueryConfig).text.includes('.append(')) {
+          results.push(result)
+          queueMicrotask(() => block(60_000))
+        }
+        return result as never
+      }
+    }
+    const { bus, reports } = await node(url, { pool: poolOf(url, { Client: Client as never }) })
+    await bus.publish({ type: 'said' })
+    expect([await Promise.all(results), reports]).toMatchObject([[{ rows: [['1']] }], []])
+  })
+
+  it('ends its connection if the server is silent', async () => {
+    const proxy = await chaosProxy((await PostgresServer.start()).port)
+    const { pool, traffic } = recordingPool(`postgres://postgres@127.0.0.1:${proxy.port}/postgres`)
+    const { bus } = await node('', { pool, timeoutMs: 0 })
+    await until(() => traffic.pending === 0)
+    proxy.silence()
+    const published = bus.publish({ type: 'said' })
+    await until(() => traffic.pending > 0)
+    await until(() => {
+      vi.advanceTimersByTime(100)
+      return bus.lastEventId === 1
+    })
+    expect(await published).toMatchObject({ id: 1 })
+  })
+})
