@@ -16,8 +16,8 @@ describeOnPostgres('a query that takes more than 15 s', () => {
     class Client extends pg.Client {
       override query(config: unknown): never {
         const result = super.query(config as pg.QueryConfig)
-        if ((config as pg.QueryConfig).text.includes('.append(')) {
-          results.push(result)
+        if ((config as pg.QueryConfig).text.startsWith('select resumable_bus.append(')) {
+          results.push(result.then(({ rows }) => rows))
           queueMicrotask(() => block(60_000))
         }
         return result as never
@@ -25,7 +25,7 @@ describeOnPostgres('a query that takes more than 15 s', () => {
     }
     const { bus, reports } = await node(url, { pool: poolOf(url, { Client: Client as never }) })
     await bus.publish({ type: 'said' })
-    expect([await Promise.all(results), reports]).toMatchObject([[{ rows: [['1']] }], []])
+    expect([await Promise.all(results), reports]).toEqual([[[['1']]], []])
   })
 
   it('ends its connection if the server is silent', async () => {
