@@ -1,10 +1,12 @@
-/* What a client may ask of a stream besides its cursor. Earlier servers ignore all of it. */
+/* What a client may ask of a stream. Earlier servers ignore all of it but the cursor. */
 
-/** Sent like the cursor: as a header, or in the query where a header would need a CORS preflight. */
+/** Sent as a header, or in the query where a header would need a CORS preflight. */
 export interface StreamParam {
   readonly header: string
   readonly query: string
 }
+
+export const CURSOR_PARAM: StreamParam = { header: 'last-event-id', query: 'lastEventId' }
 
 /** Asks for a response that ends. The value is how many milliseconds the server may wait for an event. */
 export const POLL_PARAM: StreamParam = { header: 'sse-poll', query: 'ssePoll' }

@@ -3,6 +3,7 @@ import { EventBus } from '../core/bus.ts'
 import type { BusEvent, PublishInput } from '../core/event.ts'
 import { type SseStreamOptions, sseResponse } from '../server/web/index.ts'
 import { STREAM_RULES } from '../server/web/options.ts'
+import { SseRequest } from '../server/web/request.ts'
 import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { optionOf, plainOptions } from '../util/instance-options.ts'
@@ -201,8 +202,7 @@ async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, tri
 
 /** `from: 'earliest'` announces no gap, so a client without a cursor could not know that it lacks the first events. */
 function startAtZero({ headers, url }: Request, { from, lastEventIdParam }: SseStreamOptions): void {
-  const hasCursor =
-    headers.get('last-event-id') || new URL(url).searchParams.get(lastEventIdParam || 'lastEventId')
+  const hasCursor = new SseRequest({ url }, (name) => headers.get(name)).cursor(lastEventIdParam)
   if (from === 'earliest' && !hasCursor) headers.set('last-event-id', '0')
 }
 

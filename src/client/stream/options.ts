@@ -57,7 +57,8 @@ export interface SseOptions {
   lastEventId?: number | string | undefined
   /**
    * Sends the cursor in this query parameter, replacing any existing value. Default: the `Last-Event-ID` header. For
-   * cross-origin requests, `connectBus` defaults to the `lastEventId` parameter to avoid a CORS preflight.
+   * cross-origin requests, `connectBus` defaults to the `lastEventId` parameter to avoid a CORS preflight. Set it to the
+   * route's `lastEventIdParam` if that is renamed and the cursor has no epoch: with `cursor: 'id'`, or a numeric `lastEventId`.
    */
   cursorParam?: string | undefined
   /** Aborting completes the stream immediately, without an error, and discards unread data. */

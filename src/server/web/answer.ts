@@ -50,8 +50,8 @@ export function answerSse(
   bytes: Bytes,
 ): SseAnswer {
   const { settings, headers } = checkServerOptions(options)
-  const { signal, from, filter, lastEventIdParam = 'lastEventId', maxQueuedParam } = options
-  const lastEventId = request.param({ header: 'last-event-id', query: lastEventIdParam })
+  const { signal, from, filter, lastEventIdParam, maxQueuedParam } = options
+  const lastEventId = request.cursor(lastEventIdParam)
   // Without cursor blocks, a client could miss the events between two polls.
   const pollMs = settings.cursor && settings.cursorBlocks ? request.pollMs : undefined
   const client = {

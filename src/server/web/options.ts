@@ -156,7 +156,11 @@ export interface SseStreamOptions<Events = AnyEvents>
    * An exception is reported as `callback_error`. For an event, the client gets `state_resync_required` instead.
    */
   format?: ((frame: Frame<Events>) => string | undefined) | undefined
-  /** The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. */
+  /**
+   * The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. A cursor with an epoch
+   * under that default name takes precedence. If your IDs have no epoch, as with `cursor: 'id'`, pass the same name as
+   * `cursorParam` to clients on another origin, or they miss events when they reconnect.
+   */
   lastEventIdParam?: string | undefined
   /**
    * A query parameter that lets the client set `maxQueued`, from 16 to 2048. Other values get a 400. Default: none.

@@ -1,6 +1,6 @@
 /* What a client asks for, whichever server received the request. */
 
-import { POLL_PARAM, type StreamParam } from '../../protocol/stream-params.ts'
+import { CURSOR_PARAM, POLL_PARAM, type StreamParam } from '../../protocol/stream-params.ts'
 import { type Cursor, parseCursor } from '../../wire/last-event-id/index.ts'
 import { cursorOnBus } from './view.ts'
 
@@ -25,6 +25,15 @@ export class SseRequest {
   get pollMs(): number | undefined {
     const value = `${this.param(POLL_PARAM)}`
     return /^\d+$/.test(value) ? Math.min(Number(value), MAX_POLL_MS) : undefined
+  }
+
+  /**
+   * The cursor as it was sent. On another origin, our clients resume under the default name even if the route has renamed the parameter,
+   * which may still hold their start position. A value without an epoch may mean something else to such a route.
+   */
+  cursor(renamed: string = CURSOR_PARAM.query): unknown {
+    const isResuming = parseCursor(this.query.get(CURSOR_PARAM.query))?.epoch !== undefined
+    return this.param(isResuming ? CURSOR_PARAM : { ...CURSOR_PARAM, query: renamed })
   }
 
   /** The header wins, even an invalid one. */

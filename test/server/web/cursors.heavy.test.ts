@@ -111,7 +111,7 @@ describe.each(surfaces)('a cursor in the request ($name)', ({ open }) => {
     ])
   })
 
-  it('is looked for under `lastEventIdParam`, and under no other name', async () => {
+  it('is looked for under `lastEventIdParam`, and a bare number under no other name', async () => {
     const bus = makeBus()
     publishNotes(bus, 5)
     const options = { lastEventIdParam: 'since' }
@@ -121,6 +121,19 @@ describe.each(surfaces)('a cursor in the request ($name)', ({ open }) => {
     const unnamed = await open(bus, options, { path: '/?lastEventId=4' })
     await hearMarker(bus, unnamed)
     expect(unnamed.transcript.said).toEqual(['retry 3000', 'cursor e1:5', 'e1:6 marker'])
+  })
+
+  it.each([
+    ['/?lastEventId=e1:3', {}, [4, 5]],
+    ['/?since=1&lastEventId=e1:3', {}, [4, 5]],
+    ['/?since=1&lastEventId=3', {}, [2, 3, 4, 5]],
+    ['/?since=1&lastEventId=e1:3', { 'last-event-id': 'e1:4' }, [5]],
+  ])('with an epoch is also read under the default name: %s with headers %o', async (path, headers, ids) => {
+    const bus = makeBus()
+    publishNotes(bus, 5)
+    const client = await open(bus, { lastEventIdParam: 'since' }, { path, headers })
+    await heard(client, (t) => t.control('replay_complete').length === 1)
+    expect(client.transcript.ids).toEqual(ids)
   })
 
   it('that is empty is none', async () => {
