@@ -60,6 +60,12 @@ export function rejection(reason: RejectionReason, eventType?: string): Rejectio
   return { type: 'event_rejected', reason, ...(eventType !== undefined && { eventType }) }
 }
 
+/** What to do about an input that does not have the form of an event. */
+export function remedyFor({ reason, eventType }: Rejection): string | undefined {
+  if (reason === 'invalid_type') return 'type is missing, or is not one line of text: publish { type, data }'
+  return reason === 'invalid_input' && !eventType ? 'publish one object: { type, data }' : undefined
+}
+
 /** Spread into an object, it adds no key. */
 const NO_KEYS: object | undefined = undefined
 

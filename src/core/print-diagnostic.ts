@@ -2,6 +2,7 @@
 
 import { printUnhandled, quoted } from '../util/print-unhandled.ts'
 import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
+import { remedyFor } from './draft.ts'
 
 export function printDiagnostic(
   diagnostic: Diagnostic | BackendDiagnostic,
@@ -20,12 +21,13 @@ export function printDiagnostic(
       const type = eventType && `type ${quoted(eventType)}`
       // Not the issue's message, in which Valibot and ArkType quote the data.
       const path = issue?.path.length ? `at ${quoted(issue.path.map(String).join('.'))}` : undefined
-      print(`an event was rejected as ${reason}`, error, type, path)
+      print(`an event was rejected as ${reason}`, error, type, path, remedyFor(diagnostic))
       break
     }
     case 'client_evicted': {
       const label = diagnostic.label && `subscriber ${quoted(diagnostic.label)}`
-      const remedy = "subscribe with onEvicted: 'resume' to catch up, or 'end' if you handle client_evicted"
+      const remedy =
+        "subscribe with onEvicted: 'resume' and handle state_resync_required, which reports lost events, or with 'end' and handle client_evicted"
       print('a subscriber was evicted because its queue overflowed', undefined, label, remedy)
       break
     }

@@ -11,12 +11,18 @@ type Type = 'boolean' | 'function' | 'number' | 'object' | 'string'
 /** The types that a value may have, in the words of the error. */
 export type Kind = Type | `string or ${'number' | 'object' | 'URL'}` | 'function or object'
 
+const PARSE_THE_CURSOR =
+  "Parse a cursor with parseCursor of 'resumable-bus/last-event-id', and pass its id and epoch"
+
 /**
  * Returns the value where it is of that kind. Numbers must be integers from `min` to `max`; where `max` is `Infinity`, that
  * is allowed too, since caps and times have a meaning for it.
  */
 export function check<T>(name: string, value: T, kind: Kind, min = 1, max = Infinity): T {
-  if (!isOfKind(value, kind)) throw wrongType(name, `of type ${kind}`, value)
+  if (!isOfKind(value, kind)) {
+    const isTextCursor = name === 'lastEventId' && typeof value === 'string'
+    throw wrongType(name, `of type ${kind}`, value, isTextCursor ? PARSE_THE_CURSOR : undefined)
+  }
   if (typeof value === 'number' && !isIntegerInRange(value, min, max)) {
     throw outOfRange(`${name} must be an integer from ${min} to ${max}, got ${value}`)
   }
@@ -32,8 +38,9 @@ function isIntegerInRange(value: number, min: number, max: number): boolean {
   return value >= min && value <= max && (Number.isInteger(value) || Math.abs(value) === Infinity)
 }
 
-export function wrongType(name: string, expected: string, value: unknown): TypeError {
-  return invalidArgument(`${name} must be ${expected}, got ${value === null ? value : typeof value}`)
+export function wrongType(name: string, expected: string, value: unknown, remedy?: string): TypeError {
+  const got = isThenable(value) ? 'a promise. Await it first' : value === null ? value : typeof value
+  return invalidArgument(`${name} must be ${expected}, got ${got}${remedy ? `. ${remedy}` : ''}`)
 }
 
 /** Checks what is stored as a name. Throws `TypeError` or `RangeError`. */

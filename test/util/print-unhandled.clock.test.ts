@@ -94,6 +94,21 @@ describe('printUnhandled', () => {
 describe('a bus without onDiagnostic', () => {
   const schemas = { said: v.object({ count: v.number() }) }
 
+  test.each([
+    [['line', 'hello'], 'publish one object: { type, data }'],
+    [[{ data: 'hello' }, 'key'], 'type is missing, or is not one line of text: publish { type, data }'],
+  ])('shows the form of an event for publish(...%j), and nothing else', (args, remedy) => {
+    new EventBus().publish(...(args as [never]))
+    expect(printed).toEqual([expect.stringContaining(`(${remedy})`)])
+  })
+
+  test('says that resuming after an eviction can lose events', () => {
+    const bus = new EventBus()
+    bus.subscribe({ maxQueued: 1 })
+    for (const data of [1, 2, 3]) bus.publish({ type: 'said', data })
+    expect(printed).toEqual([expect.stringMatching(/'resume' and handle state_resync_required/)])
+  })
+
   test('prints a rejected event once for all rooms, with the name of its bus and without its data', () => {
     const rooms = new BusRegistry({ create: () => new EventBus({ schemas }) })
     for (const name of ['kitchen\n', 'hall']) {

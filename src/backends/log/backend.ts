@@ -16,6 +16,8 @@ const LONGEST_RETRY_MS = 1000
 /** Of the errors that this layer creates, which no driver knows. */
 const FATAL_CODES = ['invalid_log', 'backend_unsupported', 'read_only'] as const
 const CUSTOM_BACKENDS: object = {}
+/** The name of the operation that opens a bus. */
+export const OPENING = 'opening the bus'
 
 export function retryDelay(failures: number): number {
   return Math.min(FIRST_RETRY_MS * 2 ** failures, LONGEST_RETRY_MS)
@@ -29,6 +31,8 @@ function signatureOf(error: unknown): string {
 
 /** What the built-in drivers add to the public contract. */
 export interface Driver extends SharedLog {
+  /** The product, for error messages. */
+  readonly backendName?: string | undefined
   /** The same object for all logs on one database or server. */
   readonly failureDomain?: object | undefined
   /** Set if checks would compete with publishes for connections. */
@@ -141,7 +145,12 @@ export class Backend {
   }
 
   unavailable(what: string, cause: unknown = this.lastError): BackendUnavailableError {
-    return new BackendUnavailableError(what, this.timeoutMs, cause)
+    if (what !== OPENING) return new BackendUnavailableError(what, this.timeoutMs, cause)
+    const { backendName = 'the backend' } = this.log
+    const summary = cause
+      ? `could not connect to ${backendName} and open the bus`
+      : `could not open the bus, because ${backendName} did not respond`
+    return new BackendUnavailableError(what, this.timeoutMs, cause, summary)
   }
 
   async close(): Promise<void> {

@@ -35,7 +35,7 @@ import { hasCode } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { runSoon } from '../../util/run-soon.ts'
-import { Backend } from './backend.ts'
+import { Backend, OPENING } from './backend.ts'
 import { storedJsonOf } from './entries.ts'
 import { EphemeralRelay } from './ephemeral-relay.ts'
 import { invalidLog, readOnlyError } from './errors.ts'
@@ -85,7 +85,7 @@ export async function createLogBus<
   try {
     if (driver.watch) driver.watch(tail)
     else tail.onAvailable()
-    await tail.backend.confirm('opening the bus', () => tail.catchUp())
+    await tail.backend.confirm(OPENING, () => tail.catchUp())
   } catch (error) {
     void tail.close()
     throw error

@@ -11,14 +11,25 @@ export class BackendUnavailableError extends Error implements CodedError {
   readonly code = 'backend_unavailable'
 
   /** @internal The bus creates these errors. Check `code` to recognize one. */
-  constructor(what: string, timeoutMs: number, cause?: unknown) {
-    const reason = (cause as Error | undefined)?.message
+  constructor(
+    what: string,
+    timeoutMs: number,
+    cause?: unknown,
+    summary = `${what} was not confirmed by the backend`,
+  ) {
+    const reason = reasonOf(cause)
     super(
-      `${what} was not confirmed by the backend within ${timeoutMs} ms${reason ? `: ${reason}` : ''}`,
+      `${summary} within ${timeoutMs} ms${reason ? `: ${reason}` : ''}`,
       cause === undefined ? undefined : { cause },
     )
     this.name = 'BackendUnavailableError'
   }
+}
+
+/** For a host name with several addresses, such as `localhost`, Node's error has no message of its own. */
+export function reasonOf(error: unknown): string | undefined {
+  const { message, errors } = Object(error) as Partial<AggregateError>
+  return message || (errors?.map?.(reasonOf).join(', ') ?? message)
 }
 
 /** The backend refuses something, and will refuse it again. */

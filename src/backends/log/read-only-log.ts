@@ -60,6 +60,7 @@ export function readOnlyLog(log: Driver): Driver {
     get checkQueue(): CheckQueue | undefined {
       return log.checkQueue
     },
+    backendName: log.backendName,
     backgroundContext: log.backgroundContext,
     followSettings: (error) => log.followSettings?.(error),
     setIdle: (isIdle) => log.setIdle?.(isIdle),

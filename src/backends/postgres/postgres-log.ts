@@ -31,6 +31,7 @@ type ListedStateRow = [name: string, epoch: string, lastEventId: string]
 const MAX_INTERVAL_MS = 1e14
 
 export class PostgresLog implements Driver {
+  readonly backendName = 'PostgreSQL'
   readonly classify = classify
   readonly backgroundContext: AsyncContext = (...call) => this.#database.inBackground(...call)
   readonly #options: CheckedPostgresOptions

@@ -1,4 +1,4 @@
-import { draftOf, type Rejection } from '../../core/draft.ts'
+import { draftOf, type Rejection, remedyFor } from '../../core/draft.ts'
 import { createError } from '../../util/errors.ts'
 import { storedJsonOf } from '../log/entries.ts'
 import { readOnlyError } from '../log/errors.ts'
@@ -32,7 +32,9 @@ export async function publishIn(
 }
 
 /** Error pages and logs often show only the message. */
-function describeIssue({ eventType, issues: [issue] = [] }: Rejection): string {
-  if (!issue) return ''
+function describeIssue(rejection: Rejection): string {
+  const { eventType, issues: [issue] = [] } = rejection
+  const remedy = remedyFor(rejection)
+  if (!issue) return remedy ? ` (${remedy})` : ''
   return ` (${JSON.stringify(eventType)} at ${['data', ...issue.path].map(String).join('.')}: ${issue.message})`
 }

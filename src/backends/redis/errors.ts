@@ -1,7 +1,7 @@
 /* Sorts the errors of Redis into those that pass and those that only an operator can fix. */
 
 import { createError } from '../../util/errors.ts'
-import { Refusal } from '../log/errors.ts'
+import { Refusal, reasonOf } from '../log/errors.ts'
 import type { LogErrorKind } from '../log/shared-log.ts'
 
 type RefusalCode = 'permission_denied' | 'key_conflict' | 'backend_unsupported' | 'event_too_large'
@@ -67,5 +67,5 @@ export function replyCodeOf(error: unknown): string {
 }
 
 export function messageOf(error: unknown): string {
-  return String((error as Error | undefined)?.message ?? error)
+  return String(reasonOf(error) ?? error)
 }

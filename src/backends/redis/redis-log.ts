@@ -41,6 +41,7 @@ type BoundsReply = [
 
 export class RedisLog implements Driver {
   readonly classify = classify
+  readonly backendName = 'Redis'
   readonly backgroundContext = inBackground
   readonly #options: CheckedRedisOptions
   readonly #renewals: Renewals

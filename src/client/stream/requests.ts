@@ -1,6 +1,6 @@
 /* The requests of one stream: the same one again and again, each with the cursor where the stream stands. */
 
-import { EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../../protocol/stream-params.ts'
+import { CURSOR_PARAM, EPHEMERAL_PARAM, POLL_PARAM, type StreamParam } from '../../protocol/stream-params.ts'
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
@@ -9,9 +9,6 @@ import { throwIfAborted } from '../http/abort.ts'
 import { checkRequestOptions, type SseOptions } from './options.ts'
 
 const CURSOR_HEADER = 'Last-Event-ID'
-
-/** The query parameter from which servers of this package take a cursor by default. */
-const BUS_CURSOR_PARAM = 'lastEventId'
 
 /** What a request asks for besides the events after its cursor. */
 export interface RequestParams {
@@ -40,7 +37,7 @@ export class StreamRequests {
     this.url = checkUrl(url, fetch)
     this.#headers = checkRequestHeaders({ headers, onRetry: options.onRetry })
     if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
-    this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? BUS_CURSOR_PARAM : undefined)
+    this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? CURSOR_PARAM.query : undefined)
     this.startCursor = checkLastEventId(lastEventId)
     if (typeof this.#headers !== 'function') {
       if (lastEventId === undefined) this.startCursor = this.#headers.get(CURSOR_HEADER) || undefined
@@ -151,23 +148,26 @@ export function checkUrl(url: string | URL, fetch: unknown): string {
   // The caller's own `fetch` may have another base URL.
   if (fetch) return text
   const resolved = resolveUrl(text)
-  checkRequest('url (absolute outside browsers)', resolved)
+  const problem = /^[a-z][\w+.-]*:/i.test(resolved)
+    ? undefined
+    : 'must be absolute outside a browser, as in http://localhost/events'
+  checkRequest('url', resolved, undefined, problem)
   return resolved
 }
 
-function checkRequest(name: string, url: string, init?: RequestInit): void {
-  if (globalThis.Request) checkSendable(name, () => new Request(url, init))
+function checkRequest(name: string, url: string, init?: RequestInit, problem?: string): void {
+  if (globalThis.Request) checkSendable(name, () => new Request(url, init), problem)
 }
 
 /**
  * Throws a `TypeError` that names the option where the platform refuses its value. The platform's own errors quote the value,
  * also passwords in URLs and tokens in headers.
  */
-function checkSendable<T>(name: string, make: () => T): T {
+function checkSendable<T>(name: string, make: () => T, problem = 'not valid in a fetch request'): T {
   try {
     return make()
   } catch {
-    throw invalidArgument(`${name}: not valid in a fetch request`)
+    throw invalidArgument(`${name}: ${problem}`)
   }
 }
 

@@ -11,6 +11,7 @@ import {
   type ReplayComplete,
   type StateResyncRequired,
 } from '../../core/event.ts'
+import { rejectCallback } from '../../core/options.ts'
 import { cursorAfterGap, replayComplete } from '../../core/replay.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
 import { cursorText } from '../../protocol/cursor.ts'
@@ -96,6 +97,7 @@ export function followBus<Events = AnyEvents>(
   options: FollowBusOptions<EventOf<Events>> = {},
 ): BusFollower<EventOf<Events>> {
   checkBus(bus)
+  rejectCallback(options)
   const { cursor, from, ...shared } = readOptions(options as FollowBusOptions, FOLLOW_RULES)
   // Ignoring these would lose the events of every disconnect.
   rejectOptions(options, ['lastEventId', 'epoch'], 'is not an option of followBus: pass cursor')

@@ -8,7 +8,7 @@
 import type { ServerResponse } from 'node:http'
 import type { AnyEvents } from '../../core/event.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
-import { check, wrongType } from '../../util/check.ts'
+import { check, checkBus, wrongType } from '../../util/check.ts'
 import type {
   ChannelResolver,
   ServeChannelsOptions,
@@ -109,7 +109,7 @@ export function serveSse<Events = AnyEvents>(
   return serve(
     req,
     res,
-    () => check('bus', bus, 'object'),
+    () => checkBus(bus),
     (request) => answerSse(bus, request, options as SseStreamOptions, nodeBytes),
     () => reportGone(bus, options as SseStreamOptions),
   )

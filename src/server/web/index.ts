@@ -7,7 +7,7 @@
 
 import type { AnyEvents } from '../../core/event.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
-import { check, wrongType } from '../../util/check.ts'
+import { checkBus, wrongType } from '../../util/check.ts'
 import { withSetback } from '../stream/body-marks.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
@@ -49,7 +49,7 @@ export function sseResponse<Events = AnyEvents>(
   request: Request,
   options: SseStreamOptions<Events> = {},
 ): Response {
-  check('bus', bus, 'object')
+  checkBus(bus)
   return responseOf(answerSse(bus, sseRequestOf(request), options as SseStreamOptions, webBytes), request)
 }
 

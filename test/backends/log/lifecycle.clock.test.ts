@@ -62,7 +62,7 @@ describe('opening', () => {
     expect(opening).toEqual({})
     await passWithTurns(1)
     expect(opening.error).toMatchObject({
-      message: 'opening the bus was not confirmed by the backend within 500 ms',
+      message: 'could not open the bus, because the backend did not respond within 500 ms',
     })
     expect(opening.error).not.toHaveProperty('cause')
     expect(log.close).toHaveBeenCalledOnce()

@@ -99,7 +99,8 @@ test('what may be one of two types is refused by the names of both', () => {
 })
 
 test('a URL that the platform cannot send is told apart, with what it must be where there is no page', () => {
-  expect(() => connectBus('/events')).toThrow('url (absolute outside browsers): not valid in a fetch request')
+  expect(() => connectBus('/events')).toThrow('url: must be absolute outside a browser')
+  expect(() => connectBus('http://user:secret@test/')).toThrow('url: not valid in a fetch request')
   expect(() => connectBus('http://test/', { method: 'TRACE' })).not.toThrow(/url/)
   connectBus('/events', { fetch }).close()
 })
