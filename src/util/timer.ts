@@ -1,5 +1,5 @@
 /** The longest delay of `setTimeout`. A longer one fires after a millisecond. */
-export const MAX_TIMER_MS = 2 ** 31 - 1
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** Milliseconds on the monotonic clock that timers follow. */
 export const now = (): number => (hasNodeMockTimers() ? Date.now() : performance.now())

@@ -1,9 +1,12 @@
 import { ConcurrencyLimit } from './concurrency-limit.ts'
 import { OutageTimer } from './outage.ts'
 
+/** Every publish waits behind these. Half as many are too few for quiet rooms beside dozens of busy ones. */
+const MAX_TURNS_PER_CONNECTION = 8
+
 /**
  * Where the checks of many buses wait for a few connections, so that other requests can pass them. A long wait is no outage as long as
- * the queue moves. While a bus needs its check to end an outage, checks make up half of all requests, so that busy buses cannot keep
+ * the queue moves. While a bus needs its check to end an outage, checks make up to half of all requests, so that busy buses cannot keep
  * quiet ones down.
  */
 export class CheckQueue {
@@ -14,7 +17,9 @@ export class CheckQueue {
 
   /** `countRequests` returns how many requests run or wait, including checks. */
   constructor(connections: number, countRequests = (): number => 0) {
-    this.limit = new ConcurrencyLimit(connections, () => (this.#urgent.size > 0 ? countRequests() / 2 : 0))
+    this.limit = new ConcurrencyLimit(connections, () =>
+      this.#urgent.size > 0 ? Math.min(countRequests() / 2, connections * MAX_TURNS_PER_CONNECTION) : 0,
+    )
   }
 
   /** Calls `onStall` if the queue stands still for as long as a prolonged outage while this check waits. */

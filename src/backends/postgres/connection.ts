@@ -1,5 +1,4 @@
 import { createError } from '../../util/errors.ts'
-import { MAX_TIMER_MS } from '../../util/timer.ts'
 import { afterTimeout } from '../log/timeout.ts'
 import { explain } from './errors.ts'
 import { type Client, type Pool, SILENCE_MS } from './pool.ts'
@@ -10,6 +9,8 @@ import { type Client, type Pool, SILENCE_MS } from './pool.ts'
  */
 export type Query = (text: string, values?: readonly unknown[]) => Promise<string[][]>
 
+/** `pg` has no way to disable the pool's timeout for one query. */
+const HOUR_MS = 3_600_000
 const AS_TEXT = { getTypeParser: () => String }
 
 const connections = /* @__PURE__ */ new WeakMap<Client, Connection>()
@@ -42,7 +43,7 @@ export class Connection {
   readonly query: Query = async (text, values) => {
     // Prepared statements save a tenth of a publish, but do not work through every pooler.
     const name = this.isDirect && values ? this.#nameOf(text) : undefined
-    const config = { name, text, values, rowMode: 'array', types: AS_TEXT, query_timeout: MAX_TIMER_MS }
+    const config = { name, text, values, rowMode: 'array', types: AS_TEXT, query_timeout: HOUR_MS }
     try {
       return (await unlessSilent(this.client.query(config))).rows
     } catch (error) {

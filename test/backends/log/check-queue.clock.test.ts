@@ -75,6 +75,19 @@ describe('checks that share one connection', () => {
     expect(syncs().slice(1)).toEqual(expected)
   })
 
+  test('get at most eight turns after a reconnect, however many other requests wait', async () => {
+    const checkQueue = new CheckQueue(1, () => 1000)
+    const all = await Promise.all(range(1, 12).map(() => open({}, undefined, { checkQueue })))
+    const replies = all.map(({ log }) => holdReply(log.sync))
+    for (const { follower } of all) {
+      follower.onUnavailable(new Error('down'))
+      follower.onAvailable()
+    }
+    await settle()
+    await replies[0]?.()
+    expect(all.filter(({ log }) => log.sync.mock.calls.length > 0)).toHaveLength(1 + 8)
+  })
+
   test('report no outage after one synchronous step of a fake clock', async () => {
     const { all } = await rooms()
     vi.advanceTimersByTime(12_000)
