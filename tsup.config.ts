@@ -1,4 +1,13 @@
-import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { pathToFileURL } from 'node:url'
 import { defineConfig } from 'tsup'
 
@@ -54,8 +63,6 @@ for (const [name, path] of Object.entries(entry)) {
  * each format. The other direction does not compile under `module: node16`.
  */
 async function shareDeclarations(): Promise<void> {
-  // The demos build without declarations.
-  if (process.exitCode || !existsSync('dist/index.d.cts')) return
   for (const file of readdirSync('dist')) if (file.endsWith('.d.ts')) rmSync(`dist/${file}`)
   // fast-check declares its classes once per format, so this entry must import them in the user's.
   copyFileSync('dist/testing.d.cts', 'dist/testing.d.ts')
@@ -70,8 +77,40 @@ async function shareDeclarations(): Promise<void> {
   }
 }
 
+/**
+ * With `declaration: true`, TypeScript can name an inferred type such as `AnyEvents` only through an entry that the program has loaded.
+ * Otherwise it reports TS2742.
+ */
+function importMainDeclarations(): void {
+  // The main entry needs the type `AbortSignal`, which a program that uses only `sse` or `last-event-id` may lack.
+  for (const name of Object.keys(entry).filter((name) => !['index', 'sse', 'last-event-id'].includes(name))) {
+    appendFileSync(`dist/${name}.d.ts`, "import './index.js'\n")
+    appendFileSync(`dist/${name}.d.cts`, "import './index.cjs'\n")
+  }
+}
+
+/** Rollup re-exports from a chunk with getters, which `jest.mock` skips. tsup does not pass on its `externalLiveBindings` option. */
+function assignCommonJsExports(): void {
+  const getter =
+    /^Object\.defineProperty\(exports, "(\w+)", \{\s+enumerable: true,\s+get: function \(\) \{ return (\S+); \}\s+\}\);$/gm
+  for (const name of Object.keys(entry)) {
+    const path = `dist/${name}.cjs`
+    writeFileSync(path, readFileSync(path, 'utf8').replace(getter, 'exports.$1 = $2;'))
+  }
+}
+
+async function finishEntries(): Promise<void> {
+  if (process.exitCode) return
+  // The demos build neither CommonJS nor declarations.
+  if (existsSync('dist/index.cjs')) assignCommonJsExports()
+  if (existsSync('dist/index.d.cts')) {
+    await shareDeclarations()
+    importMainDeclarations()
+  }
+}
+
 // tsup calls `onSuccess` before it has written the declarations, and has no later hook.
-process.once('beforeExit', shareDeclarations)
+process.once('beforeExit', finishEntries)
 
 export default defineConfig({
   entry: { ...entry, ...ownChunks },

@@ -3,7 +3,7 @@
 import { rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { ROOT, usePackedProject } from '../package/support/project.ts'
+import { entriesOf, link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { describeOnNode24, execute } from './support.ts'
 
 const IMPORTS = Object.entries({
@@ -75,6 +75,26 @@ describeOnNode24('a test suite', () => {
     )
     expect(await execute(directory, 'node', ...command, `automock.test.${extension}`)).toContain(
       '"numPassedTests":1,',
+    )
+  })
+
+  test('automocks every entry with jest.mock, and replaces its functions with jest.spyOn', async () => {
+    await link(project(), 'fast-check')
+    await writeFile(
+      join(project().directory, 'entries.test.cjs'),
+      `test.each(${JSON.stringify(entriesOf(project()))})('resumable-bus%s', (entry) => {
+        const name = 'resumable-bus' + entry
+        jest.mock(name)
+        const real = jest.requireActual(name), mock = require(name)
+        expect(Object.keys(mock).sort()).toEqual(Object.keys(real).sort())
+        for (const key of Object.keys(real).filter((key) => typeof real[key] === 'function')) {
+          expect(jest.isMockFunction(mock[key])).toBe(true)
+          expect(jest.spyOn(real, key)).toBe(real[key])
+        }
+      })`,
+    )
+    expect(await execute(project().directory, 'node', ...jest, 'entries.test.cjs')).toContain(
+      `"numPassedTests":${entriesOf(project()).length},`,
     )
   })
 

@@ -84,6 +84,11 @@ describe('every entry', () => {
     expect(names).toEqual(SURFACE)
   })
 
+  test('has named exports when Node imports its CommonJS file', async () => {
+    const names = await runJson(project(), 'names-of-commonjs.mjs', ...entriesOf(project()))
+    expect(names).toEqual(SURFACE)
+  })
+
   test('loads without a warning and lets the process end', async () => {
     for (const program of ['names.mjs', 'names.cjs']) {
       const { stderr } = await run(project(), process.execPath, [program, ...entriesOf(project())])

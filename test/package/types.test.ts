@@ -25,6 +25,17 @@ const CONSUMERS: Consumer[] = [
   { title: 'a module under bundler', folder: 'esm', resolution: 'bundler' },
 ]
 
+/** By entry, an expression whose inferred type includes a type that only the main entry exports. */
+const INFERRED = {
+  client: "entry.connectBus('/events')",
+  log: 'entry.createLogBus(unused, unused)',
+  postgres: 'entry.createPostgresBus(unused)',
+  redis: 'entry.createRedisBus(unused)',
+  router: 'new entry.AwaitService(unused).await(unused)',
+  session: 'new entry.SessionRegistry(unused).create(unused)',
+  sqlite: 'entry.createSqliteBus(unused)',
+}
+
 const project = usePackedProject()
 const fixtures = (await readdir(FIXTURES)).filter((name) => name.endsWith('.ts'))
 
@@ -81,6 +92,21 @@ describe.each(CONSUMERS)('for $title', (consumer) => {
   test('and without the types of Node', () => {
     expect(compiled(consumer, false, fixturesFor(consumer, false)).map(textOf)).toEqual([])
   })
+
+  test.each(Object.entries(INFERRED))(
+    'a program that imports only ./%s can export an inferred type with `declaration: true`',
+    async (entry, expression) => {
+      const name = `inferred-${entry}.ts`
+      await writeFile(
+        join(project().directory, consumer.folder, name),
+        `import * as entry from 'resumable-bus/${entry}'
+        declare const unused: any
+        export const value = ${expression}`,
+      )
+      const options = { declaration: true, skipLibCheck: true }
+      expect(compiled(consumer, false, [name], { options }).map(textOf)).toEqual([])
+    },
+  )
 })
 
 // The files that are read under bundler are those of the ES modules.
@@ -95,6 +121,13 @@ describe.each(CONSUMERS.filter(({ resolution }) => resolution === 'node16'))('fo
 
   test('and a server that has no library of the DOM can read all of them', () => {
     const faults = compiled(consumer, true, entriesOf(project()).map(aloneOf), {
+      options: { lib: ['lib.es2022.d.ts'] },
+    })
+    expect(faults.map(textOf)).toEqual([])
+  })
+
+  test('./sse and ./last-event-id need the types of neither Node nor the DOM', () => {
+    const faults = compiled(consumer, false, ['/sse', '/last-event-id'].map(aloneOf), {
       options: { lib: ['lib.es2022.d.ts'] },
     })
     expect(faults.map(textOf)).toEqual([])

@@ -57,6 +57,7 @@ export function compile(compilation: Compilation): Fault[] {
     ...files.flatMap((file) => [
       ...program.getSyntacticDiagnostics(file),
       ...program.getSemanticDiagnostics(file),
+      ...(options.declaration ? program.getDeclarationDiagnostics(file) : []),
     ]),
   ]
   return diagnostics.map((diagnostic) => faultOf(diagnostic, compilation.directory))
