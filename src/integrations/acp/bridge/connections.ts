@@ -4,7 +4,7 @@ import { Agents } from '../agent/agents.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { Message } from '../messages.ts'
 import { termsIn } from '../terms.ts'
-import { BRIDGE_CLOSED } from '../wire.ts'
+import { BRIDGE_CLOSED, TOO_MANY_AGENTS } from '../wire.ts'
 import type { Caller } from './authorize.ts'
 import type { BridgeContext, Connection, ConnectionOptions } from './connection.ts'
 import { checkHostAndOrigin } from './host-checks.ts'
@@ -12,7 +12,7 @@ import { textResponse, unavailable } from './http.ts'
 import type { BridgeSettings } from './options.ts'
 import { report } from './report.ts'
 
-export const TOO_MANY_CONNECTIONS = 'Too many connections'
+const TOO_MANY_CONNECTIONS = 'Too many connections'
 
 /** The connections of a bridge, over both transports, and their agents. */
 export class Connections implements BridgeContext {
@@ -36,8 +36,8 @@ export class Connections implements BridgeContext {
     return this.#closing.signal
   }
 
-  hasRoomFor(owner: string | undefined): boolean {
-    return !this.#isFull || this.#displaceableBy(owner) !== undefined
+  #hasRoomFor(owner: string | undefined, isReconnect = false): boolean {
+    return !this.#isFull || this.#displaceableBy(owner, isReconnect) !== undefined
   }
 
   #displaceableBy(owner: string | undefined, isReconnect = false): Connection | undefined {
@@ -58,28 +58,31 @@ export class Connections implements BridgeContext {
   ): Response | undefined {
     const forbidden = checkHostAndOrigin(request, this.settings)
     if (forbidden !== undefined) return textResponse(403, forbidden)
-    const hasSlot = this.hasRoomFor(owner) || [...this.#connections.values()].some(mayResume)
+    const hasSlot = this.#hasRoomFor(owner) || [...this.#connections.values()].some(mayResume)
     if (this.signal.aborted) return withSetback(unavailable(TOO_MANY_CONNECTIONS), 'unavailable')
     // No agent is started for a client that has already disconnected.
     if (!hasSlot || request.signal.aborted) return unavailable(TOO_MANY_CONNECTIONS)
     return undefined
   }
 
-  /** Creates a connection, which `hasRoomFor` must allow. Returns undefined if the limits leave no room for it or its agent. */
+  /**
+   * Creates a connection, or returns the reason for refusing it. A client takes `TOO_MANY_AGENTS` to mean that its agent is gone, and
+   * ends a canceled turn itself.
+   */
   open<Opened extends Connection>(
     Transport: new (options: ConnectionOptions) => Opened,
     id: string,
     { request, owner }: Caller,
     initialize: Message,
-  ): Opened | undefined {
+  ): Opened | string {
     const isReconnect = termsIn(initialize.params)?.reconnect === true
-    if (this.#isFull && !this.#displaceableBy(owner, isReconnect)) return undefined
+    if (!this.#hasRoomFor(owner, isReconnect)) return TOO_MANY_CONNECTIONS
     const findAgent = () => this.#agents.agentFor(initialize, { connectionId: id, request, owner })
     let agent = findAgent()
     if (agent && this.#isFull) this.#displaceableBy(owner)?.expire()
     // That was its last connection.
     if (agent?.isGone) agent = findAgent()
-    if (!agent) return undefined
+    if (!agent) return TOO_MANY_AGENTS
     const onClose = () => this.#connections.delete(id)
     const connection = new Transport({ id, owner, agent, context: this, onClose })
     this.report({ type: 'connection_opened', connectionId: id })

@@ -12,7 +12,7 @@
 
 import { onAbort } from '../../../util/on-abort.ts'
 import { isMessage, keyOf, type Message } from '../messages.ts'
-import { CONNECTION_HEADER, EVENT_STREAM, JSON_TYPE, SESSION_HEADER, TOO_MANY_AGENTS } from '../wire.ts'
+import { CONNECTION_HEADER, EVENT_STREAM, JSON_TYPE, SESSION_HEADER } from '../wire.ts'
 import { authorize, type Caller } from './authorize.ts'
 import { type Connections, newConnectionId } from './connections.ts'
 import { batchError, initializeFailed } from './errors.ts'
@@ -80,7 +80,7 @@ async function initialize(message: Message, caller: Caller, connections: Connect
   const rejection = connections.checkRequest(caller)
   if (rejection) return rejection
   const connection = connections.open(HttpConnection, newConnectionId(), caller, message)
-  if (!connection) return unavailable(TOO_MANY_AGENTS)
+  if (typeof connection === 'string') return unavailable(connection)
   const removeListener = onAbort(request.signal, () => connection.close('not_initialized'))
   try {
     return jsonResponse(200, await connection.initialize(message), {

@@ -6,9 +6,9 @@ import { after } from '../../../util/timer.ts'
 import { limitDepth } from '../depth-limit.ts'
 import { isRequest, type Message } from '../messages.ts'
 import { RESUME_METHOD } from '../socket-wire.ts'
-import { CONNECTION_HEADER, TOO_MANY_AGENTS } from '../wire.ts'
+import { CONNECTION_HEADER } from '../wire.ts'
 import { authorize, type Caller } from './authorize.ts'
-import { type Connections, newConnectionId, TOO_MANY_CONNECTIONS } from './connections.ts'
+import { type Connections, newConnectionId } from './connections.ts'
 import { bridgeError, initializeFailed } from './errors.ts'
 import { CLOSE, ServerSocket, type ServerWebSocket } from './socket.ts'
 import { SocketConnection } from './socket-connection.ts'
@@ -66,9 +66,8 @@ async function serveSocket(
   if (first.method !== 'initialize' || !isRequest(first) || first.id === null) {
     return socket.close(CLOSE.protocolError, NO_INITIALIZE)
   }
-  if (!connections.hasRoomFor(caller.owner)) return socket.close(CLOSE.tryLater, TOO_MANY_CONNECTIONS)
   const connection = connections.open(SocketConnection, id, caller, first)
-  if (!connection) return socket.close(CLOSE.tryLater, TOO_MANY_AGENTS)
+  if (typeof connection === 'string') return socket.close(CLOSE.tryLater, connection)
   try {
     await connection.initialize(first, socket)
   } catch {

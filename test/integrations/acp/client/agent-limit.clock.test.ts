@@ -3,7 +3,7 @@ import type { Message } from '../../../support/acp/agent.ts'
 import { range } from '../../../support/bus/frames.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { flush, SETUPS } from '../support/deployment.ts'
-import { textBlock } from '../support/model-agent.ts'
+import { ModelAgent, SESSION, textBlock } from '../support/model-agent.ts'
 import type { Page } from '../support/page.ts'
 import { deploy, passSeconds } from '../support/scenes.ts'
 import { StoringAgents } from '../support/storing-agents.ts'
@@ -15,6 +15,9 @@ const STOP = { method: 'session/cancel', params: { sessionId: 's0' } }
 
 const prompt = (page: Page, sessionId: string, text: string) =>
   page.request('session/prompt', { sessionId, prompt: [textBlock(text)] })
+
+const stopReasonsOf = ({ received }: Page) =>
+  received.flatMap(({ result, params }) => (result ?? params?.update ?? params)?.stopReason ?? [])
 
 describe.each(SETUPS)('at the agent limit, in version $version over $transport', (setup) => {
   /** Both devices are offline with a permission pending, and the desktop has taken the laptop's place. */
@@ -47,10 +50,7 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
       laptop,
       desktop,
       received,
-      stopReasons: () =>
-        laptop.received.flatMap(
-          ({ result, params }) => (result ?? params?.update ?? params)?.stopReason ?? [],
-        ),
+      stopReasons: () => stopReasonsOf(laptop),
       async wake() {
         laptop.network.goOnline()
         await passSeconds(3)
@@ -129,5 +129,49 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
     laptop.send(STOP)
     await passSeconds(10)
     expect(stopReasons()).toEqual([])
+  })
+})
+
+describe.each(SETUPS)('at maxConnections, in version $version over $transport', (setup) => {
+  test('a Stop is not reported while the turn runs on', async () => {
+    const agent = new ModelAgent(setup.version)
+    // Only in version 1 does an agent depend on its client's terminal, and so lose its work with the connection.
+    const editorAgents = new StoringAgents(1)
+    const { site } = deploy(setup, {
+      connectAgent: (context) =>
+        (context.request.url.endsWith('?editor') ? editorAgents : agent).connect(context),
+      sessionGraceMs: HOUR,
+      connectionGraceMs: HOUR,
+      limits: { maxConnections: 1, maxAgents: 2 },
+    })
+    const laptop = await site.create()
+    void laptop.prompt('go')
+    await flush()
+    laptop.network.goOffline()
+    await flush()
+    const editor = await site.create({
+      query: '?editor',
+      version: 1,
+      offers: 1,
+      clientCapabilities: { terminal: true },
+    })
+    void prompt(editor, 's0', 'ask')
+    await flush()
+    editorAgents.ask('s0')
+    await flush()
+    editor.network.goOffline()
+
+    laptop.network.goOnline()
+    await passSeconds(3)
+    laptop.send({ method: 'session/cancel', params: { sessionId: SESSION } })
+    await passSeconds(3)
+    expect([stopReasonsOf(laptop), agent.isWorking]).toEqual([[], true])
+    expect(editorAgents.holdersOf('s0')).toEqual(['?editor'])
+
+    editor.network.goOnline()
+    await passSeconds(3)
+    await editor.close()
+    await passSeconds(20)
+    expect([stopReasonsOf(laptop).at(-1), agent.isWorking]).toEqual(['cancelled', false])
   })
 })
