@@ -112,7 +112,7 @@ export abstract class Replay implements ReplayRun {
   /** Returns the event with this ID, or undefined if it has to be loaded first. */
   protected abstract takeEvent(id: number): BusEvent | undefined
 
-  /** Sets `done` and releases the events, since the subscription holds on to its replay. */
+  /** Sets `done` and releases the events, since the queue holds on to its replay until the next read. */
   protected abstract finish(): void
 
   /** The last ID that must no longer be served. It may rise while the replay is read. */

@@ -325,6 +325,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
     for (const frame of replay) {
       if (frame.type !== 'replay_complete') yield frame
     }
+    this.#replay = undefined
     // It may have fallen behind again meanwhile, at another event.
     if (this.#state.name === 'catching-up') this.#state = LIVE
   }
@@ -350,6 +351,7 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
   protected override handedOut(frame: Frame): void {
     if (frame.id !== undefined) this.lastDeliveredId = frame.id
     else if (frame.type === 'state_resync_required') this.epoch = (frame as StateResyncRequired).data.epoch
+    else if (this.#replay?.done) this.#replay = undefined
   }
 
   /** A closed subscription hears of no abort any more, and of no `close({ drain: false })`, so it looks before it reads on. */

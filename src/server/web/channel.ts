@@ -3,6 +3,7 @@
  * itself: what the multiplexer does not take stays in its subscription.
  */
 
+import { isDurable } from '../../bus-internals/hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { type ChannelEntry, type ChannelMarker, markerBlock } from '../../protocol/channels.ts'
 import { MAX_PATIENCE_MS, MIN_PATIENCE_MS } from '../../protocol/stream-params.ts'
@@ -55,7 +56,6 @@ export class Channel implements Outlet, ResolutionHandler {
   #isCursorDue = false
   /** Until the channel is opened. */
   #resolution: Resolution | undefined
-  #load: Load | undefined
 
   constructor(host: ChannelHost, position: number, entry: ChannelEntry) {
     this.#host = host
@@ -77,7 +77,7 @@ export class Channel implements Outlet, ResolutionHandler {
   get overdueAt(): number {
     const [, , , patienceMs = 0] = this.#entry
     const askedMs = (this.stream?.feed.needsSnapshot ?? true) ? Math.min(patienceMs, MAX_PATIENCE_MS) : 0
-    return (this.#load?.waitingSince ?? this.#host.startedAt) + Math.max(MIN_PATIENCE_MS, askedMs)
+    return (this.stream?.feed.load?.waitingSince ?? this.#host.startedAt) + Math.max(MIN_PATIENCE_MS, askedMs)
   }
 
   /** Asks the resolver. Subscribes synchronously if nothing is a promise. */
@@ -164,11 +164,12 @@ export class Channel implements Outlet, ResolutionHandler {
 
   open(bus: BusLike, source: ChannelSource): void {
     this.#resolution = undefined
-    const [, cursor, wantsEphemeral = false] = this.#entry
+    const [, lastEventId, wantsEphemeral = false] = this.#entry
     const { endpoint, bytes, isPoll, budget } = this.#host
     const settings = checkSource(source, endpoint.settings)
-    // The spread comes last, so that all clients share a hidden class: see `checkSettings`.
-    const client = { isPoll, wantsEphemeral, ...readClientCursor(cursor, bus.epoch, source.view) }
+    // A spread would make `client` larger, and it lives as long as the channel.
+    const { cursor, invalid } = readClientCursor(lastEventId, bus.epoch, source.view)
+    const client = { isPoll, wantsEphemeral, cursor, invalid }
     this.#isFiltered = source.filter !== undefined
     if (source.signal?.aborted) this.sendAway('unavailable')
     else if (bus.closed) this.sendAway('failed')
@@ -183,9 +184,9 @@ export class Channel implements Outlet, ResolutionHandler {
       else if (source.signal?.aborted) endAtOnce('aborted', source.signal.reason)
       else {
         const subscribeOptions = subscribeOptionsOf(client, source)
+        const mayLoad = settings.snapshot || isDurable(bus)
         // Bound, since a closure would keep this scope alive as long as the channel.
-        const load = new Load(budget, this.wakeSoon.bind(this, undefined))
-        this.#load = load
+        const load = mayLoad ? new Load(budget, this.wakeSoon.bind(this, undefined)) : undefined
         const onError = endpoint.onError && this.#report.bind(this)
         const plan = { bus, subscribeOptions, client, settings, bytes, load, onError }
         this.#start(new EventStream(plan, () => this))

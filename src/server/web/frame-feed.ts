@@ -38,8 +38,8 @@ export interface StreamPlan {
   readonly client: StreamClient
   readonly settings: StreamSettings
   readonly bytes: Bytes
-  /** For a channel, which shares a budget with the others of its response. */
-  readonly load?: Load
+  /** For a channel with snapshots or a durable bus, which shares a budget with the others of its response. */
+  readonly load?: Load | undefined
   readonly onError: StreamSettings['onError']
 }
 
@@ -105,7 +105,7 @@ export class FrameFeed {
     }
     this.reader = this.#snapshotReader ?? new SubscriptionReader(bus.subscribe(options), onReady)
     this.#bus = bus
-    this.load = settings.snapshot || isDurable(bus) ? load : undefined
+    this.load = load
     this.#bytes = bytes
     this.#listener = listener
     this.#encoder = new FrameEncoder(hooksOf(bus, this.subscription), settings, bytes)
