@@ -1,4 +1,5 @@
 import type { AnyEvents, EventMap, EventOf, Frame } from '../core/event.ts'
+import { rejectListener } from '../util/check.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { SseStream } from './stream/base-stream.ts'
 import { FrameReader } from './stream/frame-reader.ts'
@@ -46,6 +47,7 @@ export function connectBus<Events extends EventMap<Events> = AnyEvents>(
   url: string | URL | Channel | TypedChannel<Events>,
   options: ConnectBusOptions<EventOf<Events>> = {},
 ): SseStream<Frame<Events>> {
+  rejectListener(options, 'watchBus')
   warnOfMisspelledOptions(options, BUS_STREAM_OPTIONS)
   const stream = openBusStream<Frame>(
     url,

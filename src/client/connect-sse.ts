@@ -1,3 +1,4 @@
+import { rejectListener } from '../util/check.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { FrameBuffer } from './frames/frame-buffer.ts'
 import { type EndDetails, isLastFrame } from './frames/last-frame.ts'
@@ -46,6 +47,7 @@ import { type Channel, openerOf } from './stream/stream-source.ts'
  * ```
  */
 export function connectSse(url: string | URL | Channel, options: SseOptions = {}): SseStream<SseBlock> {
+  rejectListener(options)
   warnOfMisspelledOptions(options, SSE_OPTIONS)
   const createReader = (buffer: FrameBuffer<SseBlock>, reports: BlockReports) =>
     new SseBlockReader(buffer, reports)

@@ -65,7 +65,7 @@ export class BusCore extends ExtensionPoints {
   /** Checks the arguments of `publish`. Returns undefined if they are rejected, or if the bus has ended meanwhile. */
   admit(input: unknown, options: unknown, measured: boolean, hasEnded: () => boolean): Admitted | undefined {
     const draft = draftOf(input, measured, this.#options.schemas)
-    const key = draft.id === undefined ? undefined : idempotencyKeyOf(options, input)
+    const key = idempotencyKeyOf(options, input)
     // Getters, schemas and `toJSON` have run.
     if (hasEnded()) return undefined
     if (draft.id === undefined) return this.reject(draft)

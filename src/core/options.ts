@@ -2,7 +2,7 @@
 
 import { EPOCH_PATTERN } from '../protocol/cursor.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
-import { check, checkSignal, option, wrongType } from '../util/check.ts'
+import { check, checkSignal, option, rejectListener, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
 import { plainOptions } from '../util/instance-options.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
@@ -137,7 +137,7 @@ export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSubscribeOptions(options: SubscribeOptions, bus: SubscriberDefaults) {
-  rejectCallback(options)
+  rejectListener(options, 'handleEvents')
   warnOfMisspelledOptions(options, SUBSCRIBE_OPTIONS)
   const lastEventId =
     option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER) ??
@@ -170,14 +170,6 @@ export function checkSubscribeOptions(options: SubscribeOptions, bus: Subscriber
     onEphemeral: bindContext(option(options, 'onEphemeral', 'function')),
     label: option(options, 'label', 'string'),
   }
-}
-
-/** For the options of a function that returns an iterator, where users of an emitter expect to pass a listener. */
-export function rejectCallback(options: unknown): void {
-  if (typeof options !== 'function') return
-  const remedy =
-    "Read the result with for await, or pass the callback to handleEvents of 'resumable-bus/router'"
-  throw wrongType('options', 'of type object', options, remedy)
 }
 
 /** Returns the option `drain`. Throws `TypeError`. */

@@ -33,8 +33,13 @@ const MAX_KEY_BYTES = 256
 export function idempotencyKeyOf(options: unknown, input: unknown): string | Rejection | undefined {
   // `Set.prototype.forEach` passes each value twice.
   if (options === undefined || options === input) return undefined
-  if (typeof options === 'string')
-    printUnhandled('publish ignores a string. Did you mean { idempotencyKey }?')
+  if (typeof options === 'string') {
+    printUnhandled(
+      typeof input === 'string'
+        ? 'publish takes one object. Did you mean { type, data }?'
+        : 'publish ignores a string. Did you mean { idempotencyKey }?',
+    )
+  }
   try {
     warnOfMisspelledOptions(options, PUBLISH_OPTIONS)
     const key = (options as PublishOptions | null)?.idempotencyKey

@@ -1,7 +1,8 @@
 /** What a new user gets wrong first. Each message names the cause and the remedy. */
 
 import { expect, test } from 'vitest'
-import { createLogBus } from '../../src/backends/log/index.ts'
+import { createLogBus, type SharedLog } from '../../src/backends/log/index.ts'
+import { connectBus, connectSse } from '../../src/client/index.ts'
 import {
   AwaitService,
   bridgePort,
@@ -80,18 +81,37 @@ test('a listener in place of the options is told how to read events', async () =
   const listener = (() => {}) as never
   const shared = await createLogBus(new MemoryServer().log())
   for (const bus of [new EventBus(), shared] as BusLike[]) {
-    for (const call of [() => bus.subscribe(listener), () => followBus(bus, listener)]) {
+    for (const call of [
+      () => bus.subscribe(listener),
+      () => bus.subscribe('line' as never),
+      () => followBus(bus, listener),
+    ]) {
       expect(await errorOf(call)).toMatchObject(refusal(/for await.*handleEvents/))
     }
   }
   await shared.close()
 })
 
-test('a failed opening gives the reason for each address of a host', async () => {
-  const refused = new AggregateError([new Error('refused ::1'), new Error('refused 127.0.0.1')], '')
-  const log = { ...new MemoryServer().log(), sync: () => Promise.reject(refused) }
-  await expect(createLogBus(log, { timeoutMs: 20 })).rejects.toMatchObject({
-    code: 'backend_unavailable',
-    message: 'could not connect to the backend and open the bus within 20 ms: refused ::1, refused 127.0.0.1',
-  })
+test.each([connectBus, connectSse])('%o says the same', async (connect) => {
+  const error = await errorOf(() => connect('http://localhost/', (() => {}) as never))
+  expect(error).toMatchObject(refusal(/for await/))
 })
+
+test.each([
+  ['onUnavailable', 'could not connect to the backend'],
+  ['onAvailable', 'could not open the bus on the backend'],
+] as const)(
+  'a failed opening after %s says so, with the reason for each address',
+  async (status, summary) => {
+    const refused = new AggregateError([new Error('refused ::1'), new Error('refused 127.0.0.1')], '')
+    const log: SharedLog = {
+      ...new MemoryServer().log(),
+      watch: (follower) => follower[status](refused),
+      sync: () => Promise.reject(refused),
+    }
+    await expect(createLogBus(log, { timeoutMs: 20 })).rejects.toMatchObject({
+      code: 'backend_unavailable',
+      message: `${summary} within 20 ms: refused ::1, refused 127.0.0.1`,
+    })
+  },
+)

@@ -95,11 +95,16 @@ describe('a bus without onDiagnostic', () => {
   const schemas = { said: v.object({ count: v.number() }) }
 
   test.each([
-    [['line', 'hello'], 'publish one object: { type, data }'],
-    [[{ data: 'hello' }, 'key'], 'type is missing, or is not one line of text: publish { type, data }'],
+    [['line', { text: 'hello' }], 'publish one object: { type, data }'],
+    [[{ data: 'hello' }], 'type is missing, or is not one line of text: publish { type, data }'],
   ])('shows the form of an event for publish(...%j), and nothing else', (args, remedy) => {
     new EventBus().publish(...(args as [never]))
     expect(printed).toEqual([expect.stringContaining(`(${remedy})`)])
+  })
+
+  test('shows that form for two strings, which no diagnostic would explain', () => {
+    new EventBus({ onDiagnostic() {} }).publish('line' as never, 'hello')
+    expect(printed).toEqual(['resumable-bus: publish takes one object. Did you mean { type, data }?'])
   })
 
   test('says that resuming after an eviction can lose events', () => {

@@ -145,12 +145,16 @@ export class Backend {
   }
 
   unavailable(what: string, cause: unknown = this.lastError): BackendUnavailableError {
-    if (what !== OPENING) return new BackendUnavailableError(what, this.timeoutMs, cause)
-    const { backendName = 'the backend' } = this.log
-    const summary = cause
-      ? `could not connect to ${backendName} and open the bus`
-      : `could not open the bus, because ${backendName} did not respond`
+    const summary = what === OPENING ? this.#whyNotOpened(cause) : undefined
     return new BackendUnavailableError(what, this.timeoutMs, cause, summary)
+  }
+
+  #whyNotOpened(cause: unknown): string {
+    const { backendName = 'the backend' } = this.log
+    if (!cause) return `could not open the bus, because ${backendName} did not respond`
+    return this.isAvailable
+      ? `could not open the bus on ${backendName}`
+      : `could not connect to ${backendName}`
   }
 
   async close(): Promise<void> {

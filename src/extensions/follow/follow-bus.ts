@@ -11,11 +11,10 @@ import {
   type ReplayComplete,
   type StateResyncRequired,
 } from '../../core/event.ts'
-import { rejectCallback } from '../../core/options.ts'
 import { cursorAfterGap, replayComplete } from '../../core/replay.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
 import { cursorText } from '../../protocol/cursor.ts'
-import { checkBus, rejectOptions } from '../../util/check.ts'
+import { checkBus, rejectListener, rejectOptions } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
 import { createError } from '../../util/errors.ts'
 import { onAbort } from '../../util/on-abort.ts'
@@ -97,7 +96,7 @@ export function followBus<Events = AnyEvents>(
   options: FollowBusOptions<EventOf<Events>> = {},
 ): BusFollower<EventOf<Events>> {
   checkBus(bus)
-  rejectCallback(options)
+  rejectListener(options, 'handleEvents')
   const { cursor, from, ...shared } = readOptions(options as FollowBusOptions, FOLLOW_RULES)
   // Ignoring these would lose the events of every disconnect.
   rejectOptions(options, ['lastEventId', 'epoch'], 'is not an option of followBus: pass cursor')
