@@ -75,6 +75,13 @@ describe('checks that share one connection', () => {
     expect(syncs().slice(1)).toEqual(expected)
   })
 
+  test('get more turns beside busy buses after the backend was silent', async () => {
+    const { all, syncs } = await rooms(1000, 10)
+    await passWithTurns(11_000)
+    await all[0].reply()
+    expect(syncs().slice(1)).toEqual([1, 1])
+  })
+
   test('get at most eight turns after a reconnect, however many other requests wait', async () => {
     const checkQueue = new CheckQueue(1, () => 1000)
     const all = await Promise.all(range(1, 12).map(() => open({}, undefined, { checkQueue })))

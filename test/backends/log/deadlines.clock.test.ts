@@ -1,3 +1,4 @@
+import { mock } from 'node:test'
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
 import { range } from '../../support/bus/frames.ts'
@@ -69,6 +70,16 @@ describe('an overdue publish', () => {
     expect(lettersOf(outcomes)).toBe('sssssp')
   })
 
+  test('keeps waiting while the bus reads up to a batch that was stored', async () => {
+    const { bus, log, server, reply } = await held()
+    const outcomes = start(bus, 6, LARGE)
+    server.write()
+    log.read.mockImplementation(never)
+    await reply(900)
+    await pass(900)
+    expect(lettersOf(outcomes)).toBe('pppppp')
+  })
+
   test('keeps waiting behind batches of duplicates', async () => {
     const server = new QuietServer()
     const real = server.log()
@@ -105,6 +116,18 @@ describe('an overdue backlog', () => {
     expect(reports.map(({ type }) => type)).toEqual(['backend_unavailable', 'backend_available'])
   })
 
+  test('counts small events at their share of a batch, and reports a lasting overload once', async () => {
+    const { bus, reply, reports } = await held()
+    const outcomes: ReturnType<typeof start> = []
+    for (const _ of range(1, 6)) {
+      outcomes.push(...start(bus, 1200))
+      await reply(900)
+      await settle()
+    }
+    expect(lettersOf(outcomes)).toMatch(/^s+f+s+f/)
+    expect(reports.map(({ type }) => type)).toEqual(['backend_unavailable'])
+  })
+
   test('does not keep the limit of a burst that is over', async () => {
     const { bus, reply } = await held()
     start(bus, 40, LARGE)
@@ -121,6 +144,30 @@ describe('an overdue backlog', () => {
     outcomes.push(...start(bus, 40, LARGE))
     await reply(900, 10)
     expect(lettersOf(outcomes)).toBe(`${'s'.repeat(20)}fffff${'s'.repeat(40)}`)
+  })
+})
+
+describe('one step of a fake clock reaches the timeout', () => {
+  test('after the date was set forward', async () => {
+    const outcomes = start((await held()).bus, 1)
+    vi.setSystemTime(Date.now() + 60_000)
+    await pass(1000)
+    expect(lettersOf(outcomes)).toBe('f')
+  })
+
+  test('with node:test, which fires timers late, however long the test really took', async () => {
+    const { bus } = await held()
+    vi.useRealTimers()
+    // Node 20 warns that these timers are experimental.
+    vi.spyOn(process, 'emitWarning').mockImplementationOnce(() => {})
+    mock.timers.enable({ apis: ['setTimeout', 'Date'] })
+    const outcomes = start(bus, 1)
+    const elapsed = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 60_000)
+    mock.timers.tick(60_000)
+    elapsed.mockRestore()
+    mock.timers.reset()
+    await settle()
+    expect(lettersOf(outcomes)).toBe('f')
   })
 })
 
