@@ -47,18 +47,18 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    * to `'resume'`. Without this option or an `onDiagnostic`, an eviction is printed with `console.error`.
    *
    * - `'end'`: the subscription ends with `client_evicted`, after the queued frames.
-   * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events
-   *   that are no longer retained.
-   * - `'end-at-gap'` (deprecated; internal to SSE streams): like `'resume'`, but evicts the subscriber at a gap. Use `'resume'`, and
-   *   leave the loop at `state_resync_required`.
+   * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events that are no
+   *   longer retained.
+   * - `'end-at-gap'`: internal to SSE streams. It acts like `'resume'`, but evicts the subscriber at a gap. In your own code, use
+   *   `'resume'`, and leave the loop at `state_resync_required`.
    */
   onEvicted?: 'end' | 'resume' | 'end-at-gap' | undefined
   /** Names the subscriber in diagnostics and in `stats()`. */
   label?: string | undefined
   /**
-   * Selects the events to receive, and must be synchronous. Called once per event: before a live event is queued, or when the
-   * replay reaches a retained one. Rejected events use no queue space. An exception or a promise is reported as
-   * `callback_error` and counts as false.
+   * Selects the events to receive, and must be synchronous. Called once per event: before a live event is queued, or when the replay
+   * reaches a retained one. Events that it filters out use no queue space. An exception or a promise is reported as `callback_error`
+   * and counts as false.
    */
   filter?: ((event: Event) => boolean) | undefined
   /**
@@ -67,9 +67,9 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    */
   warnings?: boolean | undefined
   /**
-   * Receives the events of `publishEphemeral` that pass `filter`, which then also sees events without an `id`. It is called
-   * during the publish, and not while the queue is at least 75% full. An exception or a rejected promise is reported as
-   * `callback_error`.
+   * Receives the events of `publishEphemeral` that pass `filter`. With this option, `filter` therefore also sees events without an
+   * `id`. The callback runs during the publish, and is skipped while the queue is at least 75% full. An exception or a rejected
+   * promise is reported as `callback_error`.
    */
   onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
 }
@@ -107,13 +107,16 @@ export interface Subscription<F = Frame> extends AsyncIterableIterator<F, undefi
    */
   readonly queuedBytes: number
   /**
-   * The ID of the last delivered event. Initially the cursor, the ID before the first replayed event if `from` is set,
-   * or otherwise the bus's last ID.
+   * The ID of the last delivered event. Before the first delivery, it is the ID of the cursor. With `from`, it is the ID before the
+   * first replayed event, and with neither option, the bus's last ID.
    */
   readonly lastDeliveredId: number
   /** Every event up to this ID was delivered, filtered out or reported as lost. Resuming from here leaves no gap. */
   readonly position: number
-  /** The epoch of the last delivered frame. Initially the cursor's epoch, or otherwise the bus's. */
+  /**
+   * The epoch of the last delivered frame. Before the first delivery, it is the cursor's epoch, or the bus's epoch if the cursor has
+   * none.
+   */
   readonly epoch: string
   /** Whether the subscription is closed. Queued frames may still be readable. */
   readonly closed: boolean

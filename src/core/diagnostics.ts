@@ -59,20 +59,20 @@ export type BackendDiagnostic =
   /** The backend stores events again. */
   | { readonly type: 'backend_available' }
 
-/** Taken from a method, because the type of a method accepts callbacks that were written for an `EventBus`. */
+/** The `onDiagnostic` of a persistent bus. It is declared as a method so that it also accepts a callback written for an `EventBus`. */
 export type BackendDiagnosticCallback = { call(diagnostic: Diagnostic | BackendDiagnostic): void }['call']
 
 /** The backlog of one subscriber, as listed by the bus's `stats()`. */
 export interface SubscriberStats {
   /** Unread live events. */
   readonly queued: number
-  /** Their size in UTF-8 bytes of JSON; 0 unless the bus has a byte limit. */
+  /** The size of the unread live events, in UTF-8 bytes of JSON. It is 0 unless the bus has a byte limit. */
   readonly queuedBytes: number
   /** The value of `queued` at which the next event overflows the queue. */
   readonly maxQueued: number
   /** The ID of the last event that the subscriber has read, or its starting cursor. */
   readonly lastDeliveredId: number
-  /** Whether it has yet to read the end of a replay. */
+  /** Whether the subscriber is still reading a replay. */
   readonly replaying: boolean
   /** As given to `subscribe`; omitted if there is none. */
   readonly label?: string
@@ -85,13 +85,16 @@ export interface SubscriberStats {
 export interface BusStats {
   /** Events that `publish` accepted. */
   readonly published: number
-  /** Events of other writers that this bus has delivered: of other processes, other buses with its key, SQL and `publishIn`. */
+  /**
+   * Events that this bus has delivered but did not publish. They come from other processes, other buses with its key, SQL and
+   * `publishIn`.
+   */
   readonly received?: number
   /** Subscriptions, streams and channels that were refused at `maxSubscribers`. */
   readonly refused?: number
   /**
    * Whether the backend is reachable and stores events, as far as the bus knows without asking it. Always true in memory. On a shared
-   * log, `catchUp()` asks.
+   * log, call `catchUp()` to test the connection.
    */
   readonly backendAvailable?: boolean
   /** Inputs reported as `event_rejected`. Calls after the bus has ended do not count. */
@@ -108,7 +111,10 @@ export interface BusStats {
   readonly earliestAvailableId: number
   /** Events retained for replay. */
   readonly ringEvents: number
-  /** The size of those in memory, in UTF-8 bytes of JSON; 0 unless the bus or its registry has a byte limit. */
+  /**
+   * The size of the retained events that are in memory, in UTF-8 bytes of JSON. It is 0 unless the bus or its registry has a byte
+   * limit.
+   */
   readonly ringBytes: number
   /** One entry per open subscription. */
   readonly subscribers: readonly SubscriberStats[]

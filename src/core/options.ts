@@ -19,13 +19,14 @@ export interface EventBusOptions {
   /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000, as is `Infinity`; 0 disables retention. */
   ringSize?: number | undefined
   /**
-   * Maximum total size of retained events, in UTF-8 bytes of JSON. Default: no limit. A single larger event is
-   * delivered live and clears the ring buffer. With a limit, `publish` rejects data that is not JSON-serializable.
+   * Maximum total size of retained events, in UTF-8 bytes of JSON. Default: no limit. A single larger event is delivered live and
+   * clears the ring buffer. With a limit, `publish` returns undefined for data that is not JSON-serializable.
    */
   maxRingBytes?: number | undefined
   /**
-   * Milliseconds after which an event is no longer replayed or paged. It is deleted about a second later, also on a quiet bus.
-   * Default: no limit. 0 means never, as does `Infinity`. `ringSize` and `maxRingBytes` still apply, and may drop it earlier.
+   * Milliseconds after which an event is no longer replayed or returned by `readHistory`. It is deleted about a second later, also on
+   * a quiet bus. Default: no limit. 0 means never, as does `Infinity`. `ringSize` and `maxRingBytes` still apply, and may drop it
+   * earlier.
    */
   maxAgeMs?: number | undefined
   /**
@@ -39,8 +40,8 @@ export interface EventBusOptions {
    */
   maxQueued?: number | undefined
   /**
-   * Maximum size of the live events queued per subscriber, in UTF-8 bytes of JSON. Default: no limit. An empty queue
-   * accepts one event of any size. With a limit, `publish` rejects data that is not JSON-serializable.
+   * Maximum size of the live events queued per subscriber, in UTF-8 bytes of JSON. Default: no limit. An empty queue accepts one event
+   * of any size. With a limit, `publish` returns undefined for data that is not JSON-serializable.
    */
   maxQueuedBytes?: number | undefined
   /**
@@ -51,9 +52,9 @@ export interface EventBusOptions {
   /** The first event's ID is this value plus one. Default: 0. */
   startAfterId?: number | undefined
   /**
-   * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused
-   * it. Without a handler here or on its registry, errors and rejected events are printed with `console.error`, once per kind and
-   * minute. So are evictions of subscribers without `onEvicted`, and the handler's own exceptions.
+   * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused it. If neither
+   * the bus nor its registry has a handler, errors, rejected events and evictions of subscribers without `onEvicted` are printed with
+   * `console.error`, at most once a minute for each kind. An exception of the handler is printed in the same way.
    */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }

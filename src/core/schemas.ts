@@ -31,7 +31,7 @@ export interface SchemaIssue {
   readonly path: readonly PropertyKey[]
 }
 
-/** An option of every bus. It is apart from the others, which say nothing about the events and so fit a bus of any type. */
+/** The `schemas` option, which every bus takes. It has its own type so that the other options fit a bus with any event map. */
 export interface SchemaOptions<Events = AnyEvents, Inputs = Events> {
   /**
    * A Standard Schema for each event type, such as one from zod, Valibot or ArkType. The bus infers its event map from them. Default: no validation.

@@ -199,7 +199,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return this.#tail.window.inheritedId
   }
 
-  /** The number of open subscriptions on this bus. Those of other processes are not counted. */
+  /** The number of open subscriptions on this bus. Subscriptions in other processes are not counted. */
   get subscriberCount(): number {
     return this.#core.subscribers.size
   }
@@ -248,10 +248,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   /**
-   * Like `EventBus.publishEphemeral`. Subscribers of this bus get the event immediately, and those in other processes at most
-   * once: it is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses
-   * them, as for a missing permission, that is reported once as `event_rejected` with the reason `not_stored`. So is the first
-   * write on a read-only bus, where this returns undefined.
+   * Like `EventBus.publishEphemeral`. Subscribers of this bus get the event immediately, and those in other processes at most once: it
+   * is not sent while the backend is unavailable or 1 MiB of ephemeral events is pending. If the backend refuses them, as for a
+   * missing permission, that is reported once as `event_rejected` with the reason `not_stored`. On a read-only bus, this method
+   * returns undefined, and the first refused write is reported in the same way.
    */
   publishEphemeral(input: PublishInput<Inputs>): EphemeralOf<EventOf<Events>> | undefined {
     if (this.readOnly) return void this.#refuseWrite('publishEphemeral')
@@ -262,9 +262,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   /**
-   * Registers a subscriber synchronously. Without a cursor, it receives the events after this bus's `lastEventId`.
-   * With one, delivery starts after the cursor is checked against the log, so it may come from another process or be ahead
-   * of this one.
+   * Registers a subscriber synchronously. Without a cursor, it receives the events after this bus's `lastEventId`. With a cursor,
+   * delivery starts after the cursor is checked against the log, so the cursor may come from another process or be ahead of this one.
    *
    * While the backend is unavailable, replays wait and live subscriptions stay open. `state_resync_required` reports events
    * trimmed before a slow reader reached them, and a deleted or replaced log. A fatal error of the driver rejects
@@ -302,17 +301,20 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
 
   /**
    * Deletes the events up to and including `toId` from the log. IDs and the epoch continue. Once it resolves, no process starts to
-   * replay or page them. Other processes drop them from memory and from replays in progress as soon as they are notified, and
-   * a subscriber that needs one gets `state_resync_required`. Live events that are already on their way to a subscriber still arrive.
+   * replay them or returns them from `readHistory`. Other processes drop them from memory and from replays in progress as soon as they
+   * are notified, and a subscriber that needs one gets `state_resync_required`. Live events that are already on their way to a
+   * subscriber still arrive.
    *
-   * The default is the backend's last ID, even if this bus has yet to read that far. It spares what this bus publishes meanwhile.
+   * The default is the backend's last ID, even if this bus has yet to read that far. Events that this bus publishes during the call
+   * are kept.
    *
-   * Projections with `storeAs` survive: those of this bus store their states first, and those of other processes get three seconds to
-   * do so. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and deletes nothing; see `force`.
+   * Projections with `storeAs` survive. The projections of this bus store their states first, and other processes get three seconds to
+   * store theirs. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and deletes nothing; see
+   * `force`.
    *
    * Also rejects with the codes `invalid_argument`, `bus_closed`, `read_only` and `backend_unsupported`, with a fatal error of the
-   * driver, and with `BackendUnavailableError` if a step takes longer than `timeoutMs`. The events may then be deleted or not, and
-   * it is safe to repeat.
+   * driver, and with `BackendUnavailableError` if a step takes longer than `timeoutMs`. After a timeout, the events may or may not
+   * have been deleted, and it is safe to repeat the call.
    */
   async trim(toId?: number, options: TrimOptions = {}): Promise<void> {
     const requestedId = toId === undefined ? Infinity : toId

@@ -32,14 +32,15 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
    * Milliseconds between safety checks, the requests that find changes whose notification was lost. They run while the bus has a
    * subscriber or a projection, or gets no notifications. Default: 1000. Values below 100, including 0, are refused.
    *
-   * `Infinity` disables the check, and such a change is then found with the next event, resume or `catchUp`. It also lets a bus without readers
-   * stop polling and reconnecting. Its next subscriber may then get old events as live ones, unless you await `catchUp()` first.
+   * `Infinity` disables the checks, so such a change is found only with the next event, resume or `catchUp`. It also lets a bus
+   * without readers pause instead of polling or reconnecting. Await `catchUp()` before you subscribe to such a bus without a cursor,
+   * or old events may arrive as live ones.
    */
   checkIntervalMs?: number | undefined
   /**
    * Opens the log only to read it: this bus never creates, trims, renews or reconfigures it. Writes fail with `code: 'read_only'`, and
-   * projections load their stored states but save none. A log that does not exist reads as empty until it does. `ringSize` and
-   * `maxAgeMs` only limit what this bus serves, and `ringSize` defaults to all that is stored. Default: false.
+   * projections load their stored states but save none. A log that does not exist yet reads as empty. `ringSize` and `maxAgeMs` only
+   * limit what this bus serves, and `ringSize` defaults to all that is stored. Default: false.
    */
   readOnly?: boolean | undefined
 }

@@ -68,7 +68,10 @@ export interface LogBatch {
   readonly events: readonly string[]
   /** Entries older than the last `maxEntries` may be trimmed. Always more than a batch. */
   readonly maxEntries: number
-  /** So may those beyond this many bytes, except for the entries of this batch. `Infinity` if there is no limit. */
+  /**
+   * Entries older than the newest `maxBytes` bytes may be trimmed, except for the entries of this batch. `Infinity` if there is no
+   * limit.
+   */
   readonly maxBytes: number
   /** Set if the bus has `maxAgeMs`. Record the backend's time with these entries. */
   readonly maxAgeMs?: number | undefined
@@ -95,13 +98,13 @@ export interface ListedState extends Omit<LogState, 'json'> {
  * events and never loses one. No method throws.
  */
 export interface LogFollower {
-  /** These entries were appended. Saves a `sync` and a `read` if they are the next ones. */
+  /** Call it with entries that were appended. If they are the next ones that the bus expects, it needs no `sync` or `read`. */
   onEntries(entries: readonly LogEntry[]): void
   /** Call it when the log may have changed in any way, such as its end. The bus then calls `sync`. */
   onChange(): void
   /** A bus on this log, perhaps this one, passed the message to `broadcast`. */
   onBroadcast(message: string): void
-  /** The backend takes requests and hints are flowing. Call it once that first holds, and after every reconnect. */
+  /** Call it when the backend first accepts requests and delivers hints, and again after every reconnect. */
   onAvailable(): void
   /** The backend cannot be reached. The bus waits for `onAvailable`. */
   onUnavailable(error: unknown): void
@@ -122,17 +125,17 @@ export type LogErrorKind = 'fatal' | 'rejected' | 'unknown'
  */
 export interface SharedLog {
   /**
-   * Returns the bounds. Atomically starts `freshEpoch` first if the log does not exist, or if it has `seen.epoch` but has lost
-   * events: its last ID is below `seen.lastId`, or that entry has another `dedupKey`. A trimmed entry is no loss.
-   * The new epoch keeps the remaining entries, and the end if there is one. A backend may choose another unique name for it.
-   * `maxBytes` is for `firstIdWithinBytes`.
+   * Returns the log's bounds. Before that, it atomically starts the epoch `freshEpoch` in two cases: the log does not exist, or the
+   * log still has `seen.epoch` but has lost events. It has lost events if its last ID is below `seen.lastId`, or if that entry has
+   * another `dedupKey`. A trimmed entry is not a loss. The new epoch keeps the remaining entries, and an ended log stays ended. A
+   * backend may choose another unique name for the epoch. Use `maxBytes` to compute `firstIdWithinBytes`.
    *
    * With `maxAgeMs`, it first deletes the entries that have reached that age by the backend's clock, and returns `oldestAgeMs`.
    * Entries without a recorded time count from now. A driver that does not support the option ignores it.
    */
   sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs?: number): Promise<LogBounds>
   /**
-   * For `readOnly`, which calls it instead of `sync` and then never writes. Returns what `sync` would, with `firstId` past the entries
+   * A bus with `readOnly` calls this instead of `sync`, and never writes. Returns what `sync` would, with `firstId` past the entries
    * that have expired, but changes nothing. Returns null if the log does not exist.
    */
   inspect?(seen: LogPosition, maxBytes: number, maxAgeMs?: number): Promise<InspectedLog | null>
@@ -146,14 +149,15 @@ export interface SharedLog {
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
   /**
-   * For `idempotencyKey`. Like `append`, with a key for each event, or `''`. No key occurs twice. Store each with its entry, and
-   * delete it with that entry.
+   * Enables `idempotencyKey`. It works like `append`, but gets a key for each event, or `''` for an event without one. No key occurs
+   * twice in a batch. Store each key with its entry, and delete it with that entry.
    *
    * After the checks of `append`, and in the same transaction, look up the newest entry with each key, ignoring IDs below `fromId`,
-   * which the bus no longer retains. If there is any, append nothing, and return for each event the ID that has its key, or 0.
+   * which the bus no longer retains. If any key is found, append nothing, and return an array with one number for each event: the ID
+   * of the entry that has its key, or 0.
    *
-   * The bus then sends the other events as a new batch. If a request can arrive late, return `'epoch'` once a later batch of its bus is
-   * stored: a `dedupKey` is `<bus>.<number of the batch>`.
+   * The bus then sends the other events as a new batch. If requests can arrive out of order, return `'epoch'` for a batch once a later
+   * batch of the same bus is stored. You can tell from the `dedupKey`, which has the form `<bus>.<number of the batch>`.
    */
   appendWithKeys?(
     batch: LogBatch,
@@ -171,10 +175,11 @@ export interface SharedLog {
    * For `trim`. Deletes the entries up to `toId`, even from an ended log, and calls `onChange` of every follower. The last ID and the
    * epoch stay. Returns `'epoch'`, and does nothing, if the log is gone or has another epoch. Idempotent.
    *
-   * Also deletes the saved states whose `lastEventId` is below `toId`. For one of another epoch, that ID counts as at most `inheritedId`.
+   * Also deletes the saved states whose `lastEventId` is below `toId`. For a state of another epoch, compare the lower of its
+   * `lastEventId` and `inheritedId`.
    */
   trim?(epoch: string, toId: number): Promise<'epoch' | 'trimmed'>
-  /** Called once, first. Without it, events of other processes arrive with the next safety check. */
+  /** Called once, before any other method. Without it, events of other processes arrive with the next safety check. */
   watch?(follower: LogFollower): void
   /**
    * Called with false when the bus gets its first reader, and with true when the last one leaves. A handle starts idle. While
@@ -203,6 +208,6 @@ export interface SharedLog {
   saveState?(name: string, state: LogState, seen: LogPosition): Promise<void>
   /** For `trim`, which waits for states that still need the events. Without it, only projections of the trimming bus are protected. */
   listStates?(): Promise<readonly ListedState[]>
-  /** Called once, last. Releases what this handle holds; the log itself stays. */
+  /** Called once, after all other methods. Releases what this handle holds; the log itself stays. */
   close?(): void | Promise<void>
 }

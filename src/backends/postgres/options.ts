@@ -12,13 +12,13 @@ import { checkPool, type PostgresPool } from './pool.ts'
 /** The options of `createPostgresBus`: where the log is and when it expires, and all options of `createLogBus`. */
 export interface PostgresBusOptions extends LogBusOptions {
   /**
-   * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are
-   * sent on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails.
-   * With a Proxy, the bus stays in the database that it leads to now.
+   * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are sent
+   * on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails. A Proxy
+   * is resolved when the bus opens.
    */
   pool: PostgresPool
   /**
-   * A pool whose connections support `LISTEN`, if those of `pool` go through a transaction pooler. Default: `pool`. Where `LISTEN`
+   * A pool whose connections support `LISTEN`, for when `pool` connects through a transaction pooler. Default: `pool`. Where `LISTEN`
    * does not work, the process polls for events and receives no ephemeral events.
    */
   listenPool?: PostgresPool | undefined
@@ -31,8 +31,8 @@ export interface PostgresBusOptions extends LogBusOptions {
   prefix?: string | undefined
   /**
    * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Positive values
-   * below 3000 are raised to 3000. An open bus renews it three times per period, even while it is idle, so a short one costs writes
-   * for every open bus. Ignored with `readOnly`.
+   * below 3000 are raised to 3000. An open bus renews the log three times per `ttlMs`, even while it is idle, so a short `ttlMs` costs
+   * writes for every open bus. Ignored with `readOnly`.
    */
   ttlMs?: number | undefined
 }

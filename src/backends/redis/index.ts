@@ -17,7 +17,7 @@ export type { RedisBusOptions } from './options.ts'
 
 /**
  * A bus on a Redis stream, shared by all processes that open the same key. The API is that of `EventBus`, except that `publish`,
- * `end` and `close` return promises.
+ * `trim`, `end` and `close` return promises.
  */
 export type RedisBus<
   Events extends EventMap<Events> = AnyEvents,

@@ -11,8 +11,9 @@ import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 export interface RedisBusOptions extends LogBusOptions {
   /**
    * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
-   * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected
-   * now, even if it is a Proxy. To learn that, a connected client of `redis` is sent one `CLIENT INFO`.
+   * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected when
+   * the bus opens. To find out which one that is, it sends one `CLIENT INFO` on a connected client of `redis`. A Proxy is resolved
+   * when the bus opens.
    */
   client: RedisClient
   /**
@@ -24,9 +25,9 @@ export interface RedisBusOptions extends LogBusOptions {
   /** Goes before `key`, and after the client's `keyPrefix`. Default: none. */
   prefix?: string | undefined
   /**
-   * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Positive values below 3000 are raised
-   * to 3000. An open bus renews it three times per period, even without readers, so a short one costs commands for every open bus.
-   * Ignored with `readOnly`.
+   * Milliseconds until the stream expires after its last bus closes. Default: 0, which means never. Positive values below 3000 are
+   * raised to 3000. An open bus renews the stream three times per `ttlMs`, even without readers, so a short `ttlMs` costs commands for
+   * every open bus. Ignored with `readOnly`.
    */
   ttlMs?: number | undefined
 }

@@ -29,8 +29,7 @@ export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'start
   file?: string | undefined
   /**
    * Alternative to `file`: an open `node:sqlite`, `better-sqlite3`, `libsql` or `bun:sqlite` database. It is locked against other
-   * connections while a bus is open. Close it yourself after closing its last bus. With a Proxy, the bus stays in the database that
-   * it leads to now.
+   * connections while a bus is open. Close it yourself after closing its last bus. A Proxy is resolved when the bus opens.
    */
   database?: SqliteDatabase | undefined
   /** Identifies the bus within the file: a non-empty string of valid Unicode. Buses with the same key share events. */
@@ -40,8 +39,8 @@ export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'start
   /**
    * Whether committed events survive a crash of the `'process'`, or also of the `'machine'`. Default: `'process'`.
    *
-   * - `'process'`: a process crash. After a machine crash, the latest events may be lost and the epoch changes.
-   * - `'machine'`: both, but every transaction waits for the disk, for all buses in the file.
+   * - `'process'`: events survive a process crash. After a machine crash, the latest events may be lost and the epoch changes.
+   * - `'machine'`: events also survive a machine crash, but every transaction of every bus in the file waits for the disk.
    */
   durability?: Durability | undefined
 }

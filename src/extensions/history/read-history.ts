@@ -11,32 +11,32 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 
 /** Which page `readHistory` returns. */
 export interface HistoryOptions<Event extends BusEvent = BusEvent> {
-  /** Returns only events with a lower ID. To page backward, pass the first ID of the last page. Default: no bound. */
+  /** Returns only events with a lower ID. To page backward, pass the first ID of the previous result. Default: no bound. */
   before?: number | undefined
   /**
-   * Returns the oldest events with a higher ID. To page forward, pass the last ID of the last page, or 0 at first. Default: none, which
-   * returns the newest events.
+   * Returns the oldest events with a higher ID. To page forward, pass 0 in the first call, and then the last ID of the previous
+   * result. Default: none, which returns the newest events.
    */
   after?: number | undefined
   /** Maximum number of events in the page, from 1 to 1000. Default: 100. */
   limit?: number | undefined
   /**
-   * Selects the events that count toward `limit` and `hasMore`. One that rarely matches makes a call read up to all retained
-   * events. Must be synchronous, and its exception rejects the call.
+   * Selects the events that count toward `limit` and `hasMore`. A filter that rarely matches can make one call read all retained
+   * events. It must be synchronous. If it throws, the call rejects.
    */
   filter?: ((event: Event) => boolean) | undefined
   /**
    * The `epoch` of the page that `before` or `after` came from; ignored without them. Default: the bus's epoch. If it differs, those
-   * IDs mean other events now, and the page is empty and `truncated`.
+   * IDs now identify other events, so the result is empty and `truncated`.
    */
   epoch?: string | undefined
 }
 
 /** The result of `readHistory`. */
 export interface HistoryPage<Event extends BusEvent = BusEvent> {
-  /** The oldest first, in either direction. */
+  /** The events, oldest first, whether you page forward or backward. */
   readonly events: Event[]
-  /** Whether another page follows within the bounds: of newer events with `after`, and of older ones without it. */
+  /** Whether more events lie within the bounds: newer events if you passed `after`, and older events otherwise. */
   readonly hasMore: boolean
   /**
    * Whether this page lacks events that are no longer retained. Paging backward, it is set on the last page if older events once
@@ -45,7 +45,10 @@ export interface HistoryPage<Event extends BusEvent = BusEvent> {
   readonly truncated: boolean
   /** The epoch of the IDs. */
   readonly epoch: string
-  /** The bus's last ID when the page was read. To follow the newest page without a gap, subscribe from it with `epoch`. */
+  /**
+   * The bus's last ID when the page was read. To continue with live events after the newest page, pass this ID and `epoch` to
+   * `subscribe`, which leaves no gap.
+   */
   readonly lastEventId: number
 }
 

@@ -36,9 +36,9 @@ export interface BusRegistryOptions<Made> {
   /** Creates the bus for a name. May return a promise, as for a Redis bus. Default: `new EventBus()`. */
   create?: ((name: string) => Made) | undefined
   /**
-   * Milliseconds without subscribers or new events after which a bus is released. An in-memory bus then loses its events,
-   * unless your code still references it. A persistent one is closed, and passes later publishes and `end` to the name's current bus, with a warning.
-   * Default: 300,000. 0 means never, as does `Infinity`.
+   * Milliseconds without subscribers or new events after which a bus is released. An in-memory bus then loses its events, unless your
+   * code still references it. A persistent bus is closed, and forwards later calls of `publish` and `end` to the current bus of its
+   * name, with a warning. Default: 300,000. 0 means never, as does `Infinity`.
    */
   idleMs?: number | undefined
   /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
@@ -46,18 +46,19 @@ export interface BusRegistryOptions<Made> {
   /**
    * Limits the memory of retained events across all buses, released ones included. Default: no limit.
    *
-   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes, an estimate of its object and its JSON. Beyond the
-   * limit, the oldest events of all buses are dropped, and a subscriber that needs one gets `state_resync_required`. An event
-   * that exceeds the limit by itself is delivered live and clears only its own bus's history. A persistent bus loses no events:
-   * it reads those that were dropped from its backend.
+   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes. That is an estimate of its object and its JSON, with a
+   * generous allowance for the small objects in `data`. Beyond the limit, the oldest events of all buses are dropped, and a subscriber
+   * that needs one gets `state_resync_required`. An event that exceeds the limit by itself is delivered live and clears only its own
+   * bus's history. A persistent bus loses no events: it drops them only from memory, and reads them from its backend when needed.
    *
-   * With a limit, `publish` rejects data that is not JSON-serializable, and `create` must return a bus of this package, not a
-   * wrapper.
+   * With a limit, `publish` returns undefined for data that is not JSON-serializable, and `create` must return a bus of this package,
+   * not a wrapper.
    */
   maxTotalBytes?: number | undefined
   /**
-   * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. It starts when `create` has
-   * returned or resolved: a warning before that is printed, unless the bus has a handler. Wrappers of buses are not covered.
+   * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. It covers a bus from the moment
+   * that `create` has returned or resolved. An earlier warning is printed, unless the bus has its own handler. It does not cover a
+   * wrapper of a bus.
    */
   onDiagnostic?: ((diagnostic: Diagnostic | BackendDiagnostic, name: string) => void) | undefined
 }
@@ -87,10 +88,11 @@ const SWEEPS_PER_IDLE_TIME = 1000
 /**
  * Manages buses by name. `get` returns the result of `create`: a bus or a promise of one.
  *
- * A bus with no subscribers or events for `idleMs` is released with its retained events, and a client that reconnects
- * later receives `epoch_reset`. A plain `EventBus` is not closed: while your code references it, it stays usable and
- * `get` returns the same instance. Other buses may hold connections or files, so they are closed and `get` creates a new one. A
- * persistent bus of this package then passes `publish`, `publishEphemeral` and `end` to the new one, with a warning. Call `get` again for anything else.
+ * A bus with no subscribers or new events for `idleMs` is released. If it loses its retained events that way, a client that
+ * reconnects later receives `state_resync_required` with the reason `epoch_reset`. A plain `EventBus` is not closed: while your code
+ * references it, it stays usable and `get` returns the same instance. Other buses may hold connections or files, so they are closed
+ * and `get` creates a new one. A persistent bus of this package then passes `publish`, `publishEphemeral` and `end` to the new one,
+ * with a warning. Call `get` again for anything else.
  *
  * Closing a bus removes it from the registry immediately.
  *
@@ -167,7 +169,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   }
 
   /**
-   * Returns the open buses with their names, as an array that later changes leave alone. It omits those that are still being
+   * Returns the open buses with their names, as a new array that later changes do not affect. It omits buses that are still being
    * created or were released, and does not count as activity.
    */
   entries(): [name: string, bus: Awaited<Made>][] {

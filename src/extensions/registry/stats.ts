@@ -13,7 +13,7 @@ type Counters = Record<(typeof COUNTERS)[number], number>
  * decrease. The other fields are gauges.
  */
 export interface BusRegistryStats extends Readonly<Omit<Counters, 'received' | 'refused'>> {
-  /** Events of other writers that the buses have delivered. */
+  /** Events that the buses have delivered but did not publish, such as events from other processes. */
   readonly received?: number
   /** Subscriptions, streams and channels that were refused at a bus's `maxSubscribers`, and calls of `get` at `maxBuses`. */
   readonly refused?: number
@@ -25,7 +25,10 @@ export interface BusRegistryStats extends Readonly<Omit<Counters, 'received' | '
   readonly subscribers: number
   /** Retained events. Includes released buses until they are garbage collected, as does `ringBytes`. */
   readonly ringEvents: number
-  /** UTF-8 bytes of JSON. A bus counts only if it has a byte limit or the registry has `maxTotalBytes`. */
+  /**
+   * The size of the retained events in memory, in UTF-8 bytes of JSON. A bus counts only if it has a byte limit or the registry has
+   * `maxTotalBytes`.
+   */
   readonly ringBytes: number
   /** The estimated memory that `maxTotalBytes` limits; 0 without that option. */
   readonly totalBytes: number
