@@ -1,4 +1,4 @@
-/** The tracer settings of docs/backends/redis.md as printed, with Sentry and OpenTelemetry exporting to memory. */
+/** The tracer settings of docs/backends/edge-cases.md as printed, with Sentry and OpenTelemetry exporting to memory. */
 
 import { cp, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -27,7 +27,7 @@ describeOnNode24('the tracer settings', () => {
       await symlink(join(import.meta.dirname, scope), inProject(scope))
     await cp(join(import.meta.dirname, 'tracers-app.cjs'), inProject('app.cjs'))
     for (const file of FILES) {
-      const source = printedCode('backends/redis.md', file)
+      const source = printedCode('backends/edge-cases.md', file)
       const { code } = await transform(source, { loader: 'ts', format: 'cjs' })
       await writeFile(inProject(file), source)
       await writeFile(inProject(file.replace('.ts', '.cjs')), code)

@@ -69,8 +69,8 @@ const HOST_PAGES = [
 /** So do these files, which have decorators, or import a generated client or a library of test/hosts. */
 const HOST_FILES = [
   'docs-backends-postgres-md/say-with-prisma.ts',
-  'docs-backends-redis-md/instrumentations.ts',
-  'docs-backends-redis-md/sentry.ts',
+  'docs-backends-edge-cases-md/instrumentations.ts',
+  'docs-backends-edge-cases-md/sentry.ts',
   'docs-integrations-frameworks-md/main.ts',
   'docs-production-security-md/agents.ts',
   'docs-production-security-md/as-user.ts',
