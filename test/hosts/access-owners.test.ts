@@ -1,8 +1,11 @@
 /** The recipes that give runs, agents and MCP sessions an owner. Every visitor sends a forged `x-user-id`. */
 
+import { once } from 'node:events'
 import { join } from 'node:path'
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { WebSocket } from 'ws'
+import { resumingFetch } from '../../src/integrations/fetch/index.ts'
 import * as node from '../../src/server/node/index.ts'
 import { MockAgent, update } from '../support/acp/agent.ts'
 import {
@@ -11,11 +14,13 @@ import {
   openSession,
   read,
   SECURITY,
+  SESSION_MS,
   startApp,
   type Untyped,
   type Visitor,
 } from '../support/manual/access-app.ts'
 import { printedCode, printedWith } from '../support/manual/printed.ts'
+import { until, within } from '../support/until.ts'
 import { describeOnNode24, temporaryFolder } from './support.ts'
 
 const JSON_HEADERS = { 'content-type': 'application/json', accept: 'application/json, text/event-stream' }
@@ -73,6 +78,73 @@ describeOnNode24('owners', () => {
     }
   })
 
+  test('a chat renews a rolling session and its cookie, and a replay does not', async () => {
+    const { run, sessions, ann } = await startApp()
+    run(printedCode(SECURITY, 'chat.ts'), { respond: () => new Response('ann#1') })
+    for (const key of ['first', 'second', 'third']) {
+      sessions.pass(SESSION_MS * 0.75)
+      const response = await ann.send('POST', '/chat/1', { 'idempotency-key': key })
+      expect(await response.text()).toBe('ann#1')
+      const cookie = `${response.headers.get('set-cookie')}`
+      expect(cookie).toContain(ann.headers.cookie)
+      expect(Date.parse(`${cookie.match(/Expires=([^;]+)/)?.[1]}`) - Date.now()).toBeGreaterThan(
+        SESSION_MS / 2,
+      )
+    }
+    sessions.pass(SESSION_MS * 0.75)
+    const replay = await ann.send('GET', '/chat/1')
+    await replay.text()
+    expect([replay.ok, replay.headers.has('set-cookie')]).toEqual([true, false])
+    sessions.pass(SESSION_MS * 0.75)
+    expect((await ann.send('GET', '/account')).status).toBe(401)
+  })
+
+  test('a response that ends after its session was deleted does not restore the session', async () => {
+    const { run, sessions, ann } = await startApp()
+    const { readable, writable } = new TransformStream()
+    const writer = writable.getWriter()
+    void writer.write(Buffer.from('ann#1'))
+    run(printedCode(SECURITY, 'chat.ts'), { respond: () => new Response(readable) })
+    const response = await ann.send('POST', '/chat/1')
+    sessions.pass(SESSION_MS)
+    await writer.close()
+    expect(await response.text()).toBe('ann#1')
+    expect((await ann.send('GET', '/account')).status).toBe(401)
+  })
+
+  test.each([
+    ['resumingFetch', '60_000', resumingFetch()],
+    ['a plain fetch', '300_000', fetch],
+  ])('a response to %s outlasts its session by at most %s ms', async (_name, limit, send) => {
+    const { run, sessions, url, ann } = await startApp({ [limit]: 2000 })
+    const endless = new ReadableStream({ start: (body) => body.enqueue(Buffer.from('data: ann#1\n\n')) })
+    const respond = () => new Response(endless, { headers: { 'content-type': 'text/event-stream' } })
+    run(printedCode(SECURITY, 'chat.ts'), { respond })
+    const response = read(await send(`${url}/chat/1`, { method: 'POST', headers: ann.headers }))
+    expect(await response.upTo('ann#1')).toEqual(['ann#1'])
+    sessions.pass(SESSION_MS)
+    await until(() => response.isOver, 'the end of the response')
+    expect(response.error).toBeDefined()
+  })
+
+  test('the ACP bridge leaves other WebSockets alone, and closes those that nobody handles', async () => {
+    const app = await startApp()
+    const [ofLive] = app.server.listeners('upgrade') as Untyped[]
+    runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent: () => new MockAgent().stream })
+    const url = app.url.replace('http', 'ws')
+    for (const { headers } of [app.stranger, app.ann]) {
+      const socket = new WebSocket(`${url}/live`, { headers, origin: 'https://app.example' })
+      onTestFinished(() => socket.terminate())
+      await once(socket, 'open')
+      // The bridge would have taken the socket by the time it has served another one.
+      await openSession(`${url}/acp?from=test`, app.bob.headers)
+      socket.send('hello')
+      expect(`${await within(once(socket, 'message'), 'the echo')}`).toContain('hello')
+    }
+    app.server.off('upgrade', ofLive)
+    await expect(within(once(new WebSocket(`${url}/live`), 'open'), 'a refusal')).rejects.toThrow('hang up')
+  })
+
   test('a handler sees the header that the client sent, not that of middleware, unless it is a userRoute', async () => {
     const { express, modules, bob } = await startApp()
     const { userOf, userRoute }: Untyped = modules['./as-user.js']
@@ -87,8 +159,8 @@ describeOnNode24('owners', () => {
   })
 
   describe.each(['http', 'ws'])('the ACP bridge behind Express, over %s', (scheme) => {
-    async function start() {
-      const app = await startApp()
+    async function start(limits = {}) {
+      const app = await startApp(limits)
       const agents = new Map<string, MockAgent>()
       function connectAgent({ owner }: { owner: string }) {
         const agent = new MockAgent()
@@ -120,6 +192,22 @@ describeOnNode24('owners', () => {
       expect(await bob('bob#3')).toEqual(['bob#1', 'bob#2', 'bob#3'])
       expect((await app.ann.send('GET', '/account')).status).toBe(401)
     })
+
+    test.each(scheme === 'ws' ? ['300_000'] : ['60_000', '300_000'])(
+      'checks the login again within %s ms, and loses nothing while it is valid',
+      async (limit) => {
+        const { app, agents, open } = await start({ [limit]: 1000 })
+        const ann = await open(app.ann)
+        let reconnects = 0
+        app.server.on(scheme === 'ws' ? 'upgrade' : 'request', () => reconnects++)
+        await until(() => reconnects >= 2, 'two reconnects')
+        agents.get('ann')?.send({ jsonrpc: '2.0', method: 'session/update', params: update('s1', 'ann#1') })
+        expect(await ann('ann#1')).toEqual(['ann#1'])
+        app.sessions.pass(SESSION_MS)
+        // Nothing more is sent, so this resolves only when the connection has closed.
+        expect(await ann('ann#2')).toEqual(['ann#1'])
+      },
+    )
 
     test('refuses a stranger, and a page of another origin', async () => {
       const { app, agents, open } = await start()

@@ -7,7 +7,7 @@ import { z } from 'zod'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { BusRegistry, EventBus } from '../../src/index.ts'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
-import { type App, read, SECURITY, startApp, type Untyped } from '../support/manual/access-app.ts'
+import { type App, read, SECURITY, SESSION_MS, startApp, type Untyped } from '../support/manual/access-app.ts'
 import { loadRecipe } from '../support/manual/presence-recipe.ts'
 import { printedCode, printedWith } from '../support/manual/printed.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
@@ -39,10 +39,9 @@ const channels =
   }
 
 function mountFilter(app: App) {
-  app.guard()
-  return app.route(printedWith(SECURITY, 'const announce'), 'void serveSse', ({ id, signal }) => ({
-    user: id,
-    signal,
+  return app.route(printedWith(SECURITY, 'const announce'), 'void serveSse', (user) => ({
+    user: user?.id,
+    signal: user?.signal,
   }))
 }
 
@@ -111,7 +110,12 @@ const RECIPES = {
       return (user, data) => bus.publish({ type, data, path: `/teams/${user}` })
     },
   },
-  'security: a filter': { mount: (app) => mountFilter(app).notify },
+  'security: a filter': {
+    mount(app) {
+      app.guard()
+      return mountFilter(app).notify
+    },
+  },
 } satisfies Record<string, Recipe>
 
 describeOnNode24('access to streams', () => {
@@ -183,6 +187,62 @@ describeOnNode24('access to streams', () => {
     expect(tab.error).toMatchObject({ status: 401 })
     phone.stream.close()
     await until(() => logout.streams.size === 0)
+  })
+
+  test('a stream ends with its session, so nothing arrives after a logout that finds no user', async () => {
+    const { ann, bus, sessions } = await startApp()
+    sessions.pass(SESSION_MS - 2000)
+    const tab = await ann.open('/events', 0)
+    bus.publish({ type, data: 'ann#1' })
+    await tab.upTo('ann#1')
+    sessions.pass(2000)
+    await ann.logOut()
+    await until(() => tab.isOver, 'the end of the stream')
+    bus.publish({ type, data: 'ann#2' })
+    expect(await tab.upTo('ann#2')).toEqual(['ann#1'])
+    expect(tab.error).toMatchObject({ status: 401 })
+  })
+
+  test.each(['/events', '/recipe'])(
+    'access to %s is checked again within the limit, and reconnects do not renew the session',
+    async (path) => {
+      const app = await startApp({ '60_000': 400 })
+      let requests = 0
+      app.server.on('request', () => requests++)
+      app.guard()
+      const { notify } = mountFilter(app)
+      const tab = await app.ann.open(path, 0)
+      app.sessions.pass(SESSION_MS / 2)
+      const before = requests
+      await until(() => requests >= before + 2, 'two handovers')
+      notify('ann', 'ann#1')
+      expect(await tab.upTo('ann#1')).toEqual(['ann#1'])
+      app.sessions.pass(SESSION_MS / 2)
+      await until(() => tab.isOver, 'the end of the stream')
+      expect(tab.error).toMatchObject({ status: 401 })
+    },
+  )
+
+  test.each([
+    [SESSION_MS, 60_000],
+    [5000, 5000],
+    [1, 1000],
+    [-5000, 60_000],
+    [null, 60_000],
+  ])('a session whose cookie has %s ms left gets streams of %s ms', async (maxAge, expected) => {
+    const { logout } = await startApp()
+    expect(logout.maxDurationOf({ session: { cookie: { maxAge } } })).toBe(expected)
+  })
+
+  test('the filter gives a visitor without a login only public events', async () => {
+    const app = await startApp()
+    const { announce, notify } = mountFilter(app)
+    const live = await app.stranger.open('/recipe')
+    app.bus.publish({ type, data: 'internal#1' })
+    notify('ann', 'ann#1')
+    announce('all#1')
+    for (const stranger of [live, await app.stranger.open('/recipe', 0)])
+      expect(await stranger.upTo('all#1')).toEqual(['all#1'])
   })
 
   test('a visit to the login page loses no event', async () => {

@@ -1,4 +1,7 @@
-/** An Express app with Passport, sessions, compression and the manual's logout, in which access recipes run as printed. */
+/**
+ * An Express app in which access recipes run as printed. It has what recipes meet in a real app: Passport, rolling sessions that
+ * expire, compression, a WebSocket server of its own at `/live`, a visitor without a login, and the manual's logout.
+ */
 
 import { once } from 'node:events'
 import * as http from 'node:http'
@@ -9,7 +12,7 @@ import compression from 'compression'
 import { transformSync } from 'esbuild'
 import express, { type Request, type RequestHandler } from 'express'
 import { onTestFinished, vi } from 'vitest'
-import { WebSocket } from 'ws'
+import { WebSocket, WebSocketServer } from 'ws'
 import * as redis from '../../../src/backends/redis/index.ts'
 import * as client from '../../../src/client/index.ts'
 import * as core from '../../../src/index.ts'
@@ -30,14 +33,56 @@ export const SECURITY = 'production/security.md'
 const require = createRequire(import.meta.url)
 const requireOfHosts = createRequire(new URL('../../hosts/', import.meta.url))
 
-export async function startApp() {
+/** How long a session lasts without activity. */
+export const SESSION_MS = 30 * 60_000
+
+/** A session store whose time passes only when a test says so. */
+function createSessionStore() {
+  const entries = new Map<string, { json: string; leftMs: number }>()
+  return Object.assign(new (requireOfHosts('express-session').Store)() as object, {
+    get(id: string, done: Untyped) {
+      const entry = entries.get(id)
+      if (!entry) return setImmediate(done)
+      const session = JSON.parse(entry.json)
+      session.cookie.expires = new Date(Date.now() + entry.leftMs)
+      return setImmediate(done, null, session)
+    },
+    set(id: string, session: object, done: Untyped) {
+      entries.set(id, { json: JSON.stringify(session), leftMs: SESSION_MS })
+      setImmediate(done)
+    },
+    touch(id: string, _session: object, done: Untyped) {
+      const entry = entries.get(id)
+      if (entry) entry.leftMs = SESSION_MS
+      setImmediate(done)
+    },
+    destroy(id: string, done: Untyped) {
+      entries.delete(id)
+      setImmediate(done)
+    },
+    /** Makes every session this much older. */
+    pass(ms: number) {
+      for (const [id, entry] of entries) {
+        entry.leftMs -= ms
+        if (entry.leftMs <= 0) entries.delete(id)
+      }
+    },
+  })
+}
+
+/** `limits` replaces durations in the recipes, such as `{ '60_000': 300 }`, so that a test need not wait for them. */
+export async function startApp(limits: Record<string, number> = {}) {
   const passport = new (requireOfHosts('passport').Passport)()
   passport.serializeUser(({ id }: Untyped, done: Untyped) => done(null, id))
   passport.deserializeUser((id: string, done: Untyped) => done(null, { id }))
+  const sessions = createSessionStore()
   const session = requireOfHosts('express-session')({
     secret: 'test',
     resave: true,
     saveUninitialized: false,
+    rolling: true,
+    cookie: { maxAge: SESSION_MS },
+    store: sessions,
   })
   const middleware = [session, passport.session()]
   const app = express().use(compression({ threshold: 0 }), ...middleware)
@@ -45,6 +90,12 @@ export async function startApp() {
   await once(server, 'listening')
   onTestFinished(() => server.close().closeAllConnections())
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+
+  const live = new WebSocketServer({ noServer: true })
+  server.on('upgrade', (req, socket, head) => {
+    if (req.url === '/live')
+      live.handleUpgrade(req, socket, head, (ws) => ws.on('message', (data) => ws.send(data)))
+  })
 
   const bus = new core.EventBus()
   const idOf = (req: Untyped): string | undefined => req.user?.id
@@ -71,7 +122,8 @@ export async function startApp() {
     const module = { exports: {} }
     const load = (name: string) => modules[name] ?? require(name)
     const scope = { module, require: load, app, server, bus, middleware, requireLogin, ...given }
-    const { code } = transformSync(source, { loader: 'ts', format: 'cjs' })
+    const shortened = source.replace(/\b\d+_000\b/g, (duration) => `${limits[duration] ?? duration}`)
+    const { code } = transformSync(shortened, { loader: 'ts', format: 'cjs' })
     new Function(...Object.keys(scope), `{${code}}`)(...Object.values(scope))
     return module.exports
   }
@@ -103,7 +155,22 @@ export async function startApp() {
   const visitors = { ann: await logIn('ann'), bob: await logIn('bob'), stranger: visitorOf(url) }
   /** For recipes that leave the login check to middleware. */
   const guard = () => app.use(requireLogin)
-  return { express: app, url, bus, modules, rooms, logout, userOf, guard, run, route, logIn, ...visitors }
+  return {
+    express: app,
+    server,
+    sessions,
+    url,
+    bus,
+    modules,
+    rooms,
+    logout,
+    userOf,
+    guard,
+    run,
+    route,
+    logIn,
+    ...visitors,
+  }
 }
 
 /** The private texts in a value, such as `ann#1`. */
