@@ -34,11 +34,11 @@ export type BusFactory = (options: {
 /** The parameters of `checkBus`. */
 export interface BusParameters extends CheckParameters {
   /**
-   * Passed to the factory, to check that events expire after this many milliseconds; at least 10. Default: none, and age is not checked.
-   * Without `advanceTime`, each scenario waits about this long, so use a low value and few runs.
+   * Checks that events expire after this many milliseconds, which must be at least 10. The factory receives the value.
+   * Without `advanceTime`, each scenario waits about this long, so use a low value and few runs. Default: none, and age is not checked.
    */
   maxAgeMs?: number | undefined
-  /** Makes the bus's events this many milliseconds older, for example with a fake clock. May be async. Default: waits in real time. */
+  /** Makes the bus's events this many milliseconds older, for example with a fake clock. May be async. Default: the check waits in real time. */
   advanceTime?: ((ms: number) => unknown) | undefined
 }
 
@@ -59,7 +59,7 @@ const AMPLE_QUEUE = 1024
  * Checks a bus against a model: IDs, replay, resync, the warning at 75% and its reset at 37.5%, eviction, `end` and
  * `close`. An asynchronous `publish` must resolve only when the subscribers of this bus have the event queued.
  *
- * If the bus has `trim`, it also checks that and `readHistory`, unless the bus refuses them as unsupported. To check age, pass `maxAgeMs`.
+ * If the bus has `trim`, also checks `trim` and `readHistory`, unless the bus refuses them as unsupported. To check age, pass `maxAgeMs`.
  *
  * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.

@@ -21,7 +21,7 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
   events: Arbitrary<Events>
   /** Reads the stream at any URL through this `fetch` until it ends, and returns a result. */
   consume(fetch: typeof globalThis.fetch): Result | PromiseLike<Result>
-  /** The result that `consume` must deeply equal. */
+  /** Returns the expected result for these events. The result of `consume` must deeply equal it. */
   expected(events: NoInfer<Events>): Result | PromiseLike<Result>
   /**
    * Generates the faults of each scenario, one per request. Default: resets, early closes and gateway errors, all after
@@ -37,8 +37,8 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
   overflow?: boolean | undefined
   /**
    * Serves the consumer's other requests, such as the one that reloads its state after a gap. `published` has all events
-   * so far, including those that have left the ring. Return `undefined` for a request of the stream. These responses get
-   * no faults. Default: every request gets the stream.
+   * so far, including those that have left the ring. Return `undefined` to serve the stream instead. Faults are not
+   * applied to the responses that you return. Default: every request gets the stream.
    */
   respond?:
     | ((

@@ -23,8 +23,8 @@ export interface EndpointParameters<Events = AnyEvents, State = unknown>
   extends CheckParameters,
     StreamExpectations<EventOf<Events>, State> {
   /**
-   * Generates the events of each scenario, as inputs for `publish`. The list repeats if a scenario needs more; an empty
-   * one skips the scenario. Default: `message` events with `{ n, text }`.
+   * Generates the events of each scenario, as inputs for `publish`. The list repeats if a scenario needs more events. An
+   * empty list skips the scenario. Default: `message` events with `{ n, text }`.
    */
   events?: Arbitrary<readonly PublishInput<Events>[]> | undefined
   /**
@@ -57,7 +57,8 @@ const STRICT_LISTS = 20
  * socket is opened.
  *
  * `createEndpoint` returns a fetch handler, or a Node handler such as an Express app. A Node handler must declare both
- * `req` and `res`. A handler with two or more parameters first gets a Node request on a separate bus, to detect its kind.
+ * `req` and `res`. To find out which kind a handler with two or more parameters is, the check first sends it a Node
+ * request, using a separate bus.
  *
  * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.

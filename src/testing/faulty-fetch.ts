@@ -21,7 +21,7 @@ export type Fault = BodyFault | { readonly kind: 'status'; readonly status: numb
 
 /** How `faultyFetch` delivers every response body, with or without a fault. */
 export interface FaultyFetchOptions {
-  /** Splits bodies into chunks of at most this many bytes, also inside a character. Default: the handler's own chunks. */
+  /** Splits bodies into chunks of at most this many bytes, even in the middle of a character. Default: the handler's own chunks. */
   chunkBytes?: number | undefined
 }
 
@@ -33,8 +33,8 @@ const FAULTY_FETCH_RULES = {
 } as const satisfies OptionRules<FaultyFetchOptions>
 
 /**
- * Returns a `fetch` that calls `handler` without a socket. The nth request gets the nth fault; `undefined` and later
- * requests get none. On a disconnect, the handler's `request.signal` aborts and its response body is canceled.
+ * Returns a `fetch` that calls `handler` without a socket. The nth request gets the nth fault, or none if that entry is
+ * `undefined` or missing. On a disconnect, the handler's `request.signal` aborts and its response body is canceled.
  *
  * Relative URLs resolve against `http://localhost`. Redirects are not followed. If the handler throws, the call rejects
  * with that error. Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid argument.

@@ -23,7 +23,10 @@ export interface StreamExpectations<Event extends BusEvent = BusEvent, State = u
    * Default: all events.
    */
   filter?: ((event: Event) => boolean) | undefined
-  /** Each snapshot must equal the reduced events up to its position. Default: the contents of snapshots are not checked. */
+  /**
+   * Checks snapshots: each must equal the state that `reduce` computes from `initial` and the events up to the snapshot's
+   * position. Default: the contents of snapshots are not checked.
+   */
   state?: { initial: State; reduce(state: State, event: Event): State } | undefined
 }
 
@@ -31,8 +34,8 @@ export interface StreamExpectations<Event extends BusEvent = BusEvent, State = u
 export interface ReplayOptions<Event extends BusEvent = BusEvent, State = unknown>
   extends StreamExpectations<Event, State> {
   /**
-   * What `publish` returned, in order. A new ID sequence begins where the IDs start again. If the consumer may skip a whole epoch,
-   * pass a `Map` from each epoch to its events, beginning with the consumer's first.
+   * The events that `publish` returned, in order. Where their IDs start again, a new epoch is assumed. If the consumer may skip a
+   * whole epoch, pass a `Map` from each epoch to its events, beginning with the epoch in which the consumer started.
    */
   published: Published<Event> | ReadonlyMap<string, Published<Event>>
   /** The ID after which the consumer started. Default: 0. */

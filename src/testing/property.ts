@@ -18,8 +18,8 @@ import { Violation } from './violation.ts'
 /** fast-check's parameters, such as `numRuns` (100 unless set) and `seed`. Pass the `seed` of a failure to repeat it. */
 export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter' | 'asyncReporter'> {
   /**
-   * Milliseconds without progress after which a scenario fails with `code: 'hung'`; unlike in fast-check, not its total
-   * duration. Default: 1500, or fast-check's global `timeout` if set. `Infinity` disables it.
+   * Milliseconds without progress after which a scenario fails with `code: 'hung'`. Unlike in fast-check, it does not
+   * limit the total duration. Default: 1500, or fast-check's global `timeout` if set. `Infinity` disables it.
    */
   timeout?: number
 }

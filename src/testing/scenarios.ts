@@ -21,7 +21,7 @@ import { FAULT_KINDS, type Fault } from './faulty-fetch.ts'
 export interface FaultPlanOptions {
   /** The kinds of fault to generate; at least one. Default: all four. A `stall` lasts until the client times out. */
   kinds?: readonly Fault['kind'][] | undefined
-  /** The length of the longest plan, up to 1000. Default: 4. */
+  /** The largest number of faults in a plan, up to 1000. Default: 4. */
   maxFaults?: number | undefined
   /** The largest `afterBytes` of a fault. Default: 600. */
   maxBytes?: number | undefined
