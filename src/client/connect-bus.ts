@@ -7,30 +7,16 @@ import { BUS_STREAM_OPTIONS, type ConnectBusOptions } from './stream/options.ts'
 import { type Channel, openBusStream, type TypedChannel } from './stream/stream-source.ts'
 
 /**
- * Reads a bus served by `sseResponse` or `serveSse`, or a channel of `connectChannels`. Yields every event exactly once and
- * in order, or a frame that reports the gap. Connects, retries and ends like {@link connectSse}.
+ * Reads a served bus in a `for await` loop, and resumes after disconnects. It yields every event exactly once and in
+ * order, or `state_resync_required` if events were lost. Pass the URL of a `serveSse` or `sseResponse` route, or a
+ * channel of `connectChannels`.
  *
- * - Events at or below the cursor are dropped as duplicates. IDs are compared only within an epoch.
- * - After `state_resync_required`, the cursor moves to just before `earliestAvailableId`, so a reconnect does not
- *   report the gap twice. With the reason `invalid_cursor` it does not move; a cursor block follows.
- * - If the server uses the `snapshot` option, a `snapshot` frame delivers the state on connecting without a cursor and
- *   after each resync. `createStore` from `./state` applies both snapshots and events.
- * - The client generates a resync frame if the server sent none: `epoch_reset` before the first ID of a new epoch, and
- *   `too_large` in place of an event larger than `maxBufferSize`.
- * - An invalid frame is skipped, the cursor advances, and `onError` is called. Servers with `data: 'payload'` are not
- *   supported, because they send no envelopes. Non-frame blocks without an ID, such as heartbeat events, are skipped
- *   silently.
- * - Iteration completes when the bus has ended and every event has been read. `stream_ended` is not yielded.
- * - Iteration rejects with an `SseHttpError` (`sse_http_error`) if the server refuses the request or `maxRetries` is
- *   exceeded.
+ * The loop completes when the bus has ended and every event has been read. It throws an `SseHttpError`
+ * (`sse_http_error`) if the server refuses the request or `maxRetries` is exceeded. Connecting and retrying work as in
+ * {@link connectSse}.
  *
- * After a connection goes silent, the next request may be lost too. For two minutes, the client probes with HEAD
- * requests and retries as soon as the server is reachable. It does not probe for a POST or with a custom `fetch`.
- *
- * When necessary, the stream polls instead, which the reader does not notice. See `longPolling` and `limitConnections`.
- *
- * Frames are not shared, frozen or validated against `Events`. A typed channel supplies `Events`. For a URL, pass the server's event
- * map through `JsonEvents`.
+ * Frames are not shared, frozen or validated against `Events`. A typed channel supplies `Events`. For a URL, pass the
+ * server's event map through `JsonEvents`.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example
@@ -42,6 +28,23 @@ import { type Channel, openBusStream, type TypedChannel } from './stream/stream-
  *   else if (frame.type === 'state_resync_required') console.warn('events were lost:', frame.data.reason)
  * }
  * ```
+ *
+ * @remarks
+ * - Events at or below the cursor are dropped as duplicates. IDs are compared only within an epoch.
+ * - After `state_resync_required`, the cursor moves to just before `earliestAvailableId`, so a reconnect does not
+ *   report the gap twice. With the reason `invalid_cursor`, the cursor moves only with the cursor block that follows.
+ * - If the server uses the `snapshot` option, a `snapshot` frame delivers the state on connecting without a cursor and
+ *   after each resync. `createStore` from `./state` applies both snapshots and events.
+ * - The client generates a resync frame if the server sent none: `epoch_reset` before the first ID of a new epoch, and
+ *   `too_large` in place of an event larger than `maxBufferSize`.
+ * - An invalid frame is skipped, the cursor advances, and `onError` is called. Servers with `data: 'payload'` are not
+ *   supported, because they send no envelopes. Non-frame blocks without an ID, such as heartbeat events, are skipped
+ *   silently.
+ * - `stream_ended` is not yielded.
+ * - After a connection goes silent, the next request may be lost too. For two minutes, the client probes with HEAD
+ *   requests and retries as soon as the server is reachable. It does not probe for a POST or with a custom `fetch`.
+ * - When necessary, the client polls instead of streaming, and yields the same frames. See `longPolling` and
+ *   `limitConnections`.
  */
 export function connectBus<Events extends EventMap<Events> = AnyEvents>(
   url: string | URL | Channel | TypedChannel<Events>,

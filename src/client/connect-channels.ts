@@ -48,7 +48,10 @@ export interface ChannelConnection<Channels = Record<string, AnyEvents>> {
    * unless the name is valid Unicode of 1 to 1,024 characters.
    */
   readonly channel: <Name extends keyof Channels & string>(name: Name) => ChannelOf<Channels[Name]>
-  /** Completes the streams of all channels, now and in the future, and drops their unread frames. */
+  /**
+   * Completes the streams of all channels, and discards their unread frames. Streams that you create afterward complete
+   * immediately.
+   */
   readonly close: () => void
   /** Calls `close`, at the end of a `using` block. */
   [Symbol.dispose](): void
@@ -59,8 +62,9 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
 /**
  * Reads any number of buses over one connection to `serveChannels` or `channelsResponse`.
  *
- * It is connected only while a stream reads one of its channels. When a stream starts or ends, it reconnects with the cursors
- * of the others, which notice nothing. Each stream keeps the guarantees of `connectBus`:
+ * The connection is open only while a stream reads one of its channels. When a stream starts or ends, the client
+ * reconnects with the cursors of the other streams, which continue uninterrupted. Each stream keeps the guarantees of
+ * `connectBus`:
  *
  * - If the server refuses a channel, only that stream rejects, with `code: 'channel_refused'`.
  * - If the server fails to open a channel, that stream retries alone. Its `onRetry` gets `code: 'channel_failed'`.
@@ -68,8 +72,8 @@ const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as co
  * - If the connection fails permanently, as with a 401 or too many channels, all of its streams reject with that
  *   `SseHttpError`. Later streams connect again.
  *
- * `Channels` maps names to the server's event maps, and may have patterns: `` { inbox: Inbox; [name: `room:${string}`]: Room } ``. Readers
- * of a channel then infer its events, as they are after JSON.
+ * `Channels` maps names to the server's event maps, and may have patterns: `` { inbox: Inbox; [name: `room:${string}`]:
+ * Room } ``. Readers of a channel then infer its events, with the types that they have after a JSON round trip.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example

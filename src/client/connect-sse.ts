@@ -18,7 +18,7 @@ import { type Channel, openerOf } from './stream/stream-source.ts'
  * block is dropped, and the server must resend it. Cursor blocks (an ID without data, or a `cursor` event with an ID
  * and empty data) move the cursor and are not yielded.
  *
- * The first request is sent immediately. After that, only about 64 KiB are read ahead of the reader, so a slow one
+ * The first request is sent immediately. After that, only about 64 KiB are read ahead of the reader, so a slow reader
  * applies backpressure instead of buffering.
  *
  * - The stream **reconnects** when a response ends or fails, when heartbeats stop (see `idleTimeoutMs`), and on status

@@ -32,8 +32,8 @@ type Loaded = number | string | undefined
 export interface ResyncGateOptions<Events = AnyEvents> {
   /**
    * Reloads the state and returns the cursor of its last event, which opens the gate. Called synchronously with each
-   * resync frame. If it returns nothing or fails, the gate stays closed until `resynced` is called. Without it, a
-   * `snapshot` frame opens the gate.
+   * resync frame. If it returns nothing or fails, the gate stays closed until `resynced` is called. Without `onResync`,
+   * a `snapshot` frame opens the gate.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: an async function that returns nothing returns `Promise<void>`.
   onResync?: ((frame: StateResyncRequired) => Loaded | void | PromiseLike<Loaded | void>) | undefined
@@ -52,8 +52,9 @@ export interface ResyncGateOptions<Events = AnyEvents> {
 /** Buffers events while the state is reloaded, as returned by `createResyncGate`. Its methods can be called unbound. */
 export interface ResyncGate<Events = AnyEvents> {
   /**
-   * Takes one frame and returns the frames to apply now, in order: usually that frame, none if it is buffered or
-   * already in the state. If `onResync` has failed, throws that error once, and the next call returns the frames.
+   * Takes one frame and returns the frames to apply now, in order: usually just that frame, or nothing if the frame is
+   * buffered or already in the state. If `onResync` has failed, `push` throws that error once, and the next call
+   * returns the frames.
    */
   push(frame: Frame<Events>): Frame<Events>[]
   /**
@@ -63,7 +64,7 @@ export interface ResyncGate<Events = AnyEvents> {
   through(source: AsyncIterable<Frame<Events>>): AsyncIterableIterator<Frame<Events>, undefined>
   /**
    * Opens the gate for a state that was loaded up to `cursor`, an ID or `<epoch>:<id>`. Returns the buffered frames
-   * after it, unless `through` is being read, which then yields them.
+   * after that cursor. If you are reading `through`, that iterator yields them instead.
    *
    * Ignores the cursor if the gate is open, or if its epoch differs from the last resync frame's. Throws a `TypeError`
    * or `RangeError` for an invalid cursor.

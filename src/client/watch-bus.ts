@@ -21,7 +21,7 @@ import { WatchReader, type WatchStep } from './watch-reader.ts'
  * - `'connecting'`: the stream has not been live yet.
  * - `'live'`: `onReset` has succeeded and the stream has caught up, so changes arrive as they are published.
  * - `'reconnecting'`: what the page shows may be stale, until the missed events have arrived or `onReset` has succeeded.
- * - `'closed'`: the bus has ended, or the stream has failed for good.
+ * - `'closed'`: the bus has ended, or the stream has failed permanently.
  */
 export type WatchStatus = 'connecting' | 'live' | 'reconnecting' | 'closed'
 
@@ -30,14 +30,15 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
   /** Receives every event once and in order, and no control frames. A promise that it returns is not awaited. */
   onEvent?: ((event: Event) => unknown) | undefined
   /**
-   * Called when the stream has its first position, and after each gap. Load what you show then: every later change will arrive. Not
-   * called after a resume without a gap, including one from `lastEventId`.
+   * Load your data in this callback: every later change will arrive as an event. It is called once the subscription is
+   * open, and after each gap. It is not called when a reconnect or `lastEventId` resumes without a gap.
    *
-   * If it returns a promise, events wait until that settles, so a slow load cannot overwrite a newer event. If it rejects, events
-   * continue, and it is called again after 1 to 30 seconds. The status is not `'live'` until it has succeeded. An exception
-   * that it throws synchronously is only reported.
+   * If it returns a promise, events wait until that settles, so a slow load cannot overwrite a newer event. If the
+   * promise rejects, events continue, and `onReset` is called again after 1 to 30 seconds. The status is not `'live'`
+   * until a call has succeeded. A synchronous exception is reported, but causes no retry.
    *
-   * The loaded data may already include the first events that follow. After a gap, those are all events that the bus still retains.
+   * The loaded data may already include the first events that follow. After a gap, `onEvent` receives every event that
+   * the bus still retains.
    */
   onReset?: (() => unknown) | undefined
   /**
@@ -62,11 +63,12 @@ const KNOWN_OPTIONS = /* @__PURE__ */ Object.assign({}, BUS_STREAM_OPTIONS, WATC
 /**
  * Reads a bus or a channel with callbacks, for a component. Connects, resumes and retries like `connectBus`.
  *
- * Returns the function that stops it, which suits the cleanup of an effect. No callback is called synchronously, or after that
- * function or an abort of `signal`. With a relative URL outside a browser, as in server-side rendering, it does nothing.
+ * Returns a function that stops watching, which you can return from an effect. Callbacks are never called
+ * synchronously, or after you have stopped watching or aborted `signal`. With a relative URL outside a browser, as in
+ * server-side rendering, it does nothing.
  *
- * If `onEvent`, `onReset` or `onStatus` throws or rejects, the stream continues, and the error is reported as uncaught in a page, and
- * printed elsewhere. So is a failure of the stream if there is no `onStatus`.
+ * If `onEvent`, `onReset` or `onStatus` throws or rejects, the stream continues. The error is reported as uncaught in a
+ * browser, and printed elsewhere. Without `onStatus`, a failure of the stream is reported in the same way.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example

@@ -34,14 +34,14 @@ export interface SseStream<T> extends AsyncIterableIterator<T, undefined> {
   /** Closes the stream like `close`, at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void>
   /**
-   * Disconnects for good, and discards unread values and any unread error. Pending reads resolve as done, and `cursor`
-   * stays at the last value read. Can be called unbound and more than once.
+   * Disconnects permanently, and discards unread values and any unread error. Pending reads resolve as done, and
+   * `cursor` stays at the last value read. Can be called unbound and more than once.
    */
   close(): void
   /**
-   * Reconnects now from the last ID, skipping the retry delay or dropping the current connection, which a channel
-   * shares with others. Does nothing if the stream is closed, or has waited less than a second for a response. Can be
-   * called unbound.
+   * Reconnects immediately from the last ID. It skips the retry delay, or drops the current connection. On a channel,
+   * that connection is shared with the other channels. It does nothing if the stream is closed, or if its request has
+   * been pending for less than a second. Can be called unbound.
    *
    * In browsers, this happens automatically when the network returns. When the page becomes visible, the stream skips
    * the retry delay and drops a connection that has missed a heartbeat.

@@ -47,7 +47,7 @@ export interface SseOptions {
   headers?: RequestInit['headers'] | (() => RequestInit['headers'] | Promise<RequestInit['headers']>)
   /** The request body. It is resent on every reconnect, so it cannot be a stream. */
   body?: Exclude<RequestInit['body'], null | ReadableStream> | undefined
-  /** Passed to `fetch`. Use `'include'` to send cookies to another origin. Default: that of `fetch`. */
+  /** Passed to `fetch`. Use `'include'` to send cookies to another origin. Default: the same as in `fetch`. */
   credentials?: RequestInit['credentials'] | undefined
   /**
    * The position to resume after: the `cursor` of an earlier stream, or an integer ≥ 0. On a bus, 0 replays all
@@ -57,8 +57,9 @@ export interface SseOptions {
   lastEventId?: number | string | undefined
   /**
    * Sends the cursor in this query parameter, replacing any existing value. Default: the `Last-Event-ID` header. For
-   * cross-origin requests, `connectBus` defaults to the `lastEventId` parameter to avoid a CORS preflight. Set it to the
-   * route's `lastEventIdParam` if that is renamed and the cursor has no epoch: with `cursor: 'id'`, or a numeric `lastEventId`.
+   * cross-origin requests, `connectBus` defaults to the `lastEventId` parameter to avoid a CORS preflight. If the route
+   * sets `lastEventIdParam` and the cursor has no epoch, pass the same name here. A cursor has no epoch if the route
+   * sets `cursor: 'id'`, or if you pass a numeric `lastEventId`.
    */
   cursorParam?: string | undefined
   /** Aborting completes the stream immediately, without an error, and discards unread data. */
@@ -89,8 +90,8 @@ export interface SseOptions {
    * How many milliseconds to wait for response headers before retrying with `connection_timeout`; 0 disables the
    * timeout. Default: 10,000.
    *
-   * A poll that follows one that timed out gets up to 70 seconds more, since a proxy may hold it until a slow snapshot
-   * has loaded.
+   * After a poll times out, the next poll gets up to 70 seconds more, because a proxy may hold the response until a
+   * slow snapshot has loaded.
    */
   connectTimeoutMs?: number | undefined
   /**
@@ -100,7 +101,7 @@ export interface SseOptions {
   idleTimeoutMs?: number | undefined
   /**
    * What to do after a `client_evicted` frame: `'resume'` reconnects from the last ID, and `'end'` completes the
-   * stream. This is not a callback, and its default differs from that of the bus. Default: `'resume'`.
+   * stream. This is not a callback, and its default differs from the default of `bus.subscribe`. Default: `'resume'`.
    */
   onEvicted?: 'resume' | 'end' | undefined
   /**
@@ -109,8 +110,8 @@ export interface SseOptions {
    */
   maxBufferSize?: number | undefined
   /**
-   * Called on connecting and after each disconnect, before the first block. Not called for a planned reconnect, such as
-   * the next poll or one at the server's `maxDurationMs`.
+   * Called when the stream connects or reconnects, before the first block. It is not called for a planned reconnect,
+   * such as the next poll or a handover at the server's `maxDurationMs`.
    */
   onOpen?: ((open: SseOpen) => void) | undefined
   /** Called after a connection has failed or dropped, before the delay that precedes the next attempt. */
@@ -131,8 +132,9 @@ export interface ConnectBusOptions<Event = EventOf<AnyEvents>> extends SseOption
    */
   onEphemeral?: ((event: EphemeralOf<Event>) => void) | undefined
   /**
-   * `true` always uses long polling, and `false` never does. Applies only to GET. Default: automatic, so the stream
-   * polls after a request times out, as behind a proxy that buffers responses, and streams again as soon as that works.
+   * `true` always uses long polling, and `false` never does. Applies only to GET. Default: automatic. The client
+   * switches to polling when a request times out, as it does behind a proxy that buffers responses, and switches back
+   * as soon as streaming works.
    */
   longPolling?: boolean | undefined
   /**

@@ -25,8 +25,8 @@ export interface PlacedSnapshot<State = unknown> extends Snapshot<State> {
 /** A state that follows a bus, as `createProjection` of `./state` returns it. */
 export interface ProjectedState<State = unknown> {
   /**
-   * The state after event `lastEventId`. Do not mutate it. It is `initial` or an outdated state until `ready` resolves, and
-   * includes each event by the time `publish` returns (or resolves, on a shared log).
+   * The state after event `lastEventId`. Do not mutate it. Until `ready` resolves, it is `initial` or an outdated
+   * state. After that, it includes each event by the time `publish` returns (or resolves, on a shared log).
    */
   readonly value: State
   /** The ID of the last event that is in `value`, or 0 if there is none. */
@@ -34,9 +34,9 @@ export interface ProjectedState<State = unknown> {
   /** The epoch of `lastEventId`. It changes if the bus's log is replaced or loses events. */
   readonly epoch: string
   /**
-   * Resolves when `value` has caught up with the bus. Rejects with the error of `load`, `reduce` or the backend, or with
-   * `code: 'snapshot_too_old'`, `'snapshot_timed_out'`, `'no_state'` or `'closed'`. It is replaced after a failure or a gap, so read
-   * it again each time. Never causes an unhandled rejection.
+   * Resolves when `value` has caught up with the bus. Rejects with the error of `load`, `reduce` or the backend, or
+   * with `code: 'snapshot_too_old'`, `'snapshot_timed_out'`, `'no_state'` or `'closed'`. The promise is replaced after
+   * a failure or a gap, so read this property again each time. Never causes an unhandled rejection.
    */
   readonly ready: Promise<void>
 }

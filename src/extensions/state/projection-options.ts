@@ -10,33 +10,36 @@ export interface ProjectionOptions<State, Event = BusEvent> {
   /** The state before the first event: a JSON value, not `undefined`. It is deeply frozen. */
   initial: State
   /**
-   * Returns the next state without mutating the current one. Receives events as clients do, after a JSON round trip. If it throws, or
-   * returns `undefined` or a promise (`code: 'no_state'`), the projection stops for good at the previous state.
+   * Returns the next state without mutating the current one. Receives events as clients do, after a JSON round trip. If
+   * it throws, or returns `undefined` or a promise (`code: 'no_state'`), the projection stops permanently at the
+   * previous state.
    */
   reduce: (state: State, event: Event) => State
   /**
-   * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and whenever the bus
-   * loses events. If it fails, takes longer than a minute, or returns a state older than the retained events, `ready` rejects and it
-   * is retried after 1 to 30 seconds.
+   * Returns the starting state and the ID of its last event, or nothing to use `initial`. Called on creation and
+   * whenever the bus loses events. If it fails, takes longer than a minute, or returns a state older than the retained
+   * events, `ready` rejects and `load` is retried after 1 to 30 seconds.
    *
-   * Return the `epoch` that `save` was given. An in-memory bus has a new one after a restart: the state is then kept, and all
-   * new events are applied to it. Without `epoch`, those up to `lastEventId` would be skipped.
+   * Return the `epoch` that `save` was given. After a restart, an in-memory bus has a new epoch and its IDs start
+   * again. The projection then keeps the state and applies all new events to it. Without `epoch`, it would skip the new
+   * events up to `lastEventId`.
    */
   load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**
-   * Persists `{ data, lastEventId, epoch }` for `load`. Called one second after an event with the latest state (less often if
-   * it blocks the event loop), and on close if there are unsaved changes. Calls never overlap. A failure is reported as
-   * `callback_error` and retried, except on close. Requires `load`, and cannot be combined with `storeAs`.
+   * Persists `{ data, lastEventId, epoch }` for `load`. It is called with the latest state one second after an event,
+   * or less often if saving blocks the event loop. It is also called on close if there are unsaved changes. Calls never
+   * overlap. A failure is reported as `callback_error` and retried, except on close. Requires `load`, and cannot be
+   * combined with `storeAs`.
    *
-   * Only the `close()` of a bus on a shared log, such as Redis or PostgreSQL, waits for an asynchronous save. On other buses,
-   * await the last one yourself before the process exits.
+   * On a shared log, such as Redis or PostgreSQL, `bus.close()` waits for an asynchronous save. On other buses, await
+   * the last save yourself before the process exits.
    */
   save?: ((snapshot: PlacedSnapshot<State>) => unknown) | undefined
   /**
-   * Stores the state under this name in the bus's backend, so that it survives restarts. Requires a SQLite, PostgreSQL or Redis
-   * bus, or a `SharedLog` that stores states. No other open projection of the bus may have the name; change it when the behavior of
-   * `reduce` changes. `load` is then called only if the stored state is missing or too old. On a shared log with `maxAgeMs`,
-   * omitting `load` reports the warning `state_may_expire`.
+   * Stores the state under this name in the bus's backend, so that it survives restarts. Requires a SQLite, PostgreSQL
+   * or Redis bus, or a `SharedLog` that stores states. The name must be unique among the open projections of the bus.
+   * Change it when the behavior of `reduce` changes. With `storeAs`, `load` is called only if the stored state is
+   * missing or too old. On a shared log with `maxAgeMs`, omitting `load` reports the warning `state_may_expire`.
    */
   storeAs?: string | undefined
 }

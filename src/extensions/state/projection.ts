@@ -56,10 +56,11 @@ export interface Projection<State> extends ProjectedState<State> {
  * Derives state from a bus. Pass the result to `serveSse` or `sseResponse` as `snapshot`. Create one per bus, not per
  * request.
  *
- * Starts from the retained events. If the earliest events were dropped, as eventually happens on a persistent bus, it
- * requires `storeAs` or `load`. Otherwise `ready` rejects with `code: 'snapshot_too_old'` and clients receive
- * `stream_error`. If `reduce` throws or returns no state, the projection stops at the previous state and `ready` rejects with the
- * error. Each failure is reported to the bus's `onDiagnostic` as `callback_error`, or printed if it has none.
+ * Starts from the retained events. Once the earliest events have been dropped, as eventually happens on a persistent
+ * bus, a new projection needs `storeAs` or `load`. Without either, `ready` rejects with `code: 'snapshot_too_old'` and
+ * clients receive `stream_error`. If `reduce` throws or returns no state, the projection stops at the previous state
+ * and `ready` rejects with the error. Each failure is reported to the bus's `onDiagnostic` as `callback_error`, or
+ * printed if it has none.
  *
  * A projection lives as long as its bus. It does not count as a subscriber on an `EventBus`, and does not stop a
  * `BusRegistry` from releasing an idle bus. The state is then lost, unless you use `save` or `storeAs`.

@@ -36,7 +36,7 @@ import { type StateHandler, StateReader } from './state-reader.ts'
 
 /**
  * - `'connecting'`: the store has not been live yet. The state is `initial`, or a snapshot that lacks later events.
- * - `'live'`: the state is current, and events are applied as they arrive.
+ * - `'live'`: the store has caught up, and applies events as they arrive. On a slow network, they can arrive late.
  * - `'reconnecting'`: the state is stale until the missing events or a new snapshot arrive.
  * - `'closed'`: the state is final. `error` is set if the store failed.
  */
@@ -52,10 +52,11 @@ export interface StoreOptions<State, Event = BusEvent> extends ConnectBusOptions
    */
   reduce: (state: State, event: Event) => State
   /**
-   * Connects only while the store has listeners, and resumes from its cursor when it gets one again. Default: false.
+   * Connects only while the store has listeners, and resumes from its cursor when a listener subscribes again.
+   * Default: false.
    *
-   * Creating a lazy store has no side effects, and it needs no `close()`. Without listeners its status is `connecting` or
-   * `reconnecting`, and `ready` stays pending until one has subscribed.
+   * Creating a lazy store has no side effects, and it needs no `close()`. Without listeners its status is `connecting`
+   * or `reconnecting`, and `ready` stays pending until a listener has subscribed.
    */
   lazy?: boolean | undefined
 }
@@ -73,13 +74,14 @@ export interface StateStore<State> {
   /** Returns the current state, deeply frozen. It is the same value until the state changes. */
   readonly getSnapshot: () => State
   /**
-   * Calls the listener after the state or status changes, once per batch of events, and not on subscribing. Returns a function that
-   * unsubscribes. Exceptions of the listener are reported as uncaught in a page, and printed elsewhere.
+   * Calls the listener after the state or status changes, once per batch of events. Subscribing does not call it.
+   * Returns a function that unsubscribes. Exceptions of the listener are reported as uncaught in a page, and printed
+   * elsewhere.
    */
   readonly subscribe: (listener: () => void) => () => void
   /**
-   * `'connecting'` until the state is first current, `'live'` while it is, `'reconnecting'` while it is stale, and `'closed'`
-   * once it is final. Listeners are called when it changes.
+   * `'connecting'` until the store first catches up, then `'live'` while it receives events, `'reconnecting'` while its
+   * state is stale, and `'closed'` once its state is final. Listeners are called when it changes.
    */
   readonly status: StoreStatus
   /**
@@ -93,7 +95,7 @@ export interface StateStore<State> {
    * outside a browser. Never causes an unhandled rejection. With `lazy`, it stays pending until a listener subscribes.
    */
   readonly ready: Promise<void>
-  /** Disconnects for good and removes all listeners without calling them. The state stays readable. Idempotent. */
+  /** Disconnects permanently and removes all listeners without calling them. The state stays readable. Idempotent. */
   readonly close: () => void
 }
 

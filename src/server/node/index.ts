@@ -73,22 +73,27 @@ const nodeBytes: Bytes = {
 }
 
 /**
- * Streams the bus as an SSE response: `retry:`, a cursor block if the client sent no cursor, missed events, then live
- * events. The status is 200, or 204 if the bus has ended and the client is up to date, which stops an `EventSource`.
- * OPTIONS also gets a 204.
+ * Serves a bus as Server-Sent Events (SSE) on Node's `req` and `res`. A client that reconnects gets the events that it
+ * missed, then live events. The stream is public unless you check the user first.
  *
- * Subscribes synchronously, so the next published event is included; a pipelined request subscribes when its turn
- * comes. Resolves when the stream ends for any reason. Rejects only for an invalid argument, with a `TypeError` or
- * `RangeError`, leaving the response untouched. If the client has already left, it calls `onClose` and resolves.
+ * The promise resolves when the stream ends for any reason. It rejects only for an invalid argument, with a `TypeError`
+ * or `RangeError`, and then leaves the response untouched. If the client has already disconnected, `onClose` is called
+ * and the promise resolves.
  *
- * Takes Node's `req` and `res`, as provided by Express, Koa (with `ctx.respond = false`) and Fastify (after
- * `reply.hijack()`). Headers already set on `res` are preserved. With Fastify, pass `headers: reply.getHeaders()` to
- * include headers set by plugins. The request body is discarded unless you read it before or right after this call.
+ * It works with Express, Koa (with `ctx.respond = false`) and Fastify (after `reply.hijack()`). Headers already set on
+ * `res` are preserved. With Fastify, pass `headers: reply.getHeaders()` to include headers set by plugins. The request
+ * body is discarded unless you read it before or right after this call.
  *
  * To end one stream, abort its `signal` or call `res.end()`, which first writes up to 1 MiB of queued live events.
  *
  * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
  * client that reads nothing for `stallTimeoutMs` is disconnected.
+ *
+ * It subscribes synchronously, so the stream includes the next event that you publish. A pipelined request subscribes
+ * only once the responses before it have ended.
+ *
+ * The stream opens with `retry:`, and with a cursor block if the client sent no cursor. The status is 200. It is 204
+ * for OPTIONS, and if the bus has ended and the client is up to date, which stops an `EventSource`.
  *
  * @example
  * ```ts
@@ -120,8 +125,8 @@ export function serveSse<Events = AnyEvents>(
  * channels is sent as a text body.
  *
  * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like a `serveSse`
- * stream and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the others. The
- * server stores nothing between requests.
+ * stream and counts as one subscriber of its bus. A channel that is refused, fails or ends does not affect the others.
+ * The server stores nothing between requests.
  *
  * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Resolves
  * when the response ends. Rejects only for an invalid argument, with a `TypeError` or `RangeError`.

@@ -41,12 +41,12 @@ export type FetchHandler = (request: Request) => Response | Promise<Response>
  * `handler` is not a function.
  *
  * The body is streamed with backpressure. When the client disconnects, `request.signal` aborts and the body is
- * canceled. A malformed `Host`, or a `.` or `..` path segment, gets a 400 without a call of the handler.
- * The request has the headers that the client sent, whatever middleware has changed in `req.headers`.
+ * canceled. A malformed `Host`, or a `.` or `..` path segment, gets a 400, and the handler is not called. The request
+ * has the headers that the client sent, whatever middleware has changed in `req.headers`.
  *
  * If the handler throws, rejects or returns no `Response`, the client gets a 500. If the body fails midway, the client
  * receives the bytes written so far and sees an incomplete response. Either error is printed, unless the client has
- * left. The promise resolves when the response ends, and never rejects.
+ * disconnected. The promise resolves when the response ends, and never rejects.
  *
  * @example
  * ```ts

@@ -26,8 +26,8 @@ export interface ChannelSource<Events = AnyEvents>
     | 'onClose'
   > {
   /**
-   * The bus whose events the channel carries. May be a promise, as a `BusRegistry` returns for Redis. If that rejects,
-   * or is pending 10 seconds after the resolver was called, the channel fails: see `onError`.
+   * The bus whose events the channel carries. May be a promise, as a `BusRegistry` returns for Redis. If the promise
+   * rejects, or is still pending 10 seconds after the resolver was called, the channel fails: see `onError`.
    */
   bus: BusLike | PromiseLike<BusLike>
 }
@@ -62,7 +62,7 @@ export interface ServeChannelsOptions
    * backend refuses its replay. The code is `resolver_timeout` if the resolver takes more than 10 seconds or the channel
    * delays a poll. The client retries that channel, and never sees the error.
    *
-   * Default: the error is printed, unless it is that of a snapshot or replay and the bus has an `onDiagnostic`.
+   * Default: the error is printed. Snapshot and replay errors go to the bus's `onDiagnostic` instead, if it has one.
    */
   onError?: ((error: unknown, name: string) => void) | undefined
 }

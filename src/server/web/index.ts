@@ -25,12 +25,14 @@ export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } fr
 export type { SseTransportOptions } from './transport.ts'
 
 /**
- * Returns an SSE response that streams the bus: `retry:`, a cursor block if the client sent no cursor, missed events,
- * then live events.
+ * Serves a bus as Server-Sent Events (SSE) from a handler that returns a `Response`. A client that reconnects gets the
+ * events that it missed, then live events. The stream is public unless you check the user first.
  *
- * Subscribes synchronously, so the next published event is included. The status is 200, or 204 if the bus has ended and
- * the client is up to date, which stops an `EventSource`. OPTIONS also gets a 204. An invalid argument throws a
+ * It subscribes synchronously, so the stream includes the next event that you publish. An invalid argument throws a
  * `TypeError` or `RangeError` and leaves no subscription.
+ *
+ * The stream opens with `retry:`, and with a cursor block if the client sent no cursor. The status is 200. It is 204
+ * for OPTIONS, and if the bus has ended and the client is up to date, which stops an `EventSource`.
  *
  * A client that falls behind catches up from the ring buffer, and is evicted if its next event is no longer retained. A
  * client that reads nothing for `stallTimeoutMs` is disconnected.
@@ -58,8 +60,8 @@ export function sseResponse<Events = AnyEvents>(
  * it: a long list of channels is sent as a text body.
  *
  * `resolve` is called for every channel on every connection, and may be async. Each channel behaves like an
- * `sseResponse` stream and counts as one subscriber of its bus. One that is refused, fails or ends does not affect the
- * others. The server stores nothing between requests.
+ * `sseResponse` stream and counts as one subscriber of its bus. A channel that is refused, fails or ends does not
+ * affect the others. The server stores nothing between requests.
  *
  * A malformed request, or one for more than `maxChannels`, gets a 400 or 413 with `{ code, error }` as JSON. Rejects
  * only for an invalid argument, with a `TypeError` or `RangeError`.

@@ -41,41 +41,41 @@ export interface StreamClosed {
 }
 
 /**
- * Options for `sseResponse` and `serveSse`. Includes the `subscribe` options except the cursor, which the client sends,
- * and `onEvicted`, because a full queue does not evict a client that continues to read.
+ * Options for `sseResponse` and `serveSse`. They include the options of `subscribe`, with two exceptions. The cursor
+ * comes from the client, and `onEvicted` is not needed because a full queue does not evict a client that keeps reading.
  *
  * Callbacks run in the async context of the call that received these options.
  */
 export interface SseStreamOptions<Events = AnyEvents>
   extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted' | 'onEphemeral'> {
   /**
-   * Where a client without a cursor starts: at the oldest retained event, or with the last n. Events that are no longer
-   * retained are not reported, so use `snapshot` for state. Cannot be combined with `snapshot`. Default: live events
-   * only.
+   * Where a client without a cursor starts: at the oldest retained event, or with the last n events. The client is not
+   * told about older events that are no longer retained, so use `snapshot` for state. Cannot be combined with
+   * `snapshot`. Default: live events only.
    */
   from?: SubscribeOptions['from']
   /**
-   * Aborting ends this stream, and discards its queued events. An abort reason `{ code, error }` of two strings is sent
-   * as `stream_error`. Clients reconnect unless that code is `'gone'`.
+   * Aborting ends this stream, and discards its queued events. If the abort reason is `{ code, error }` with two
+   * strings, the client receives it as `stream_error`. Clients reconnect, unless that code is `'gone'`.
    */
   signal?: AbortSignal | undefined
   /**
    * The state to send: a projection, or a sync or async function that returns `{ data, lastEventId, epoch? }`. The
-   * stream starts with a `snapshot` frame, followed by later events. A reconnecting client receives a new snapshot,
-   * after `state_resync_required`, only if there is a gap.
+   * stream starts with a `snapshot` frame, followed by later events. A client that reconnects gets the events that it
+   * missed. If they are no longer retained, it gets `state_resync_required` and a new snapshot.
    *
    * A function's result applies to this request only. A projection is shared by all clients, so combining it with
-   * `filter` throws a `TypeError`, as does combining any `snapshot` with `from`. The stream ends with `stream_error` if
-   * no state arrives within a minute, or if the state is still older than the ring buffer after three retries. See
-   * `onError`.
+   * `filter` throws a `TypeError`. Combining any `snapshot` with `from` also throws. The stream ends with
+   * `stream_error` if no state arrives within a minute, or if the state is still older than the ring buffer after three
+   * retries. See `onError`.
    */
   snapshot?: SnapshotOption | undefined
   /**
    * Names what `snapshot` and `filter` depend on, such as the user's team or role. If it differs from the view of the
-   * client's last connection, the client gets `state_resync_required` and a fresh snapshot. Only a hash of it is sent,
-   * in place of the epoch in the IDs.
+   * client's last connection, the client gets `state_resync_required` and a fresh snapshot. The client sees only a hash
+   * of the view, which replaces the epoch in event IDs.
    *
-   * Throws a `TypeError` without `snapshot`, and with `format` or `cursor: 'id'`.
+   * Requires `snapshot`, and cannot be combined with `format` or `cursor: 'id'`. Otherwise it throws a `TypeError`.
    */
   view?: string | undefined
   /**
@@ -87,9 +87,9 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   cursor?: 'epoch' | 'id' | false | undefined
   /**
-   * Whether to send `event: cursor` blocks with empty data, which move the client's cursor when no event does. Disable
-   * them for clients that parse every `data:` line as JSON. Those can then resume only after their first event, and
-   * cannot poll. Default: true.
+   * Whether to send `event: cursor` blocks with empty data, which advance the client's cursor when there is no event to
+   * send. Disable them for clients that parse every `data:` line as JSON. Such clients can then resume only after they
+   * have received an event, and cannot poll. Default: true.
    */
   cursorBlocks?: boolean | undefined
   /**
@@ -99,8 +99,9 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   data?: 'envelope' | 'payload' | 'text' | undefined
   /**
-   * Whether events have an `event:` line with their type. The types `error` and `open` never do, because they would
-   * reach an `EventSource`'s connection handlers. Default: true for envelopes, otherwise false.
+   * Whether events have an `event:` line with their type. With `false`, an `EventSource` passes every event to
+   * `onmessage`. The types `error` and `open` never have that line, because they would reach an `EventSource`'s
+   * connection handlers. Default: true for envelopes, otherwise false.
    */
   event?: boolean | undefined
   /**
@@ -114,30 +115,32 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   heartbeatEvent?: string | { event?: string | undefined; data: unknown } | undefined
   /**
-   * A message without an ID at the start of each stream or poll, before any replay. A string is sent as text, and other `data` as
-   * JSON. `event` must be one line, and not the type of a control frame, `cursor`, `ephemeral`, `error` or `open`. Default: none.
+   * A message without an ID at the start of each stream or poll, before any replay. A string is sent as text, and other
+   * `data` as JSON. `event` must be one line. It cannot be `cursor`, `ephemeral`, `error`, `open` or the type of a
+   * control frame. Default: none.
    */
   greeting?: { event?: string | undefined; data: unknown } | undefined
   /**
-   * The reconnection delay sent as `retry:`, in milliseconds. With `[min, max]`, each response gets a random one. 0
-   * omits the line, so the client uses its own delay. Default: 3000.
+   * The reconnection delay sent as `retry:`, in milliseconds. With `[min, max]`, each response gets a random delay in
+   * that range. 0 omits the line, so the client uses its own delay. Default: 3000.
    */
   retryMs?: number | readonly [number, number] | undefined
   /**
-   * Disconnects a client that reads nothing for this many milliseconds while data is pending. 0 means never, unlike in
-   * `closeTimeoutMs`. Default: 30,000.
+   * Disconnects a client that reads nothing for this many milliseconds while data is pending. 0 disables the timeout,
+   * whereas a `closeTimeoutMs` of 0 means immediately. Default: 30,000.
    */
   stallTimeoutMs?: number | undefined
   /**
-   * Ends each response within this many milliseconds, at a random point from 75% to 90% of them. This package's clients
-   * continue with a new request, unnoticed by their readers, and others reconnect as usual. A client that does not read
-   * is disconnected at the limit. 0 disables the limit. Default: none, or twice `stallTimeoutMs` on a host that may not
-   * report disconnects, such as h3 1.
+   * The maximum duration of a response, in milliseconds. Set it on every private stream, so that your route checks
+   * access again when the client reconnects. Each response ends at a random point between 75% and 90% of the limit.
+   * This package's clients continue with a new request without interrupting your code, and other clients reconnect as
+   * usual. A client that is not reading is disconnected at the limit. 0 disables the limit. Default: none, or twice
+   * `stallTimeoutMs` on a host that may not report disconnects, such as h3 1.
    */
   maxDurationMs?: number | undefined
   /**
    * Milliseconds that a client has to read the remaining events after the bus closes. It is then disconnected without
-   * them. 0 means immediately, unlike in `stallTimeoutMs`, and `Infinity` never. Default: 500.
+   * them. 0 disconnects it immediately, and `Infinity` disables the timeout. Default: 500.
    */
   closeTimeoutMs?: number | undefined
   /**
@@ -147,19 +150,21 @@ export interface SseStreamOptions<Events = AnyEvents>
   headers?: ResponseHeaders | undefined
   /**
    * Returns a frame's complete SSE block, including its `id:` line and the final blank line, or undefined to skip it.
-   * Called for each frame of each stream, whereas the built-in formats encode an event once for all. Disables ephemeral
-   * events.
+   * Called for each frame of each stream, whereas the built-in formats encode each event once for all streams. Disables
+   * ephemeral events.
    *
    * An event's ID must be `<epoch>:<id>`, as `formatSseFrame` writes it with `epoch`. Otherwise a warning is printed, unless `cursor`
    * says that this is intended. The ID of a snapshot is added to its last block.
    *
-   * An exception is reported as `callback_error`. For an event, the client gets `state_resync_required` instead.
+   * An exception is reported as `callback_error`. If the frame was an event, the client gets `state_resync_required` in
+   * its place.
    */
   format?: ((frame: Frame<Events>) => string | undefined) | undefined
   /**
-   * The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. A cursor with an epoch
-   * under that default name takes precedence. If your IDs have no epoch, as with `cursor: 'id'`, pass the same name as
-   * `cursorParam` to clients on another origin, or they miss events when they reconnect.
+   * The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. If you
+   * rename it, a `lastEventId` parameter still takes precedence when its cursor has an epoch. If your IDs have no
+   * epoch, as with `cursor: 'id'`, pass the same name as `cursorParam` to clients on another origin, or they miss
+   * events when they reconnect.
    */
   lastEventIdParam?: string | undefined
   /**
@@ -170,8 +175,8 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   maxQueuedParam?: string | undefined
   /**
-   * Whether a client beyond `maxSubscribers` is refused with a `'frame'` or a `'status'`. Not a callback. Both ask the client
-   * to retry after about 15 seconds. Default: `'frame'`.
+   * How a client is refused when the bus already has `maxSubscribers`. This is not a callback. Both values ask the
+   * client to retry after about 15 seconds. Default: `'frame'`.
    *
    * - `'frame'`: a 200 with one `stream_error`, whose code is `subscriber_limit_exceeded`.
    * - `'status'`: a 503 with `Retry-After`. A native `EventSource` does not reconnect after it.
@@ -183,14 +188,14 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   onOpen?: ((opened: StreamOpened) => void) | undefined
   /**
-   * Called once per response when the stream ends, also if it never opened, but not for HEAD and OPTIONS. Each poll is
-   * a response. Exceptions and rejections are reported as `callback_error`.
+   * Called once per response when the stream ends, even if it never opened. Each poll counts as a response. It is not
+   * called for HEAD and OPTIONS. Exceptions and rejections are reported as `callback_error`.
    */
   onClose?: ((closed: StreamClosed) => void) | undefined
   /**
    * Called once if the stream ends because its `snapshot` fails or the backend refuses its replay. The client retries,
-   * and never sees the error. The bus's `onDiagnostic` also receives it as `callback_error`, once if streams share it.
-   * Default: the error is printed, unless the bus has an `onDiagnostic`.
+   * and never sees the error. The bus's `onDiagnostic` also receives the error as `callback_error`, only once if
+   * several streams fail with the same error. Default: the error is printed, unless the bus has an `onDiagnostic`.
    */
   onError?: ((error: unknown) => void) | undefined
 }
