@@ -11,7 +11,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { serveSse } from '../../src/server/node/index.ts'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
-import { describeOnNode24, fencesIn } from './support.ts'
+import { printedWith } from '../support/manual/printed.ts'
+import { describeOnNode24 } from './support.ts'
 
 /** The clients are resolved at run time, because the type check does not install them. */
 const { resolve } = createRequire(import.meta.url)
@@ -99,8 +100,7 @@ describeOnNode24('clients of a route that has switched', () => {
     }
     const HTMX_4 = { scripts: ['htmx4/dist/htmx.min.js', 'htmx4/dist/ext/hx-sse.js'], options: {} }
     const rowOf = (step: number) => `<li class="row">\n\n${step}\n</li>`
-    const markupOf = async (page: string) =>
-      (await fencesIn(page)).find(({ language }) => language === 'html')?.text ?? ''
+    const markupWith = (attribute: string) => printedWith('integrations/htmx.md', attribute)
 
     async function check(
       { scripts, options }: typeof HTMX_4,
@@ -132,9 +132,7 @@ describeOnNode24('clients of a route that has switched', () => {
       check(HTMX_2, PLAIN, { badGateways: 1, received: [1, 4] }))
 
     test("version 2 resumes after a 502 and reloads after a gap with the guide's markup", async () => {
-      const { page, loseRow5 } = await check(HTMX_2, await markupOf('docs/guides/switching.md'), {
-        badGateways: 2,
-      })
+      const { page, loseRow5 } = await check(HTMX_2, markupWith('sse-swap'), { badGateways: 2 })
       const reloaded = page.waitForEvent('load')
       loseRow5()
       await reloaded
@@ -143,7 +141,7 @@ describeOnNode24('clients of a route that has switched', () => {
     test.each(['connected', 'disconnected'])(
       'version 4 resumes after a 502, and shows a gap and an end while %s',
       async (state) => {
-        const markup = await markupOf('docs/integrations/htmx.md')
+        const markup = markupWith('hx-sse:connect')
         // The script has already run once, as when the fragment is swapped in again.
         const earlier = `${markup.replace(/hx-sse:connect=".*?"/, '')}<script>document.querySelector('#log').remove()</script>`
         const { bus, drop, loseRow5, shown } = await check(HTMX_4, earlier + markup, { badGateways: 2 })
