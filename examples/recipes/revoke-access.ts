@@ -17,6 +17,6 @@ export async function serveChats(userId: string, req: IncomingMessage, res: Serv
     const bus = await chatOf(userId, room)
     return bus && { bus, filter: ({ data }) => data.to.includes(userId) }
   }
-  await serveChannels(resolve, req, res, { signal: changed.signal })
+  await serveChannels(resolve, req, res, { maxDurationMs: 60_000, signal: changed.signal })
   await changes.return()
 }

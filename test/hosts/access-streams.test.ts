@@ -169,6 +169,25 @@ describeOnNode24('access to streams', () => {
         const refusal = target('ann').includes('#') ? { code: 'channel_refused' } : { status: 403 }
         expect(ann.error).toMatchObject(end === 'logout' ? { status: 401 } : refusal)
       })
+
+      if (!revoke) return
+      test('checks access again at its maxDurationMs, even if nobody ends the stream', async () => {
+        const app = await startApp()
+        const node: Untyped = app.modules['resumable-bus/node']
+        const shortened = (name: string) => (source: unknown, req: unknown, res: unknown, options: Untyped) =>
+          node[name](source, req, res, { ...options, maxDurationMs: options.maxDurationMs && 400 })
+        app.modules['resumable-bus/node'] = {
+          serveSse: shortened('serveSse'),
+          serveChannels: shortened('serveChannels'),
+        }
+        mount(app)
+        const ann = await app.ann.open(target('ann'))
+        app.rooms.ann = []
+        await until(() => ann.isOver, 'the end of the stream')
+        expect(ann.error).toMatchObject(
+          target('ann').includes('#') ? { code: 'channel_refused' } : { status: 403 },
+        )
+      })
     },
   )
 
