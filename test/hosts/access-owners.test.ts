@@ -1,6 +1,7 @@
 /** The recipes that give runs, agents and MCP sessions an owner. Every visitor sends a forged `x-user-id`. */
 
 import { once } from 'node:events'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -125,6 +126,17 @@ describeOnNode24('owners', () => {
     sessions.pass(SESSION_MS)
     await until(() => response.isOver, 'the end of the response')
     expect(response.error).toBeDefined()
+  })
+
+  test('the server survives the reset of an upgrade that no listener handles', async () => {
+    const app = await startApp()
+    runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent: () => new MockAgent().stream })
+    const client = connect(Number(new URL(app.url).port), '127.0.0.1')
+    client.write('GET /other HTTP/1.1\r\nHost: app\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n')
+    const [, socket] = await once(app.server, 'upgrade')
+    expect(socket.listenerCount('error')).toBeGreaterThan(0)
+    client.resetAndDestroy()
+    await until(() => socket.destroyed, 'the reset')
   })
 
   test('the ACP bridge leaves other WebSockets alone, and closes those that nobody handles', async () => {
