@@ -16,9 +16,16 @@ const NOTICES = new Map([
 ])
 const MOVED = 'This conversation has moved to another device. Open it again to continue here.'
 
-const url = process.argv[2]
+const [url, ...loginArgs] = process.argv.slice(2)
 if (!url) {
   console.error('Usage: ACP_TOKEN=<token> node relay.mjs <url>')
+  process.exit(2)
+}
+
+// For a terminal login, an editor runs this command in a terminal, with the agent's login arguments. Exit code 0 would mean success.
+if (loginArgs.length > 0 || process.stdin.isTTY) {
+  console.error("The relay cannot log in to the agent. Log in on the bridge's machine, and then try again.")
+  if (loginArgs.length > 0) console.error(`Run the agent there with these arguments: ${loginArgs.join(' ')}`)
   process.exit(2)
 }
 
