@@ -6,9 +6,11 @@ import { WebSocketServer } from 'ws'
 
 export function listen(bridge: AcpBridge) {
   const server = createServer(toNodeHandler(bridge.handleRequest))
-  server.on(
-    'upgrade',
-    toNodeUpgradeHandler(bridge.handleUpgrade, new WebSocketServer({ noServer: true, maxPayload: 2 ** 24 })),
-  )
+  const sockets = new WebSocketServer({ noServer: true, maxPayload: 2 ** 24 })
+  const upgrade = toNodeUpgradeHandler(bridge.handleUpgrade, sockets)
+  server.on('upgrade', (req, socket, head) => {
+    if (req.url?.split('?')[0] === '/acp') void upgrade(req, socket, head)
+    else if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
+  })
   return server.listen(3000, '127.0.0.1')
 }

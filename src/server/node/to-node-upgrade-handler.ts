@@ -38,9 +38,12 @@ export interface WebSocketServerLike<Socket> {
  * Adapts an `UpgradeHandler` to a server's `upgrade` event, so that a request is authorized before its WebSocket opens.
  * CORS does not apply to WebSockets: if the handler trusts cookies, it must check `Origin`.
  *
+ * The returned function handles every request that it is given, so call it only for your own path. Node passes each
+ * upgrade to all listeners, and `ws` throws if two of them accept the same socket.
+ *
  * If the handler throws or returns an invalid result, the client gets a 500, and the error is printed. Throws a
  * `TypeError` if `handler` is not a function or `server` has no `handleUpgrade`. Headers for the 101 response are
- * dropped unless `server` has the `headers` event of `ws`.
+ * sent only if `server` emits the `headers` event, as a server from `ws` does.
  *
  * @example
  * ```ts
@@ -51,7 +54,11 @@ export interface WebSocketServerLike<Socket> {
  *   if (request.headers.get('origin') !== 'https://example.com') return new Response(null, { status: 403 })
  *   return (socket) => socket.on('error', console.warn).send('hello')
  * }
- * server.on('upgrade', toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true })))
+ * const upgrade = toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true }))
+ * server.on('upgrade', (req, socket, head) => {
+ *   if (req.url?.split('?')[0] === '/socket') void upgrade(req, socket, head)
+ *   else if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
+ * })
  * ```
  */
 export function toNodeUpgradeHandler<Socket>(
