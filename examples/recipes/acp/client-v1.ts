@@ -2,7 +2,6 @@
 import { client, type NewSessionRequest, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
 import { createAcpWebSocketStream } from 'resumable-bus/acp'
 
-const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const view = document.body.appendChild(document.createElement('pre'))
 const moveButton = Object.assign(document.createElement('button'), { textContent: 'Continue here' })
 moveButton.onclick = () => open().catch(() => view.after(moveButton))
@@ -45,6 +44,7 @@ app.onNotification(
   },
 )
 
+const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const { agent, closed } = app.connect(stream)
 void closed.then(() => report('The agent has stopped. Reload the page.'))
 await agent.request('initialize', { protocolVersion: PROTOCOL_VERSION, clientCapabilities: {} })

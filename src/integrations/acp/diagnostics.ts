@@ -4,8 +4,8 @@
  * Why a connection ended.
  *
  * - `deleted`: the client sent DELETE or closed its WebSocket.
- * - `expired`: the client did not reconnect within the grace period, and no session was left. Or it was disconnected
- *   when its owner needed its place or its agent's process.
+ * - `expired`: the client did not reconnect within the grace period, and no session was left. This is also the reason
+ *   if the client was disconnected, and the bridge ended its connection early to make room for the same owner or to move a session.
  * - `agent_gone`: the agent's output ended or failed, or it stopped accepting input.
  * - `overflow`: the connection's own stream had more unacknowledged responses than `limits` allow.
  * - `not_initialized`: the agent did not respond to `initialize`, or the client did not wait for the response.

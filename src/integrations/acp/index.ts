@@ -1,6 +1,6 @@
 /*
  * The Agent Client Protocol, versions 1 and 2, over Streamable HTTP and WebSockets, with connections that survive disconnects. The
- * bridge and the clients use the wire format of `@agentclientprotocol/sdk` 2.12, and work with or without that package.
+ * bridge and the clients use the wire format of `@agentclientprotocol/sdk` 2.14, and work with or without that package.
  *
  * - `client`: one pair of message streams over either transport.
  * - `bridge`: the connections of clients, and the streams that retain what they are sent.

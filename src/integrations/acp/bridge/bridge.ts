@@ -37,7 +37,7 @@ export interface AcpBridge {
 
 /**
  * Serves ACP agents over Streamable HTTP and WebSockets, with connections that survive disconnects. Uses the wire
- * format of `@agentclientprotocol/sdk` 2.12.
+ * format of `@agentclientprotocol/sdk` 2.14.
  *
  * Agent notifications and requests have event IDs. A GET with `Last-Event-ID` receives missed messages once and in
  * order; one `_resumable_bus/state_resync_required` reports those no longer retained. A GET without it resumes after
@@ -45,7 +45,7 @@ export interface AcpBridge {
  * acknowledges them.
  *
  * Connections with the same owner, as returned by `authorize`, share an agent and its sessions, in protocol versions 1
- * and 2. With no client connected, it keeps working for up to `maxUnattendedMs`, and is closed `agentGraceMs` after its
+ * and 2. With no client connected, the agent keeps working for up to `maxUnattendedMs`, and is closed `agentGraceMs` after its
  * work ends. Without an owner, each connection has its own agent and `sessionGraceMs` applies.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.

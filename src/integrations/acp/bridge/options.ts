@@ -10,14 +10,15 @@ import type { MessageStream } from '../messages.ts'
 /** The resource limits of a bridge. Each is an integer ≥ 1, or `Infinity` for no limit. */
 export interface AcpLimits {
   /**
-   * Maximum connections across the bridge. At the limit, existing connections can still resume, and a disconnected one of the same
-   * owner gives way. If none can, `initialize` gets a 503 or WebSocket close code 1013. Default: 4096.
+   * Maximum connections across the bridge. At the limit, existing connections can still resume, and a new connection
+   * replaces a disconnected one of the same owner. If no connection can be replaced, `initialize` gets a 503 or
+   * WebSocket close code 1013. Default: 4096.
    */
   maxConnections?: number | undefined
   /**
-   * Maximum running agents across the bridge. At the limit, one of the same owner's agents is closed if it is unused or only
-   * waits for disconnected clients, or else any agent without a connection or a running turn. If there is none,
-   * `initialize` gets a 503, or WebSocket close code 1013.
+   * Maximum running agents across the bridge. At the limit, the bridge closes an agent to make room. It can close an
+   * agent of the same owner that is unused or waits only for disconnected clients, or any owner's agent that has no
+   * connection and no running turn. If there is no such agent, `initialize` gets a 503 or WebSocket close code 1013.
    * Default: `maxConnections`.
    */
   maxAgents?: number | undefined
@@ -30,9 +31,10 @@ export interface AcpLimits {
    */
   maxSessions?: number | undefined
   /**
-   * Maximum client requests awaiting a response and, separately, client messages that the agent has not read, per
-   * connection. Further POSTs get a 429. Over WebSocket, a further request fails with `data.code` set to
-   * `too_many_requests`, and a further unread message closes the socket with code 1013. Default: 1024.
+   * Maximum client requests per connection that await a response. The same limit applies separately to client messages
+   * that the agent has not read. Over HTTP, further POSTs get a 429. Over WebSocket, a further request fails with
+   * `data.code` set to `too_many_requests`, and a further unread message closes the socket with code 1013.
+   * Default: 1024.
    */
   maxPendingRequests?: number | undefined
   /**
@@ -51,8 +53,8 @@ export interface AcpLimits {
    */
   maxTranscriptBytes?: number | undefined
   /**
-   * Maximum bytes of history across the bridge. The history of the longest-idle session is dropped first. Its agent
-   * reloads it for the next client once no turn is running. Default: 256 MiB.
+   * Maximum bytes of history across the bridge. The history of the session that has been idle longest is dropped first.
+   * The agent supplies that history again for the next client, once no turn is running. Default: 256 MiB.
    */
   maxTotalTranscriptBytes?: number | undefined
   /**
@@ -64,8 +66,8 @@ export interface AcpLimits {
   /** Maximum bytes of unacknowledged responses per stream. A stream that exceeds it is closed. Default: 4 MiB. */
   maxReplyBytes?: number | undefined
   /**
-   * Maximum bytes of unacknowledged responses across the bridge. Beyond that, the stream with the most is closed.
-   * Default: 64 MiB.
+   * Maximum bytes of unacknowledged responses across the bridge. Above this limit, the stream that holds the most bytes
+   * is closed. Default: 64 MiB.
    */
   maxTotalReplyBytes?: number | undefined
 }
@@ -74,9 +76,10 @@ export interface AcpLimits {
 export interface AcpBridgeOptions {
   /**
    * Starts an agent for a new connection and returns its output (`readable`) and input (`writable`). Both are closed
-   * when the agent is no longer needed. If this throws or rejects, only that `initialize` fails.
+   * when the agent is no longer needed. If this function throws or rejects, only that connection's `initialize` fails.
    *
-   * If an agent with connections was stopped so that a session could move, this is called again with a new `signal`.
+   * The bridge may stop an agent that still has connections, so that a session can move to another agent. The next
+   * request on those connections calls this function again, with a new `signal`.
    */
   connectAgent: (context: AgentContext) => MessageStream | Promise<MessageStream>
   /**
@@ -98,7 +101,7 @@ export interface AcpBridgeOptions {
   allowedHosts?: readonly string[] | undefined
   /**
    * Origins allowed to start an agent, such as `https://app.example.com`. Others get a 403. The bridge's own origin is
-   * included, unless `authorize` is set without `allowedHosts`.
+   * also allowed, except when `authorize` is set and `allowedHosts` is not.
    *
    * Default: loopback origins on any port, or any origin if `authorize` is set. Browsers send cookies with cross-origin
    * WebSockets, so set this option if `authorize` uses cookies.
@@ -106,28 +109,30 @@ export interface AcpBridgeOptions {
   allowedOrigins?: readonly string[] | undefined
   /**
    * How many milliseconds a session's stream, or a WebSocket connection, waits for its client to reconnect; 0 expires
-   * it immediately. The client must then load the session again. Its turn is canceled unless another client is in the
-   * session or `agentGraceMs` applies. Default: 60,000.
+   * it immediately. After it has expired, the client must load the session again. The session's turn is then canceled,
+   * unless another client is in the session or `agentGraceMs` applies. Default: 60,000.
    *
-   * The client has the same time to open the stream of a new session, or `connectionGraceMs` if this is 0.
+   * A client also has this long to open the stream of a new session. If this option is 0, it has `connectionGraceMs`
+   * for that.
    */
   sessionGraceMs?: number | undefined
   /**
-   * How many milliseconds an HTTP connection survives without its own stream, counted from the `initialize` response or
-   * a disconnect; 0 expires it immediately. It stays open while any of its sessions has a stream or can still resume
-   * one. Default: 60,000.
+   * How many milliseconds an HTTP connection survives while its own event stream is not open; 0 expires it immediately.
+   * The time counts from the `initialize` response or from a disconnect. The connection does not expire while any of
+   * its sessions has a stream or can still resume one. Default: 60,000.
    */
   connectionGraceMs?: number | undefined
   /**
-   * How many milliseconds an idle agent keeps running with none of its owner's clients connected; 0 closes it
-   * immediately. The time counts from the end of its work. An agent that waits for a permission is idle.
+   * How many milliseconds an idle agent keeps running while none of its owner's clients is connected; 0 closes it
+   * immediately. The time counts from the end of the agent's work. An agent that waits for a permission counts as idle.
    * Default: 600,000.
    *
-   * Applies only if `authorize` returned an owner and the agent uses neither its client's `fs` nor its `terminal`. Other
-   * agents stop with their last connection.
+   * This applies only if `authorize` returned an owner and the agent uses neither its client's `fs` nor its `terminal`.
+   * Other agents stop when their last connection ends.
    *
-   * A session without clients or work is closed after the same time, if its agent can close it and load it again. In version 1, a
-   * session that has run a tool waits for `maxUnattendedMs` while its agent runs, since it may have a background job.
+   * A session that has no clients and no work is closed after the same time, if the agent can close it and load it
+   * again. In version 1, a session that has run a tool may have a background job, so it stays open for
+   * `maxUnattendedMs` instead, as long as its agent runs.
    */
   agentGraceMs?: number | undefined
   /**
@@ -139,16 +144,18 @@ export interface AcpBridgeOptions {
   /**
    * How many milliseconds an agent may stay silent about a session that it was asked to create, fork, load, resume,
    * close, archive or delete; 0 or `Infinity` disables the timeout. The request then fails with `data.code` set to
-   * `open_timeout`, and is canceled unless it ends the session. Time spent waiting for a client does not count, except
-   * for an extension request. Default: 600,000 (10 minutes).
+   * `open_timeout`. The bridge also cancels the request in the agent, unless it is a request to end the session. Time
+   * that the agent spends waiting for a client's response does not count, except when it waits for the response to an
+   * extension request. Default: 600,000 (10 minutes).
    */
   openTimeoutMs?: number | undefined
   /**
    * How many milliseconds an agent may stay silent after a client has canceled a turn or a request; 0 or `Infinity`
-   * disables the timeout. The agent is pinged halfway. After that it counts as frozen and is closed, with all its turns
-   * and connections. The next connection starts a new agent. Default: 10,000.
+   * disables the timeout. The bridge pings the agent after half of this time. An agent that is still silent at the end
+   * counts as frozen and is closed, with all its turns and connections. The next connection starts a new agent.
+   * Default: 10,000.
    *
-   * An agent has the same time to release a session that moves to another.
+   * An agent also has this long to release a session that moves to another agent.
    */
   cancelTimeoutMs?: number | undefined
   /**
@@ -159,14 +166,15 @@ export interface AcpBridgeOptions {
   /** Bounds connections, agents and memory. Each limit that is omitted keeps its default. */
   limits?: AcpLimits | undefined
   /**
-   * Milliseconds between heartbeats on an idle stream or WebSocket, by which clients detect a dead connection; 0
-   * disables them. A socket of `ws` is also pinged, and counts as disconnected after two missed pongs. Default: 8000.
+   * Milliseconds between heartbeats on an idle stream or WebSocket; 0 disables them. Clients use heartbeats to detect a
+   * dead connection. A socket from the `ws` package is also pinged, and counts as disconnected after two missed pongs.
+   * Default: 8000.
    */
   heartbeatMs?: number | undefined
   /**
-   * Ends each event stream within this many milliseconds, at a random point from 75% to 90% of them; 0 means no limit.
-   * The client resumes with a new request. Does not apply to WebSockets, or to a request without `Last-Event-ID`, whose
-   * client may be unable to resume. Default: 0.
+   * Maximum duration of each event stream, in milliseconds; 0 means no limit. The stream ends at a random point from
+   * 75% to 90% of this time, and the client resumes with a new request. The limit does not apply to WebSockets, or to a
+   * request without `Last-Event-ID`, whose client may be unable to resume. Default: 0.
    */
   maxDurationMs?: number | undefined
   /**

@@ -18,7 +18,7 @@ const HTTP_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
  * JSON-RPC client. The first message must be `initialize`.
  *
  * - Connection and session streams resume automatically after any disconnect. Messages arrive once and in stream order.
- *   A response follows everything sent before it, so that of `session/load` or `session/resume` follows the history.
+ *   A response follows everything sent before it, so the response to `session/load` or `session/resume` follows the history.
  *   One `_resumable_bus/state_resync_required` notification reports messages that are no longer retained.
  * - `write` retries until the server acknowledges the message, then resolves. The server deduplicates requests and
  *   responses; a notification may arrive twice. `initialize` is retried only if it was definitely never sent, which

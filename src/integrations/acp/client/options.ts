@@ -33,8 +33,8 @@ export interface AcpHttpStreamOptions
    */
   retryMs?: number | undefined
   /**
-   * Maximum characters per message. Default: 33,554,432. A larger message is skipped and reported by
-   * `_resumable_bus/state_resync_required` with the reason `too_large`. If it was a response, its request fails.
+   * Maximum characters per message. A larger message is skipped and reported by `_resumable_bus/state_resync_required`
+   * with the reason `too_large`. If the message was a response, its request fails. Default: 33,554,432.
    */
   maxBufferSize?: number | undefined
   /**

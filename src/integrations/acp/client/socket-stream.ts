@@ -25,8 +25,8 @@ export interface AcpWebSocketStreamOptions
     | 'state'
   > {
   /**
-   * The class that opens the sockets, which before Node 22 must be that of the `ws` package. Default: the global
-   * `WebSocket`.
+   * The class that opens the sockets. Before Node 22, pass the `WebSocket` class of the `ws` package. Default: the
+   * global `WebSocket`.
    */
   WebSocket?: WebSocketConstructor | undefined
   /**

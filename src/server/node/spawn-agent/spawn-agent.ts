@@ -14,7 +14,7 @@ export interface SpawnAgentOptions {
   signal?: AbortSignal | undefined
   /** The agent's whole environment. Default: `process.env`, including any secrets of your server. */
   env?: Readonly<Record<string, string | undefined>> | undefined
-  /** The agent's working directory. Default: that of this process. */
+  /** The agent's working directory. Default: the working directory of this process. */
   cwd?: string | undefined
   /**
    * Maximum bytes of a line on stdout, up to 256 MiB. A longer line stops the agent and fails `readable` with the code
@@ -23,7 +23,7 @@ export interface SpawnAgentOptions {
   maxLineBytes?: number | undefined
 }
 
-/** The JSON-RPC messages of an agent process. Fits `connectAgent` and the `Stream` of `@agentclientprotocol/sdk`. */
+/** The JSON-RPC messages of an agent process. Return it from `connectAgent`, or use it as a `Stream` of `@agentclientprotocol/sdk`. */
 export interface AgentStream {
   /** The messages on the agent's stdout, read no faster than you consume them. Canceling it stops the agent. */
   // biome-ignore lint/suspicious/noExplicitAny: users have message types of their own.
@@ -48,8 +48,8 @@ const RULES = {
  * Aborting `signal` stops the agent's whole process group: stdin is closed, SIGTERM follows within 250 ms, and SIGKILL
  * five seconds later. If this process exits first, the group gets SIGKILL at once.
  *
- * Throws a `TypeError` or `RangeError` for an invalid argument. Other failures are errors of `readable`, after the
- * agent's last message: `spawn_failed`, `agent_exited` or `too_large`.
+ * Throws a `TypeError` or `RangeError` for an invalid argument. Any other failure makes `readable` fail after the
+ * agent's last message, with the code `spawn_failed`, `agent_exited` or `too_large`.
  *
  * @example
  * ```ts
