@@ -1,4 +1,4 @@
-// Manual: docs/integrations/ai-sdk.md
+// Manual: docs/integrations/mcp.md
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/client'
 import { createMcpHandler, McpServer } from '@modelcontextprotocol/server'
 import { resumable, resumingFetch } from 'resumable-bus/fetch'

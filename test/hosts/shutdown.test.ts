@@ -181,8 +181,8 @@ describeOnNode24('a shutdown', () => {
       }))
       const chat = resumable(respond, { open: (id) => openBus(id) })
       const server = createServer(toNodeHandler(chat)).listen(3000)`
-      const recipe = closingPool(printedWith('guides/resumable-responses.md', 'function shutDown'))
-      const code = [app, recipe.replace('20_000', '5000')]
+      const drain = printedWith('guides/resumable-responses.md', 'chat.drain(').match(/^await .*/m)?.[0]
+      const code = [BUS, app, replaced(SHUT_DOWN, /^ *await closed/m, `${drain}\n$&`)]
       const run = (url: string, name: string) =>
         openStream(`${url}/${name}`, { method: 'POST', headers: { 'idempotency-key': name.repeat(4) } })
       const server = await start(backend, code)

@@ -1,4 +1,4 @@
-/** The chat transport and the MCP handler of docs/integrations/ai-sdk.md, as printed. */
+/** The chat transport of docs/integrations/ai-sdk.md and the handler of docs/integrations/mcp.md, as printed. */
 
 import * as mcpClient from '@modelcontextprotocol/client'
 import * as mcpServer from '@modelcontextprotocol/server'
@@ -62,7 +62,7 @@ test('every MCP request becomes a run, except the endless subscriptions/listen',
   const { POST, transport } = evaluate<{
     POST(request: Request): Promise<Response>
     transport: mcpClient.StreamableHTTPClientTransport
-  }>(printedWith(PAGE, 'createMcpHandler'), {
+  }>(printedWith('integrations/mcp.md', 'createMcpHandler'), {
     '@modelcontextprotocol/client': mcpClient,
     '@modelcontextprotocol/server': mcpServer,
     'resumable-bus/fetch': { ...fetchModule, resumable },

@@ -6,11 +6,11 @@ export type OpenLog = (id: string) => BusLike | Promise<BusLike>
 /** Options for `resumable`. A run is one call of the handler and its response. */
 export interface ResumableOptions<Req extends Request = Request, Rest extends unknown[] = unknown[]> {
   /**
-   * Identifies the user who sent a request. Only the owner can read or stop a run, and each owner has separate keys and names. If
-   * it returns nothing, only the call that started the run has access: the handler still runs, so authenticate requests yourself.
-   * It must not read the body.
+   * Identifies the user who sent a request, and must not read the body. Only the owner can read or stop a run, and each
+   * owner has separate keys and names. If it returns nothing, the handler still runs, so authenticate requests
+   * yourself. Only the call that started such a run has access to it.
    *
-   * Default: the call that started the run has access, and so do requests with identical credential headers.
+   * Default: a run is accessible to the call that started it, and to requests with identical credential headers.
    */
   ownerOf?: ((request: Req) => string | undefined | Promise<string | undefined>) | undefined
   /**
@@ -20,8 +20,9 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
    */
   nameOf?: ((request: Req) => string | undefined | Promise<string | undefined>) | undefined
   /**
-   * Bytes that the handler may be ahead of the slowest reader before backpressure applies. A client that resumes from
-   * further back may get `bytes_gone`. A run without a reader pauses here, and is stopped after `keepMs`. Default: 16 MiB.
+   * How many bytes the handler may be ahead of the slowest reader before backpressure applies. A client that resumes
+   * from further back may get `bytes_gone`. A run without a reader pauses at this limit, and is stopped after `keepMs`.
+   * Default: 16 MiB.
    */
   maxBytes?: number | undefined
   /**
@@ -30,36 +31,40 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
    */
   maxRequestBytes?: number | undefined
   /**
-   * Maximum bytes of all runs together, including their request bodies. The oldest finished runs are evicted first.
-   * With none left, new responses pass through and cannot be resumed. Default: 256 MiB.
+   * Maximum bytes of all runs together, including their request bodies. At the limit, the oldest finished runs are
+   * dropped first. If no finished run is left, new responses pass through and cannot be resumed. Default: 256 MiB.
    */
   maxTotalBytes?: number | undefined
   /**
-   * Milliseconds that a finished response is retained after its last request. Also how long a run that is paused at
-   * `maxBytes` waits for a reader before it is stopped. 0 means immediately, not never. Default: 300,000.
+   * How many milliseconds a finished response is retained after its last request. It is also how long a run that is
+   * paused at `maxBytes` waits for a reader before it is stopped. 0 means no time at all, and does not disable the
+   * limit. Default: 300,000.
    */
   keepMs?: number | undefined
   /**
-   * Ends each connection to `resumingFetch` within this many milliseconds, at a random point from 75% to 90% of them.
-   * The client resumes immediately, and the run continues. Responses to other clients are not limited. 0 disables the
-   * limit. Default: none.
+   * Maximum duration of each connection to a `resumingFetch` client, in milliseconds; 0 disables the limit. The
+   * connection ends at a random point from 75% to 90% of this time. The client resumes immediately, and the run
+   * continues. Responses to other clients are not limited. Default: none.
    */
   maxDurationMs?: number | undefined
   /**
-   * Opens a log: a bus that all processes share under this ID, for example on Redis. It is called for each run, for
-   * each name, and with `'processes'` for heartbeats. A persistent bus is closed when its run has finished, so give it
-   * a `ttlMs` of at least `keepMs`. Default: each process knows only its own runs.
+   * Opens the bus with this ID, for example on Redis, so that all processes share their runs. It is called for each
+   * run, for each run name, and with the ID `'processes'` for heartbeats. A persistent bus is closed when its run has
+   * finished, so give it a `ttlMs` of at least `keepMs`. Default: each process knows only its own runs.
    */
   open?: OpenLog | undefined
   /**
-   * If the log of `open` is unavailable, calls the handler anyway instead of responding with 503. That response cannot
-   * be resumed, and a retry runs the handler again. The failure is printed. Default: false.
+   * Calls the handler even if the backend that `open` uses is unavailable, instead of responding with 503. That
+   * response cannot be resumed, and a retry runs the handler again. The failure is printed. Default: false.
    */
   failOpen?: boolean | undefined
   /**
-   * Tells the host about work that outlives the response, such as `after` of Next.js. Called before the handler, with a promise
-   * that resolves when the run has finished, followed by the arguments of the request. The promise never rejects.
-   * An exception fails the request. A promise that `waitUntil` returns is not awaited, and its rejection is printed.
+   * Tells the host about work that outlives the response. In Next.js, pass `after`. It is called before the handler,
+   * with a promise and then the handler's arguments. That promise resolves when the run has finished, and never
+   * rejects.
+   *
+   * If `waitUntil` throws, the request fails. If it returns a promise, that promise is not awaited, and its rejection
+   * is printed.
    */
   waitUntil?: ((finished: Promise<void>, request: Req, ...rest: Rest) => unknown) | undefined
 }

@@ -25,22 +25,23 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
    */
   (request: Req, ...rest: Rest): Promise<Response>
   /**
-   * Returns the newest in-progress response that `nameOf` gave this name, from its start: the route that a page
-   * requests after a reload. The status is 204 if there is none, and 404 if it belongs to another
+   * Returns the newest in-progress response that `nameOf` gave this name, from its start. Call it in the route that a
+   * page requests after a reload. The status is 204 if there is no such response, and 404 if it belongs to another
    * caller. Rejects with a `TypeError` if `name` is not a string.
    */
   replay(request: Req, name: string): Promise<Response>
   /**
-   * Stops the newest in-progress run that `nameOf` gave this name. Its `request.signal` aborts, and its readers fail
-   * with `run_stopped`. The status is 204, also if there is none, or 404 if it belongs to another caller.
+   * Stops the newest in-progress run that `nameOf` gave this name. The run's `request.signal` aborts, and its readers
+   * fail with `run_stopped`. The status is 204, even if there is no such run, and 404 if the run belongs to another
+   * caller.
    */
   stop(request: Req, name: string): Promise<Response>
   /**
-   * For graceful shutdown: resolves when every response in progress is complete and was read, or after `ms`
-   * milliseconds. Incomplete responses then fail with `writer_lost`, and their `request.signal` aborts. Default:
-   * 10,000.
+   * Waits for the responses in progress, for a graceful shutdown. Resolves when all of them are complete and have been
+   * read, or after `ms` milliseconds. Incomplete responses then fail with `writer_lost`, and their `request.signal`
+   * aborts. Default: 10,000.
    *
-   * Later requests are still served. Takes up to a second longer if the shared log is unavailable. Rejects with a
+   * Later requests are still served. The call takes up to a second longer if the backend is unavailable. Rejects with a
    * `TypeError` or `RangeError` for an invalid `ms`.
    */
   drain(ms?: number): Promise<void>
@@ -50,8 +51,8 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
  * Wraps a fetch handler so that its responses survive disconnects, for clients that use `resumingFetch`.
  *
  * A request with an `Idempotency-Key` starts a run, once, when its body has arrived. The run continues without its
- * client: `request.signal` aborts when the run is stopped, not on a disconnect. A request without a key passes through.
- * So does a response that is not 2xx, which frees its key, and one that the handler has compressed.
+ * client: `request.signal` aborts when the run is stopped, not on a disconnect. A response cannot be resumed if its
+ * request has no key, if its status is not 2xx (which frees the key), or if the handler has compressed it.
  *
  * Call it once per route, not per request: the result holds the runs, which a restart loses unless `open` stores them.
  * Throws a `TypeError` or `RangeError` for an invalid argument.

@@ -20,8 +20,8 @@ export interface MemoryStoreOptions {
    */
   maxBytes?: number | undefined
   /**
-   * Milliseconds after which a message is no longer replayed. Default: no limit. 0 means never, as does `Infinity`. Its
-   * memory is freed about a second later.
+   * Milliseconds after which a message is no longer replayed. Its memory is freed about a second later. 0 and
+   * `Infinity` disable the limit. Default: no limit.
    */
   ttlMs?: number | undefined
   /** A non-empty string that is included in every event ID. Default: random per store. */

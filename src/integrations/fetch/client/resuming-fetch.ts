@@ -8,9 +8,10 @@ import { methodOf, RunRequests } from './requests.ts'
 /** A `fetch` whose responses survive disconnects. */
 export type ResumingFetch = typeof fetch & {
   /**
-   * Stops all runs that this function is reading or waiting for, including those aborted in the same event handler.
-   * Their calls or bodies fail with an `AbortError` whose `code` is `run_stopped`. Resolves when each stop has been
-   * attempted once, and never rejects; a stop that did not arrive is retried in the background. Can be called unbound.
+   * Stops all runs that this `fetch` is reading or waiting for, including runs whose requests were aborted in the same
+   * event handler. Their calls or bodies fail with an `AbortError` whose `code` is `run_stopped`. Resolves when each
+   * stop request has been attempted once, and never rejects. A stop request that did not arrive is retried in the
+   * background. Can be called unbound.
    */
   readonly stop: () => Promise<void>
 }
@@ -19,12 +20,14 @@ export type ResumingFetch = typeof fetch & {
 const MAX_ENDPOINTS = 1000
 
 /**
- * Creates a `fetch` for your own endpoints, to be given to any client library.
+ * Creates a `fetch` that resumes a streamed response after a disconnect, so that its body arrives complete. The route must
+ * be wrapped in `resumable`. Call it like `fetch`, or pass it to any client library that accepts a custom `fetch`.
  *
- * Each POST gets an `Idempotency-Key` unless it has one. Its response resumes after the last byte when the connection breaks or
- * is silent for 15 seconds. If it cannot, the call or the body fails with an error that has the HTTP `status` and a `code`: the
- * server's, or `http_error` if something else refused the resume, as with 401. A response that does not come from
- * `resumable` is returned unchanged, and methods other than GET and POST are passed through.
+ * Each POST gets an `Idempotency-Key` unless it has one. When the connection breaks or is silent for 15 seconds, the response
+ * resumes after the last byte received. If it cannot resume, the call or the body fails with an error that has the HTTP
+ * `status` and a `code`. That is the code from `resumable`, or `http_error` if something else refused the resume, as with a 401.
+ *
+ * A response that does not come from `resumable` is returned unchanged, and methods other than GET and POST are passed through.
  *
  * @throws TypeError or RangeError with the code `invalid_argument` for an invalid option.
  * @example
