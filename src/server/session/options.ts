@@ -15,22 +15,24 @@ import type { TransportStream } from '../stream/transport.ts'
  * `callback_error`. A promise that they return is neither awaited nor caught.
  */
 export interface SessionOptions<Bus extends BusLike = BusLike> {
-  /** The session's key in a registry. Must not be empty. Sessions have no owner, so include the user in it. */
+  /**
+   * The session's key in a registry. Must not be empty. Sessions have no owner, so include the user's ID in this key.
+   */
   id: string
   /**
    * The bus whose events the session delivers. Use one per session, because a reply waits for all earlier events.
-   * Closing the bus closes the session, but not the reverse.
+   * Closing the bus closes the session, but closing the session leaves the bus open.
    */
   bus: Bus
   /**
-   * Milliseconds that the session waits for a new transport after a disconnect, before it closes with `expired`. Must
-   * exceed the client's retry delay. 0 closes it immediately, unlike in `stallTimeoutMs`, and `Infinity` never. Does
-   * not apply before the first transport. Default: 10,000.
+   * How many milliseconds the session waits for a new transport after a disconnect, before it closes with `expired`.
+   * Must exceed the client's retry delay. With 0, the session closes immediately, and with `Infinity`, it never
+   * expires. It does not apply before the first transport has attached. Default: 10,000.
    */
   graceMs?: number | undefined
   /**
-   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. 0 means
-   * never, unlike in `graceMs`. Default: 30,000.
+   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. Unlike in
+   * `graceMs`, 0 disables the timeout. Default: 30,000.
    */
   stallTimeoutMs?: number | undefined
   /** Limits the number and size of this session's unacknowledged replies. */
@@ -41,8 +43,8 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
    */
   translate?: ((frame: EventIn<Bus> | ControlFrame) => unknown) | undefined
   /**
-   * Called when the transport has closed or is about to, unless it is replaced or the session closes. The grace period
-   * starts.
+   * Called when the transport has closed or is about to close, which starts the grace period. Not called when another
+   * transport replaces it, or when the session closes.
    */
   onDetach?: (() => void) | undefined
   /** Called when a transport attaches during the grace period, but not for the session's first transport. */

@@ -14,13 +14,13 @@ export interface SessionRegistryOptions {
   maxSessions?: number | undefined
   /**
    * Maximum size of the replies that all sessions retain, in UTF-8 bytes of JSON. If a reply does not fit, replies that
-   * were already sent are dropped, starting with the same session's. If that is not enough, its session closes with
+   * were already sent are dropped, starting in that reply's session. If that is not enough, that session closes with
    * `reply_limit_exceeded`. `Infinity` disables the limit. Default: 64 MiB.
    */
   maxReplyBytes?: number | undefined
   /**
-   * When unsent replies fill `maxReplyBytes`, closes the session that holds the most, instead of the one that replies
-   * next. A client that never reads then loses its own session. Default: false.
+   * When unsent replies fill `maxReplyBytes`, closes the session that holds the most bytes, instead of the session that
+   * replies next. A client that never reads then loses its own session. Default: false.
    */
   closeLargest?: boolean | undefined
 }

@@ -84,7 +84,7 @@ const TOO_MANY_REPLIES = 'reply_limit_exceeded'
  * Delivers a bus's events and the replies to requests to one client, in order, across disconnects.
  *
  * Attach a transport for each connection. After a disconnect, the session waits `graceMs` for the next one, which
- * receives the missed events and unacknowledged replies. Otherwise it closes and aborts `signal`. Without replies, a
+ * receives the missed events and unacknowledged replies. If none attaches, it closes and aborts `signal`. Without replies, a
  * bus and `serveSse` are enough.
  *
  * `Bus` types only the options: a session of any bus is assignable to `ResumableSession`.
@@ -179,11 +179,12 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Aborts on `cancel` and when the session closes, but not on a disconnect. `cancel` replaces it, so read it when each
-   * piece of work starts.
+   * Aborts on `cancel` and when the session closes, but not on a disconnect. `cancel` replaces the signal, so read this
+   * property when each piece of work starts.
    *
-   * The reason is the argument of `cancel`, if any. Otherwise it is an `AbortError` whose `code` is `'cancelled'`, the
-   * reason that `onClose` receives, or `'closed'`.
+   * The abort reason is the argument of `cancel`, if there was one. Otherwise it is an `AbortError`. Its `code` is
+   * `'cancelled'` after `cancel`. After a close, it is the reason that `onClose` receives, or `'closed'` if there is
+   * none.
    */
   get signal(): AbortSignal {
     return this.#controller.signal
@@ -191,17 +192,18 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
 
   /**
    * Makes `transport` the session's active transport. With a cursor, the client receives every later event once and in
-   * order, preceded by one `state_resync_required` if there is a gap and followed by `replay_complete`. Without a
-   * cursor, it receives everything not yet sent. Unacknowledged replies keep their position among the events; those
-   * after the last event follow `replay_complete`.
+   * order, and then `replay_complete`. If there is a gap, one `state_resync_required` comes first. Without a cursor,
+   * the client receives everything not yet sent. Unacknowledged replies keep their position among the events, and
+   * replies after the last event follow `replay_complete`.
    *
-   * The previous transport is closed with `session_taken_over`, so its client does not reconnect. If both clients sent
-   * a cursor, it is closed without a reason, because they may be one client with a delayed request. If both then
-   * reconnect, one receives `session_taken_over`. On a closed session, the new transport is closed with `gone`.
+   * The previous transport is closed with `session_taken_over`, so that its client does not reconnect. If both clients
+   * sent a cursor, it is closed without a reason instead, because they may be one client with a delayed request. If
+   * both keep reconnecting, one of them receives `session_taken_over`.
    *
-   * Returns false if the session is closed, the transport is already closed (no effect), the bus is at its subscriber
-   * limit (the transport is closed with the error's code; the session stays open), or a hook closed the session or
-   * attached another transport. An invalid option throws a `TypeError` or `RangeError` and has no effect.
+   * Returns false in four cases. If the session is closed, the new transport is closed with `gone`. If the transport is
+   * already closed, the call has no effect. If the bus is at its subscriber limit, the transport is closed with the
+   * error's code, and the session stays open. The fourth case is a callback that closes the session or attaches another
+   * transport. An invalid option throws a `TypeError` or `RangeError` and has no effect.
    */
   attach(transport: TransportStream, options: AttachOptions = {}): boolean {
     checkTransport(transport)

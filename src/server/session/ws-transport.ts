@@ -9,7 +9,7 @@ export interface WebSocketLike {
   readonly readyState: number
   /** Bytes queued for sending. Above 64 KiB, backpressure applies, unless the socket calls `onSent`. */
   readonly bufferedAmount?: number
-  /** Sends a text frame. A socket with an `on` method is treated as one of `ws`, and must call `onSent`. */
+  /** Sends a text frame. A socket with an `on` method is treated as a `ws` socket, and must call `onSent`. */
   send(data: string, onSent?: (error?: Error | null) => void): void
   /** Starts the closing handshake. A `close` event must follow. */
   close(code?: number, reason?: string): void
