@@ -11,6 +11,7 @@ export function listen(bridge: AcpBridge) {
   server.on('upgrade', (req, socket, head) => {
     if (req.url?.split('?')[0] === '/acp') void upgrade(req, socket, head)
     else if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
+    else socket.on('error', () => {}) // a reset would otherwise crash the process
   })
   return server.listen(3000, '127.0.0.1')
 }

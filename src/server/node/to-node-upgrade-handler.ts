@@ -58,6 +58,7 @@ export interface WebSocketServerLike<Socket> {
  * server.on('upgrade', (req, socket, head) => {
  *   if (req.url?.split('?')[0] === '/socket') void upgrade(req, socket, head)
  *   else if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
+ *   else socket.on('error', () => {}) // a reset would otherwise crash the process
  * })
  * ```
  */
