@@ -48,7 +48,7 @@ function stopJob(name: string, res: ServerResponse) {
 async function streamJob(name: string, req: IncomingMessage, res: ServerResponse) {
   // Unlike get(), peek() does not create a bus for an unknown ID. A running job always needs its bus.
   const bus = await (running.has(name) ? buses.get(name) : buses.peek(name))
-  if (bus) void serveSse(bus, req, res)
+  if (bus) void serveSse(bus, req, res, { maxDurationMs: 60_000 })
   else res.writeHead(404).end()
 }
 
@@ -83,8 +83,13 @@ async function show(url: string, signal?: AbortSignal) {
   let text = ''
   for await (const frame of connectBus<{ text: string; status: string }>(url, { lastEventId: 0, signal })) {
     if (frame.type === 'text') text += frame.data
-    else if (frame.type === 'state_resync_required') text += '[…] '
     else if (frame.type === 'status') console.log(`${frame.data}: ${text}`)
+    else if (frame.type === 'state_resync_required') {
+      const { reason, earliestAvailableId } = frame.data
+      // After an epoch reset, such as a failover, all retained output arrives again.
+      if (reason === 'epoch_reset') text = earliestAvailableId > 1 ? '[…] ' : ''
+      else text += '[…] '
+    }
   }
 }
 

@@ -1,0 +1,116 @@
+/** The job recipes of docs/guides/jobs.md on a persistent backend, as printed. */
+
+import { once } from 'node:events'
+import { createServer, type IncomingMessage, type RequestListener, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import * as client from '../../src/client/index.ts'
+import type { BusLike } from '../../src/index.ts'
+import * as nodeEntry from '../../src/server/node/index.ts'
+import { evaluate, printedCode, printedWith } from '../support/manual/printed.ts'
+import { describeWithDatabases, node, sql } from '../support/postgres/bus.ts'
+import { pause, until } from '../support/until.ts'
+
+const PAGE = 'guides/jobs.md'
+const MODULES = { 'resumable-bus/client': client, 'resumable-bus/node': nodeEntry }
+
+async function listen(listener: RequestListener): Promise<string> {
+  const server = createServer(listener).listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close().closeAllConnections())
+  await once(server, 'listening')
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+/** Resolves with what the recipe's client prints. `onText` is called after each event of the output. */
+async function shownAt(url: string, onText = () => {}): Promise<string[]> {
+  const printed: string[] = []
+  async function* connectBus(...args: Parameters<typeof client.connectBus>) {
+    for await (const frame of client.connectBus(...args)) {
+      yield frame
+      if (frame.type === 'text') onText()
+    }
+  }
+  const source = /^async function show\(.*?^}/ms.exec(printedWith(PAGE, 'startJob'))
+  const { show } = evaluate<{ show(url: string, signal: AbortSignal): Promise<void> }>(
+    `import { connectBus, console } from 'app'; export ${source}`,
+    { app: { connectBus, console: { log: (line: string) => printed.push(line) } } },
+  )
+  await show(url, AbortSignal.timeout(10_000))
+  return printed
+}
+
+async function finish(bus: BusLike): Promise<void> {
+  await bus.publish({ type: 'text', data: 'three' })
+  await bus.publish({ type: 'status', data: 'complete' })
+  await bus.end()
+}
+
+describeWithDatabases('a job on PostgreSQL', (databases) => {
+  test.each([
+    { trimmed: 0, output: 'complete: one two three' },
+    { trimmed: 1, output: 'complete: […] two three' },
+  ])('shows its output once after a failover, with $trimmed events trimmed', async ({ trimmed, output }) => {
+    const url = await databases.create()
+    const { bus } = await node(url)
+    const onText = vi.fn()
+    const shown = shownAt(await listen((req, res) => nodeEntry.serveSse(bus, req, res)), onText)
+    for (const data of ['one ', 'two ']) await bus.publish({ type: 'text', data })
+    await until(() => onText.mock.calls.length === 2)
+    await bus.trim(trimmed)
+
+    const { epoch } = bus
+    await sql(url, 'select resumable_bus.reset_epochs()')
+    await until(() => bus.epoch !== epoch)
+    await finish(bus)
+    expect(await shown).toEqual([output])
+  })
+
+  test('is served until its log expires, and then gets a 410', async () => {
+    const url = await databases.create()
+    const open = async () => (await node(url, { ttlMs: 3000 })).bus
+    let bus = await open()
+    const jobs = new Map([['/job', { isFinished: false }]])
+    const { streamJob } = evaluate<{
+      streamJob(name: unknown, req: IncomingMessage, res: ServerResponse): Promise<void>
+    }>(`import { buses, findJob } from 'app'\n${printedCode(PAGE, 'stored-job.ts')}`, {
+      ...MODULES,
+      app: { buses: { get: () => bus }, findJob: (name: string) => jobs.get(name) },
+    })
+    const site = await listen((req, res) => streamJob(req.url, req, res))
+    await expect(shownAt(`${site}/unknown`)).rejects.toMatchObject({ status: 404 })
+    expect((await fetch(`${site}/job`, { method: 'HEAD' })).status).toBe(200)
+
+    await finish(bus)
+    jobs.set('/job', { isFinished: true })
+    expect(await shownAt(`${site}/job`)).toEqual(['complete: three'])
+
+    await bus.close()
+    await sql(url, "update resumable_bus.logs set expires_at = now() - interval '1 hour'")
+    bus = await open()
+    expect(bus.lastEventId).toBe(0)
+    await expect(shownAt(`${site}/job`)).rejects.toMatchObject({ status: 410 })
+  })
+
+  test('is reported as silent only once its producer has died', async () => {
+    const url = await databases.create()
+    const [producer, server] = [(await node(url)).bus, (await node(url)).bus]
+    const { withHeartbeats } = evaluate<{
+      withHeartbeats(buses: object, name: string, job: () => Promise<unknown>): Promise<void>
+    }>(printedCode(PAGE, 'heartbeats.ts').replace('10_000', '50'), MODULES)
+    const { watchJob } = evaluate<{
+      watchJob(url: string, show: (text: string) => void, onSilence: () => void): () => void
+    }>(printedCode(PAGE, 'watch-job.ts').replace('35_000', '1500'), MODULES)
+    // Handovers come more often than the timeout, and must not restart it.
+    const site = await listen((req, res) => nodeEntry.serveSse(server, req, res, { maxDurationMs: 1000 }))
+    const [show, onSilence] = [vi.fn(), vi.fn()]
+    onTestFinished(watchJob(site, show, onSilence))
+
+    await withHeartbeats({ get: () => producer }, 'job', async () => {
+      await producer.publish({ type: 'text', data: 'one' })
+      await pause(2500)
+    })
+    expect(onSilence).not.toHaveBeenCalled()
+    await until(() => onSilence.mock.calls.length === 1)
+    expect([show.mock.lastCall, server.lastEventId]).toEqual([['one'], 1])
+  })
+})
