@@ -6,8 +6,9 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createStore } from '../../src/extensions/state/index.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { printedWith } from '../support/manual/printed.ts'
+import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
-import { expectGracefulExit, replaced, testOnSharedBackends } from './shutdown-scene.ts'
+import { backendAt, expectGracefulExit, replaced, testOnSharedBackends } from './shutdown-scene.ts'
 import { BUILD_MS, describeOnNode24, filesIn, serve } from './support.ts'
 
 describeOnNode24("the manual's Next.js app", () => {
@@ -56,6 +57,18 @@ describeOnNode24("the manual's Next.js app", () => {
     // Next.js calls process.exit(), so the bus cannot finish closing.
     expect(server.output()).toContain('the bus is closing')
   })
+
+  describeOnRedis('on Redis', () =>
+    test('recovers from an outage at its first request', async () => {
+      const redis = await RedisServer.start()
+      await redis.stop()
+      const server = await backendAt(redis.url).serve(app, NEXT_START)
+      const like = async () => (await fetch(`${server.url}/events`, { method: 'POST' })).status
+      expect(await like()).toBe(500)
+      await redis.up()
+      expect(await like()).toBe(204)
+    }),
+  )
 
   test('requires a login to join a chat', async () => {
     const url = `${(await serve(app, NEXT_START)).url}/api/chat/1/stream`

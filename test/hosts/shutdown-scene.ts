@@ -30,7 +30,7 @@ export function replaced(code: string, text: string | RegExp, replacement: strin
 export const closingPool = (code: string) =>
   replaced(code, '// then close your database pool', '\nawait globalThis.pool?.end()')
 
-function backendAt(url: string) {
+export function backendAt(url: string) {
   return {
     /** The server has the globals of shutdown-backend.mjs. */
     serve: (cwd: string, args: string[], env: NodeJS.ProcessEnv = {}) =>

@@ -8,7 +8,14 @@ import { describeInBrowser, faultsOf, launchBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { range } from '../support/bus/frames.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
-import { closingPool, expectGracefulExit, replaced, testOnSharedBackends } from './shutdown-scene.ts'
+import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
+import {
+  backendAt,
+  closingPool,
+  expectGracefulExit,
+  replaced,
+  testOnSharedBackends,
+} from './shutdown-scene.ts'
 import { BUILD_MS, describeOnNode24, execute, fencesIn, serve } from './support.ts'
 
 const MODULES = join(import.meta.dirname, 'node_modules')
@@ -160,6 +167,17 @@ describeOnNode24('the recipe of the manual', () =>
           // Nuxt calls process.exit(), whether or not the bus has stored its pending events.
           expect(server.output()).toContain('the bus has closed')
         },
+      )
+
+      describeOnRedis('while Redis is down', () =>
+        test('exits at startup, instead of failing every later request', async () => {
+          const redis = await RedisServer.start()
+          const startServer = () => backendAt(redis.url).serve(project().directory, start)
+          await redis.stop()
+          await expect(startServer()).rejects.toThrow(/exited with 1.*backend_unavailable/s)
+          await redis.up()
+          expect((await fetch(`${(await startServer()).url}/messages`)).status).toBe(200)
+        }),
       )
 
       test('exits on SIGTERM with a stream open, and the page is not live if it fails to load again', async () => {
