@@ -2,8 +2,9 @@
 
 import { once } from 'node:events'
 import { symlink, writeFile } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { join } from 'node:path'
-import { beforeAll, describe, expect, onTestFinished } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { WebSocket } from 'ws'
 import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode, printedWith } from '../support/manual/printed.ts'
@@ -19,7 +20,7 @@ import {
   startRequest,
   testOnSharedBackends,
 } from './shutdown-scene.ts'
-import { describeOnNode24 } from './support.ts'
+import { describeOnNode24, serve } from './support.ts'
 
 const MODULES = join(import.meta.dirname, 'node_modules')
 const DEPLOYING = 'production/deploying.md'
@@ -55,12 +56,14 @@ const SUBSCRIPTION_SERVERS = [
   {
     file: 'trpc-server.ts',
     path: '/events?input={}',
+    socketPath: '/',
     protocols: [],
     messages: [{ id: 1, method: 'subscription', params: { path: 'events', input: {} } }],
   },
   {
     file: 'graphql-server.ts',
     path: `/graphql?query=${QUERY}`,
+    socketPath: '/graphql',
     protocols: ['graphql-transport-ws'],
     messages: [{ type: 'connection_init' }, { id: '1', type: 'subscribe', payload: { query: QUERY } }],
   },
@@ -114,7 +117,34 @@ describeOnNode24('a shutdown', () => {
     },
   )
 
-  describe.each(SUBSCRIPTION_SERVERS)('of $file', ({ file, path, protocols, messages }) => {
+  describe.each(SUBSCRIPTION_SERVERS)('of $file', ({ file, path, socketPath, protocols, messages }) => {
+    async function startWith(code: string) {
+      const { directory } = project()
+      const bus = "import { EventBus } from 'resumable-bus'; const bus = new EventBus()"
+      const recipe = replaced(printedCode(SUBSCRIPTIONS, file), "import { bus } from './bus.js'", bus)
+      await writeFile(join(directory, 'server.mts'), `${recipe}\n${code}`)
+      return serve(directory, ['server.mts'])
+    }
+
+    test('refuses the upgrade of another path if it is the only WebSocket server', async () => {
+      const { url } = await startWith('')
+      await expect(once(new WebSocket(`${url}/other`), 'open')).rejects.toThrow('socket hang up')
+    })
+
+    test('leaves other paths to a second WebSocket server, and survives a reset on an unknown path', async () => {
+      const server = await startWith(`
+        const other = new WebSocketServer({ noServer: true })
+        server.on('upgrade', (req, socket, head) => {
+          if (req.url === '/other') other.handleUpgrade(req, socket, head, (ws) => ws.close(4000))
+          else console.log('not mine')
+        })`)
+      const stray = connect(server.port, '127.0.0.1')
+      stray.write('GET /unknown HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n')
+      await until(() => server.output().includes('not mine'))
+      await once(stray.resetAndDestroy(), 'close')
+      expect((await once(new WebSocket(`${server.url}/other`), 'close'))[0]).toBe(4000)
+    })
+
     testOnSharedBackends(
       'drops its subscriptions, and stores the event of a running request',
       async (backend) => {
@@ -124,7 +154,7 @@ describeOnNode24('a shutdown', () => {
           replaced(SHUT_DOWN, 'function shutDown() {', `$&\n${printedCode(SUBSCRIPTIONS, 'shutdown.ts')}`),
         ])
         const streamEnd = await openStream(server.url + path, { headers: { accept: 'text/event-stream' } })
-        const socket = new WebSocket(server.url + path, protocols)
+        const socket = new WebSocket(server.url + socketPath, protocols)
         onTestFinished(() => socket.terminate())
         let received = ''
         socket.on('message', (data) => {

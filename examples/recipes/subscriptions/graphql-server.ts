@@ -24,5 +24,11 @@ const schema = createSchema({
 })
 
 const server = createServer(createYoga({ schema })).listen(3000, '127.0.0.1')
-const wss = new WebSocketServer({ server, path: '/graphql' })
+const wss = new WebSocketServer({ noServer: true })
+server.on('upgrade', (req, socket, head) => {
+  socket.on('error', () => {}) // otherwise, a disconnect on a path that nobody serves crashes the process
+  if (req.url?.split('?')[0] === '/graphql')
+    wss.handleUpgrade(req, socket, head, (ws) => wss.emit('connection', ws, req))
+  else if (server.listenerCount('upgrade') === 1) socket.destroy() // other paths belong to other listeners, if any
+})
 useServer({ schema }, wss)

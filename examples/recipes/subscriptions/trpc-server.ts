@@ -19,7 +19,13 @@ export const router = t.router({
 })
 
 const server = createHTTPServer({ router }).listen(3000, '127.0.0.1')
-const wss = new WebSocketServer({ server })
+const wss = new WebSocketServer({ noServer: true })
+server.on('upgrade', (req, socket, head) => {
+  socket.on('error', () => {}) // otherwise, a disconnect on a path that nobody serves crashes the process
+  if (req.url?.split('?')[0] === '/')
+    wss.handleUpgrade(req, socket, head, (ws) => wss.emit('connection', ws, req))
+  else if (server.listenerCount('upgrade') === 1) socket.destroy() // other paths belong to other listeners, if any
+})
 applyWSSHandler({ router, wss, keepAlive: { enabled: true } })
 
 // tRPC buffers without a limit for a WebSocket client that is not reading.
