@@ -403,8 +403,12 @@ describeOnNode24('access to streams', () => {
       for (const site of [named, other]) {
         site.express.get('/', (_req, res) => res.send('<p>A page'))
         await page.goto(site.url)
-        for (const headers of [{}, { authorization: 'Bearer token', 'last-event-id': '0' }]) {
-          const init = JSON.stringify({ credentials: 'include', headers })
+        for (const request of [
+          {},
+          { headers: { authorization: 'Bearer token', 'last-event-id': '0' } },
+          { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' },
+        ]) {
+          const init = JSON.stringify({ credentials: 'include', ...request })
           const status = await page.evaluate(
             `fetch('${api.url}/recipe', ${init}).then(({ status }) => status, () => 'blocked')`,
           )
