@@ -28,8 +28,9 @@ export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string
   /** The exact `path` of the reply; unlike `type` and `system`, not a pattern. Default: any path, or none. */
   readonly path?: string | undefined
   /**
-   * Also searches the retained events after this ID, like `lastEventId` elsewhere; 0 searches all. An ID above the
-   * bus's last one is from another epoch, and also means all. Events that are no longer retained are skipped silently.
+   * Also searches the retained events after this ID, like `lastEventId` elsewhere. 0 searches all retained events. An ID
+   * above the bus's last ID must be from another epoch, so it also searches all of them. Events that are no longer
+   * retained are skipped silently.
    * Default: live events only.
    */
   readonly since?: number | undefined
@@ -39,8 +40,8 @@ export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string
    */
   readonly where?: ((event: Matched<EventIn<Bus>, Type>) => boolean) | undefined
   /**
-   * Milliseconds from `prepare` until the wait rejects with `code: 'await_timeout'`. Default: 30,000. 0 means never, as
-   * does `Infinity`. The timer keeps the process alive.
+   * Milliseconds from `prepare` until the wait rejects with `code: 'await_timeout'`. Default: 30,000. 0 or `Infinity`
+   * disables the timeout. The timer keeps the process alive.
    */
   readonly timeoutMs?: number | undefined
   /** Aborting rejects the wait with an `AbortError` (`code: 'aborted'`) whose `cause` is the signal's reason. */
@@ -60,11 +61,11 @@ const AWAIT_RULES = {
 /** A wait that `AwaitService.prepare` has started. It captures the reply even before you call `wait()`. */
 export interface ReplyWaiter<Event extends BusEvent = BusEvent> {
   /**
-   * Resolves with the reply, also a negative one: check `accepted`. Every call returns the same promise, which never
-   * causes an unhandled rejection.
+   * Resolves with the reply, even if it is negative, so check `accepted`. Every call returns the same promise, which
+   * never causes an unhandled rejection.
    *
    * Rejects with `code: 'await_timeout'` after `timeoutMs`, `'aborted'` on abort, and `'stopped'` if the waiter, its
-   * service or its bus ends first. Errors of `where` and of the bus's backend propagate.
+   * service or its bus ends first. It also rejects with any error from `where` or from the bus's backend.
    */
   wait(): Promise<Reply<Event>>
   /**

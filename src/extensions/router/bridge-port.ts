@@ -58,7 +58,7 @@ export interface PortLike {
   start?(): void
 }
 
-/** How the subscriber of `bridgePort` appears on the bus. */
+/** The options of `bridgePort`. */
 export interface BridgeOptions {
   /** Names the port in the bus's `stats()`. */
   readonly label?: string | undefined
@@ -78,7 +78,7 @@ export interface PortBridge {
 
 /**
  * Forwards live events to a port or worker. The peer selects them by posting a `PortRequest`. Events published before
- * that arrives are not forwarded.
+ * that request arrives are not forwarded.
  *
  * The bridge takes one subscriber slot, however many subscriptions the peer has. It posts inside `publish` and queues
  * nothing, so it is never evicted. Ports have no backpressure: close the port if the peer stalls.

@@ -35,7 +35,7 @@ export interface Gap {
   readonly to: number
 }
 
-/** The source of an error: the handler's event if there is one, and the pattern as it was given. */
+/** Where an error came from: the event that was being handled, if any, and the handler's pattern as you passed it. */
 export interface ErrorSource {
   readonly event?: BusEvent
   readonly pattern: string | EventPattern
@@ -49,8 +49,8 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
    */
   readonly lastEventId?: number | undefined
   /**
-   * The epoch that `lastEventId` belongs to. Default: the bus's epoch. If it differs, or `lastEventId` is above the
-   * bus's last ID, a gap is reported and the handler receives all retained events.
+   * The epoch that `lastEventId` belongs to. Default: the bus's epoch. If it differs from the bus's epoch, or
+   * `lastEventId` is above the bus's last ID, a gap is reported and the handler receives all retained events.
    */
   readonly epoch?: string | undefined
   /** Aborting stops the handler like `close()`, and discards queued events. */
@@ -65,15 +65,15 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
   /** Names the subscriber in the bus's `stats()` and diagnostics. */
   readonly label?: string | undefined
   /**
-   * Receives what the handler throws or rejects with, and gaps if there is no `onGap` (an error with `code: 'gap'`,
-   * `from` and `to`). Processing continues. Default: the bus's `onDiagnostic` receives a `callback_error`, as it does
-   * if `onError` throws.
+   * Receives the errors that the handler throws or rejects with. Processing continues. Without `onGap`, it also receives
+   * each gap, as an error with `code: 'gap'`, `from` and `to`. Default: the bus's `onDiagnostic` receives a
+   * `callback_error`. An error that `onError` throws is reported in the same way.
    */
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
   /**
    * Called when events were dropped before the handler received them, whether or not they matched. After an epoch
-   * reset, the IDs belong to the new epoch, and `to` is less than `from` if none were dropped. Unhandled events from
-   * the old epoch are always lost.
+   * reset, `from` and `to` are IDs of the new epoch, and `to` is less than `from` if that epoch has dropped no events.
+   * Unhandled events from the old epoch are always lost.
    */
   readonly onGap?: ((gap: Gap) => unknown) | undefined
 }
@@ -101,14 +101,15 @@ export type Handler<Event> = (event: Event, context: HandlerContext) => unknown
 /** Controls a handler and reports its progress. */
 export interface HandlerSubscription {
   /**
-   * Stops calling the handler and discards queued events. Resolves when running calls finish. If the handler calls this
-   * before its first `await`, that call is not awaited. Idempotent; never rejects.
+   * Stops calling the handler and discards queued events. Resolves when running calls finish. If a handler calls
+   * `close()` before its first `await`, the promise does not wait for that handler call. Idempotent; never rejects.
    */
   readonly close: () => Promise<void>
   /**
    * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId`, with `epoch`, to resume.
    *
-   * It stays before a call that closing aborted: one that was running, and then rejected or had read its `signal`.
+   * It excludes an event whose handler `close()` interrupted, so that event is handled again when you resume. A running
+   * call counts as interrupted if it rejects after `close()`, or if it has read its `signal`.
    */
   readonly position: number
   /** The epoch of `position`. The bus may already be in a later one. */
@@ -123,12 +124,13 @@ export interface HandlerSubscription {
 }
 
 /**
- * Calls `handler` for each matching event, right after the publishing code and never inside `publish`. By default, a
- * returned promise is awaited before the next event. Errors are reported, and processing continues.
+ * Calls `handler` for each matching event. The call comes right after the code that published the event, never inside
+ * `publish`. By default, a returned promise is awaited before the next event. Errors are reported, and processing
+ * continues.
  *
- * The handler runs in the caller's async context, and yields to the event loop about every 10 ms, or later while many
- * handlers together fall behind. A slow handler does not delay other subscribers and is never evicted: it catches up
- * from its queue and then the ring buffer, and events no longer retained are reported as a gap.
+ * The handler runs in the async context of the `handleEvents` call. It yields to the event loop about every 10 ms, or
+ * less often while many handlers are behind. A slow handler does not delay other subscribers and is never evicted. It
+ * catches up from its queue and then from the ring buffer. Events that are no longer retained are reported as a gap.
  *
  * It stops on `close()`, on abort, or after the last event of an ended bus. Until then it is a subscriber, so a
  * `BusRegistry` does not release its bus. The result is already `closed` if the signal is aborted or the bus is closed.

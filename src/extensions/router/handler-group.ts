@@ -13,8 +13,8 @@ export interface GroupMember {
 /** The second argument of a handler, with which it can observe or request its own shutdown. */
 export interface HandlerContext {
   /**
-   * Aborts when the handler is stopped, for any reason. A call that has read it and is still running then counts as
-   * aborted, so `position` stays before its event.
+   * Aborts when the handler is stopped, for any reason. If a call has read this signal and is still running at that
+   * time, it counts as interrupted, and `position` excludes its event.
    */
   readonly signal: AbortSignal
   /**

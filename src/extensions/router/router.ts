@@ -12,13 +12,13 @@ import { type HandlerContext, HandlerGroup } from './handler-group.ts'
 import type { EventPattern } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
 
-/** A pattern for the type, or one for each of system, type and path. */
+/** A pattern for the event's type, or an object with patterns for its system, type and path. */
 export type RoutePattern = string | EventPattern
 
 /** The type that a pattern asks for. */
 type TypeOf<Pattern> = Pattern extends { readonly type?: infer Type } ? Type : Pattern
 
-/** One handler of a router. The object is its identity for `add` and `remove`. */
+/** One handler of a router. `add` and `remove` identify a handler by this object. */
 export interface RouteHandler<Event = never, Pattern extends RoutePattern = RoutePattern> {
   /** Selects the events: a pattern for the type, or `{ system, type, path }`. */
   readonly pattern: Pattern
@@ -61,8 +61,8 @@ export interface RouterOptions<Bus extends BusLike, Patterns extends readonly Ro
   /** Aborting stops the router like `stop()`, and discards queued events. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Receives what a handler throws or rejects with, and an error with `code: 'gap'` for events that a handler missed.
-   * Processing continues. Default: the bus's `onDiagnostic` receives a `callback_error`.
+   * Receives the errors that a handler throws or rejects with, and an error with `code: 'gap'` when a handler has missed
+   * events. Processing continues. Default: the bus's `onDiagnostic` receives a `callback_error`.
    */
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
 }
@@ -103,8 +103,8 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   /**
    * Subscribes a handler to live events. Does nothing if it is already subscribed.
    *
-   * A removed handler may be added again while one of its calls is still running. Both may then run concurrently:
-   * `remove` waits only for the newer one, and `stop()` for both.
+   * A removed handler may be added again while one of its calls is still running. Its old and new calls may then run
+   * concurrently. `remove` waits only for the new calls, and `stop()` waits for all of them.
    *
    * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid handler, `'subscriber_limit_exceeded'`
    * at the bus's `maxSubscribers`, and `'stopped'` after `stop()`.
@@ -122,17 +122,17 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Removes a handler and discards its queued events. Resolves when its running calls finish, even if it was already
-   * removed. A handler may await its own removal only before its first `await`; later, that deadlocks, so use
-   * `context.close()`.
+   * Removes a handler and discards its queued events. Resolves when its running calls finish, even if the handler was
+   * already removed. Inside the handler, use `context.close()` instead: a handler that awaits its own removal after its
+   * first `await` deadlocks.
    */
   async remove(handler: object): Promise<void> {
     await this.#subscribers.get(handler)?.close()
   }
 
   /**
-   * Stops all handlers permanently and discards queued events. Every call resolves when running handlers finish. A
-   * handler may await this only before its first `await`; later, that deadlocks.
+   * Stops all handlers permanently and discards queued events. Resolves when the running handlers finish, even if the
+   * router was already stopped. A handler that awaits `stop()` after its first `await` deadlocks.
    */
   stop(): Promise<void> {
     this.#isStopped = true

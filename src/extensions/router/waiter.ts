@@ -19,8 +19,8 @@ export interface Reply<Event extends BusEvent = BusEvent> {
   /** Whether the last segment of the event's type is `accept` or `accepted`. */
   readonly accepted: boolean
   /**
-   * For a reply that is not accepted: its `data` or `data.error`, if that is an `Error`. An `Error` does not survive a
-   * backend that stores JSON.
+   * For a reply that is not accepted: its `data` or `data.error`, if that is an `Error`. A backend that stores JSON
+   * does not preserve an `Error`.
    */
   readonly error: Error | undefined
 }
