@@ -175,8 +175,8 @@ export interface SharedLog {
    * For `trim`. Deletes the entries up to `toId`, even from an ended log, and calls `onChange` of every follower. The last ID and the
    * epoch stay. Returns `'epoch'`, and does nothing, if the log is gone or has another epoch. Idempotent.
    *
-   * Also deletes the saved states whose `lastEventId` is below `toId`. For a state of another epoch, compare the lower of its
-   * `lastEventId` and `inheritedId`.
+   * Also deletes the saved states whose `lastEventId` is below `toId`. For a state of another epoch, compare `toId` with the lower of the
+   * state's `lastEventId` and the log's `inheritedId`.
    */
   trim?(epoch: string, toId: number): Promise<'epoch' | 'trimmed'>
   /** Called once, before any other method. Without it, events of other processes arrive with the next safety check. */
