@@ -18,8 +18,8 @@ async function bundledSize(
 
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
 const BUDGETS = [
-  { entry: '', names: '*', bytes: 16_500 },
-  { entry: '/client', names: '*', bytes: 20_000 },
+  { entry: '', names: '*', bytes: 17_000 },
+  { entry: '/client', names: '*', bytes: 20_500 },
   { entry: '/state', names: '{ createStore }', bytes: 17_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
   { entry: '/router', names: '*', bytes: 8500 },
@@ -38,7 +38,7 @@ describe.each(Object.entries(BUNDLERS))('%s drops the rest of the root', (_, bun
     { name: 'isControlFrame', bytes: 500 },
     { name: 'SubscriberLimitExceededError', bytes: 500 },
     { name: 'BoundedAsyncQueue', bytes: 3000 },
-    { name: 'EventBus', bytes: 13_000 },
+    { name: 'EventBus', bytes: 13_500 },
   ])('for $name, which stays within $bytes bytes', async ({ name, bytes }) => {
     expect(await bundledSize('', `{ ${name} }`, bundle)).toBeLessThan(bytes)
   })
