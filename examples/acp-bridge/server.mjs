@@ -91,8 +91,8 @@ async function startServer({ commandLine: [command, ...args], agentName, port, o
 
   server.on('upgrade', (req, socket, head) => {
     if (req.url !== '/acp') {
-      if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
-      else socket.on('error', () => {}) // a reset would otherwise crash the process
+      if (server.listenerCount('upgrade') === 1) socket.destroy()
+      else socket.on('error', () => {}) // left to another listener, but a reset must not crash the process
     } else if (isLocal(req)) handleUpgrade(req, socket, head)
     else socket.destroy()
   })

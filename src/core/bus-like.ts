@@ -44,7 +44,8 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   maxQueuedBytes?: number | undefined
   /**
    * What happens when the queue overflows: a policy, not a callback. Default: `'end'`, whereas the HTTP client defaults
-   * to `'resume'`. Without this option or an `onDiagnostic`, an eviction is printed with `console.error`.
+   * to `'resume'`. An eviction is printed with `console.error` unless you set this option explicitly, even to `'end'`, or have an
+   * `onDiagnostic`.
    *
    * - `'end'`: the subscription ends with `client_evicted`, after the queued frames.
    * - `'resume'`: after the queue drains, it continues from the ring buffer. One `state_resync_required` reports events that are no

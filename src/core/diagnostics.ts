@@ -86,8 +86,8 @@ export interface BusStats {
   /** Events that `publish` accepted. */
   readonly published: number
   /**
-   * Events that this bus has delivered but did not publish. They come from other processes, other buses with its key, SQL and
-   * `publishIn`.
+   * Events that this bus has delivered but did not publish. They were published by another process, by another bus with the same `key`, in
+   * SQL, or with `publishIn`.
    */
   readonly received?: number
   /** Subscriptions, streams and channels that were refused at `maxSubscribers`. */

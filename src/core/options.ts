@@ -25,7 +25,7 @@ export interface EventBusOptions {
   maxRingBytes?: number | undefined
   /**
    * Milliseconds after which an event is no longer replayed or returned by `readHistory`. It is deleted about a second later, also on
-   * a quiet bus. Default: no limit. 0 means never, as does `Infinity`. `ringSize` and `maxRingBytes` still apply, and may drop it
+   * a quiet bus. Default: no limit. With 0 or `Infinity`, events never expire. `ringSize` and `maxRingBytes` still apply, and may drop an event
    * earlier.
    */
   maxAgeMs?: number | undefined
@@ -52,9 +52,9 @@ export interface EventBusOptions {
   /** The first event's ID is this value plus one. Default: 0. */
   startAfterId?: number | undefined
   /**
-   * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused it. If neither
-   * the bus nor its registry has a handler, errors, rejected events and evictions of subscribers without `onEvicted` are printed with
-   * `console.error`, at most once a minute for each kind. An exception of the handler is printed in the same way.
+   * Receives rejected events, warnings, evictions, resyncs and errors of callbacks, each after the delivery that caused it. If neither the
+   * bus nor its registry has a handler, `console.error` prints errors, rejected events, and evictions of subscribers that did not set
+   * `onEvicted`. Each kind is printed at most once a minute. An exception of the handler is printed in the same way.
    */
   onDiagnostic?: ((diagnostic: Diagnostic) => void) | undefined
 }

@@ -141,7 +141,8 @@ export class BoundedAsyncQueue<T> implements AsyncIterableIterator<T> {
 
   /**
    * Appends an iterable whose entries are pulled lazily and never count toward the limits. If it throws, that read
-   * rejects and the queue continues with the entries after the iterable. If it is discarded, its `return` is called.
+   * rejects and the queue continues with the entries after the iterable. If the queue discards its entries, it calls `return()` on the
+   * iterable's iterator.
    *
    * Throws a `TypeError` if `values` is not iterable. Does nothing on a closed queue.
    */

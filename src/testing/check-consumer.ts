@@ -24,8 +24,8 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
   /** Returns the expected result for these events. The result of `consume` must deeply equal it. */
   expected(events: NoInfer<Events>): Result | PromiseLike<Result>
   /**
-   * Generates the faults of each scenario, one per request. Default: resets, early closes and gateway errors, all after
-   * the server's `retry: 1` has arrived.
+   * Generates the faults of each scenario, one per request. Default: resets, early closes and gateway errors. None occurs until the client
+   * has received the SSE line `retry: 1`, which shortens its reconnect delay to 1 ms.
    */
   faults?: Arbitrary<readonly Fault[]> | undefined
   /** Options for `sseResponse`, such as `snapshot`. Called once for each bus. Without a snapshot, a new client gets all events. */

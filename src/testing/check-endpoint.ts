@@ -28,8 +28,8 @@ export interface EndpointParameters<Events = AnyEvents, State = unknown>
    */
   events?: Arbitrary<readonly PublishInput<Events>[]> | undefined
   /**
-   * Also checks that the route announces a server restart, gives a new client a cursor, unsubscribes after a disconnect,
-   * tells clients that the bus has ended, and loses nothing silently from a long replay or a burst. Default: false.
+   * Adds the strict checks. The route must announce a server restart, give a new client a cursor, unsubscribe after a disconnect, and tell
+   * clients that the bus has ended. During a long replay or a burst, it must deliver every event or announce the gap. Default: false.
    */
   strict?: boolean | undefined
 }

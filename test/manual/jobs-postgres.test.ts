@@ -98,12 +98,17 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
       withHeartbeats(buses: object, name: string, job: () => Promise<unknown>): Promise<void>
     }>(printedCode(PAGE, 'heartbeats.ts').replace('10_000', '50'), MODULES)
     const { watchJob } = evaluate<{
-      watchJob(url: string, show: (text: string) => void, onSilence: () => void): () => void
+      watchJob(
+        url: string,
+        show: (text: string) => void,
+        onSilence: () => void,
+        onEnd: (result: unknown) => void,
+      ): () => void
     }>(printedCode(PAGE, 'watch-job.ts').replace('35_000', '1500'), MODULES)
     // Handovers come more often than the timeout, and must not restart it.
     const site = await listen((req, res) => nodeEntry.serveSse(server, req, res, { maxDurationMs: 1000 }))
-    const [show, onSilence] = [vi.fn(), vi.fn()]
-    onTestFinished(watchJob(site, show, onSilence))
+    const [show, onSilence, onEnd] = [vi.fn(), vi.fn(), vi.fn()]
+    onTestFinished(watchJob(site, show, onSilence, onEnd))
 
     await withHeartbeats({ get: () => producer }, 'job', async () => {
       await producer.publish({ type: 'text', data: 'one' })
@@ -112,5 +117,8 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
     expect(onSilence).not.toHaveBeenCalled()
     await until(() => onSilence.mock.calls.length === 1)
     expect([show.mock.lastCall, server.lastEventId]).toEqual([['one'], 1])
+    await producer.publish({ type: 'status', data: 'failed' })
+    await until(() => onEnd.mock.calls.length > 0)
+    expect(onEnd.mock.calls).toEqual([['failed']])
   })
 })

@@ -10,8 +10,8 @@ export function listen(bridge: AcpBridge) {
   const upgrade = toNodeUpgradeHandler(bridge.handleUpgrade, sockets)
   server.on('upgrade', (req, socket, head) => {
     if (req.url?.split('?')[0] === '/acp') void upgrade(req, socket, head)
-    else if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
-    else socket.on('error', () => {}) // a reset would otherwise crash the process
+    else if (server.listenerCount('upgrade') === 1) socket.destroy()
+    else socket.on('error', () => {}) // left to another listener, but a reset must not crash the process
   })
   return server.listen(3000, '127.0.0.1')
 }

@@ -8,7 +8,7 @@ const query = 'subscription ($cursor: String) { events(cursor: $cursor) { cursor
 type Data = { events: { cursor: string; frame: AppFrame } }
 
 async function watch(client: Client | SseClient, { onFrame, onEnd, signal }: Listener) {
-  // One object for all attempts: after a normal closure (1000), graphql-ws resends it even with retries disabled.
+  // Update this object in place. After close code 1000, graphql-ws resubscribes with it even if retries are disabled.
   const variables = { cursor: '' }
   while (!signal.aborted) {
     const results = client.iterate<Data>({ query, variables })

@@ -37,8 +37,8 @@ export interface BusRegistryOptions<Made> {
   create?: ((name: string) => Made) | undefined
   /**
    * Milliseconds without subscribers or new events after which a bus is released. An in-memory bus then loses its events, unless your
-   * code still references it. A persistent bus is closed, and forwards later calls of `publish` and `end` to the current bus of its
-   * name, with a warning. Default: 300,000. 0 means never, as does `Infinity`.
+   * code still references it. A persistent bus is closed. If you still call `publish` or `end` on it, it prints a warning and passes the
+   * call to the bus that `get(name)` now returns. Default: 300,000. 0 means never, as does `Infinity`.
    */
   idleMs?: number | undefined
   /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
@@ -57,7 +57,8 @@ export interface BusRegistryOptions<Made> {
   maxTotalBytes?: number | undefined
   /**
    * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. It covers a bus from the moment
-   * that `create` has returned or resolved. An earlier warning is printed, unless the bus has its own handler. It does not cover a
+   * that `create` has returned or resolved. Warnings from before that moment go to the bus's own handler, or to the console if it has none.
+   * It does not cover a
    * wrapper of a bus.
    */
   onDiagnostic?: ((diagnostic: Diagnostic | BackendDiagnostic, name: string) => void) | undefined
@@ -145,7 +146,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
    * Rejections are not cached, so the next call retries.
    *
    * Throws synchronously with `code: 'bus_limit_exceeded'` if `maxBuses` are in use, and rethrows errors from `create`.
-   * Throws or rejects with a `TypeError` if `maxTotalBytes` cannot limit the bus. A closed registry returns a closed bus.
+   * Throws or rejects with a `TypeError` if `maxTotalBytes` is set and `create` returns a kind of bus that it cannot limit, such as a
+   * wrapper. A closed registry returns a closed bus.
    */
   get(name: string): Made {
     const active = this.#active.get(check('name', name, 'string'))

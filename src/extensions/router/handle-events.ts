@@ -108,8 +108,8 @@ export interface HandlerSubscription {
   /**
    * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId`, with `epoch`, to resume.
    *
-   * It excludes an event whose handler `close()` interrupted, so that event is handled again when you resume. A running
-   * call counts as interrupted if it rejects after `close()`, or if it has read its `signal`.
+   * It stays below the ID of an event whose handler was interrupted by `close()` or an abort, so that event and all later ones are handled
+   * when you resume. A call that is still running at that time counts as interrupted if it then rejects, or if it has read its `signal`.
    */
   readonly position: number
   /** The epoch of `position`. The bus may already be in a later one. */

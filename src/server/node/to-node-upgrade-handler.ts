@@ -57,8 +57,8 @@ export interface WebSocketServerLike<Socket> {
  * const upgrade = toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true }))
  * server.on('upgrade', (req, socket, head) => {
  *   if (req.url?.split('?')[0] === '/socket') void upgrade(req, socket, head)
- *   else if (server.listenerCount('upgrade') === 1) socket.destroy() // no other listener will respond
- *   else socket.on('error', () => {}) // a reset would otherwise crash the process
+ *   else if (server.listenerCount('upgrade') === 1) socket.destroy()
+ *   else socket.on('error', () => {}) // left to another listener, but a reset must not crash the process
  * })
  * ```
  */

@@ -16,9 +16,10 @@ export interface AcpLimits {
    */
   maxConnections?: number | undefined
   /**
-   * Maximum running agents across the bridge. At the limit, the bridge closes an agent to make room. It can close an
-   * agent of the same owner that is unused or waits only for disconnected clients, or any owner's agent that has no
-   * connection and no running turn. If there is no such agent, `initialize` gets a 503 or WebSocket close code 1013.
+   * Maximum running agents across the bridge. At the limit, the bridge closes an agent to make room. It first looks for an agent of the
+   * same owner that has no work and no connected client, then for any owner's agent that has no connection and no running turn. As a last
+   * resort, it closes an agent of the same owner whose work waits only for disconnected clients. If there is no such agent, `initialize`
+   * gets a 503 or WebSocket close code 1013.
    * Default: `maxConnections`.
    */
   maxAgents?: number | undefined
