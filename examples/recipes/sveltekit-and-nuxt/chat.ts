@@ -7,7 +7,7 @@ export type Events = { said: Message }
 
 async function createChat() {
   const bus = new EventBus<Events>() // or await a PostgreSQL or Redis bus
-  // An open stream would delay the shutdown by 30 seconds. In development, a handler would swallow Ctrl+C.
+  // An open stream would delay the shutdown by 30 seconds. In development, a SIGINT handler would keep Ctrl+C from stopping the server.
   const stop = new AbortController()
   if (process.env.NODE_ENV !== 'development') process.once('SIGINT', () => stop.abort())
   process.once('SIGTERM', () => stop.abort())

@@ -66,7 +66,7 @@ export interface LogBatch {
   readonly isRepeat?: boolean | undefined
   /** One line of JSON for each event; at most 500. */
   readonly events: readonly string[]
-  /** Entries older than the last `maxEntries` may be trimmed. Always more than a batch. */
+  /** Entries older than the last `maxEntries` may be trimmed. `maxEntries` is always greater than the number of events in a batch. */
   readonly maxEntries: number
   /**
    * Entries older than the newest `maxBytes` bytes may be trimmed, except for the entries of this batch. `Infinity` if there is no
@@ -125,26 +125,28 @@ export type LogErrorKind = 'fatal' | 'rejected' | 'unknown'
  */
 export interface SharedLog {
   /**
-   * Returns the log's bounds. Before that, it atomically starts the epoch `freshEpoch` in two cases: the log does not exist, or the
-   * log still has `seen.epoch` but has lost events. It has lost events if its last ID is below `seen.lastId`, or if that entry has
-   * another `dedupKey`. A trimmed entry is not a loss. The new epoch keeps the remaining entries, and an ended log stays ended. A
+   * Returns the log's bounds. Before it reads the bounds, the method atomically starts a new epoch named `freshEpoch` if the log does not
+   * exist, or if the log's epoch is still `seen.epoch` but the log has lost events. The log has lost events if its last ID is below
+   * `seen.lastId`, or if the entry with the ID `seen.lastId` has a `dedupKey` other than `seen.dedupKey` (unless `seen.dedupKey` is empty).
+   * A trimmed entry is not a loss. The new epoch keeps the remaining entries, and an ended log stays ended. A
    * backend may choose another unique name for the epoch. Use `maxBytes` to compute `firstIdWithinBytes`.
    *
    * With `maxAgeMs`, it first deletes the entries that have reached that age by the backend's clock, and returns `oldestAgeMs`.
-   * Entries without a recorded time count from now. A driver that does not support the option ignores it.
+   * If an entry has no recorded time, its age is measured from this call onward. A driver that does not support the option ignores it.
    */
   sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs?: number): Promise<LogBounds>
   /**
-   * A bus with `readOnly` calls this instead of `sync`, and never writes. Returns what `sync` would, with `firstId` past the entries
-   * that have expired, but changes nothing. Returns null if the log does not exist.
+   * A bus with `readOnly` calls this instead of `sync`, and never writes. Returns the same bounds as `sync`, but does not change the log.
+   * Expired entries stay stored, so `firstId` must skip them. Returns null if the log does not exist.
    */
   inspect?(seen: LogPosition, maxBytes: number, maxAgeMs?: number): Promise<InspectedLog | null>
   /**
    * Appends all events or none, with consecutive IDs, and returns the last ID. If the batch is already stored, returns its
    * last ID and appends nothing. Returns `'epoch'` if the log is gone or has another epoch, and `'ended'` if it has ended.
    *
-   * A batch cannot be recognized once it is trimmed. So if entries after `afterId` are trimmed, also return `'epoch'` for a
-   * repeat, and for any batch whose `afterId` is below the ID of the last repeat that was stored. A driver that remembers
+   * A batch cannot be recognized once it is trimmed. Therefore, if any entries after the batch's `afterId` have been trimmed, return
+   * `'epoch'` in two more cases. The first is a batch that has `isRepeat` set. The second is a batch whose `afterId` is below the last ID
+   * of the most recently stored `isRepeat` batch, because it may be the delayed original of that batch. A driver that remembers
    * batches by other means may return the last ID instead.
    */
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'>
@@ -152,12 +154,14 @@ export interface SharedLog {
    * Enables `idempotencyKey`. It works like `append`, but gets a key for each event, or `''` for an event without one. No key occurs
    * twice in a batch. Store each key with its entry, and delete it with that entry.
    *
-   * After the checks of `append`, and in the same transaction, look up the newest entry with each key, ignoring IDs below `fromId`,
-   * which the bus no longer retains. If any key is found, append nothing, and return an array with one number for each event: the ID
+   * First make the same checks as `append`. Then, in the same transaction, look up the newest entry for each key. Ignore entries with IDs
+   * below `fromId`, because the bus no longer retains them. If any key is found, append nothing, and return an array with one number for
+   * each event: the ID
    * of the entry that has its key, or 0.
    *
-   * The bus then sends the other events as a new batch. If requests can arrive out of order, return `'epoch'` for a batch once a later
-   * batch of the same bus is stored. You can tell from the `dedupKey`, which has the form `<bus>.<number of the batch>`.
+   * The bus then sends the other events as a new batch. If requests can reach the backend out of order, a delayed copy of the original
+   * batch may arrive after the new batch. Therefore, return `'epoch'` for a batch if a later batch from the same bus is already stored. You
+   * can tell from the `dedupKey`, which has the form `<bus>.<number of the batch>`.
    */
   appendWithKeys?(
     batch: LogBatch,
@@ -175,20 +179,22 @@ export interface SharedLog {
    * For `trim`. Deletes the entries up to `toId`, even from an ended log, and calls `onChange` of every follower. The last ID and the
    * epoch stay. Returns `'epoch'`, and does nothing, if the log is gone or has another epoch. Idempotent.
    *
-   * Also deletes the saved states whose `lastEventId` is below `toId`. For a state of another epoch, compare `toId` with the lower of the
-   * state's `lastEventId` and the log's `inheritedId`.
+   * Also deletes the saved states whose `lastEventId` is below `toId`. If a state was saved in a different epoch, delete it if either its
+   * `lastEventId` or the log's `inheritedId` is below `toId`.
    */
   trim?(epoch: string, toId: number): Promise<'epoch' | 'trimmed'>
   /** Called once, before any other method. Without it, events of other processes arrive with the next safety check. */
   watch?(follower: LogFollower): void
   /**
-   * Called with false when the bus gets its first reader, and with true when the last one leaves. A handle starts idle. While
-   * it is idle, the driver should send no pings for it, and may stop its hints if it says so with `isPaused`. Must not throw.
+   * Called with false when the bus gets its first reader, and with true when the last one leaves. A handle starts idle. While the handle is
+   * idle, the driver should not ping the backend on its behalf. The driver may also stop calling `onEntries` and `onChange`, provided that
+   * it sets `isPaused` to true. Must not throw.
    */
   setIdle?(isIdle: boolean): void
   /**
-   * Whether hints are stopped or incomplete while the handle is idle. Read after each `sync` and around `setIdle`. If so, the idle bus
-   * keeps its safety check, and catches up for its first reader. Default: true without `watch`, otherwise false.
+   * Whether hints are stopped or incomplete while the handle is idle. Read after each `sync` and around `setIdle`. If `isPaused` is true,
+   * the bus keeps running its safety check while it is idle, and catches up with the log when its first reader arrives. Default: true
+   * without `watch`, otherwise false.
    */
   readonly isPaused?: boolean | undefined
   /**
@@ -201,12 +207,15 @@ export interface SharedLog {
   /** For `storeAs`. Returns the state saved under this name, whatever its epoch, or null. */
   loadState?(name: string): Promise<LogState | null>
   /**
-   * For `storeAs`. Replaces the saved state, unless that has the same epoch and a greater `lastEventId`. Also does nothing if
-   * `state.epoch` is not the log's epoch, if `sync(seen)` would start a new one, or if the entry after the state is
-   * deleted: a late save must not bring back what a `trim` has erased.
+   * For `storeAs`. Replaces the saved state, unless that has the same epoch and a greater `lastEventId`. The method also does nothing if
+   * `state.epoch` is not the log's epoch, if `sync(seen)` would start a new epoch, or if the entry with the ID `state.lastEventId + 1` has
+   * been deleted. The last condition keeps a late save from restoring data that `trim` has erased.
    */
   saveState?(name: string, state: LogState, seen: LogPosition): Promise<void>
-  /** For `trim`, which waits for states that still need the events. Without it, only projections of the trimming bus are protected. */
+  /**
+   * Lists the saved states. Before `bus.trim()` deletes events, it uses this list to wait until the saved states include those events.
+   * Without it, only projections of the trimming bus are protected.
+   */
   listStates?(): Promise<readonly ListedState[]>
   /** Called once, after all other methods. Releases what this handle holds; the log itself stays. */
   close?(): void | Promise<void>
