@@ -53,8 +53,8 @@ export interface ResyncGateOptions<Events = AnyEvents> {
 export interface ResyncGate<Events = AnyEvents> {
   /**
    * Takes one frame and returns the frames to apply now, in order: usually just that frame, or nothing if the frame is
-   * buffered or already in the state. If `onResync` has failed, `push` throws that error once, and the next call
-   * returns the frames.
+   * buffered or already in the state. If `onResync` has failed, `push` still accepts the frame but throws that error once. The next call
+   * returns any frames that the failed call would have returned.
    */
   push(frame: Frame<Events>): Frame<Events>[]
   /**

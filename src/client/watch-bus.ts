@@ -42,8 +42,8 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
    */
   onReset?: (() => unknown) | undefined
   /**
-   * Called with `'connecting'`, and then with each change. `error` is set only with `'closed'`: if the stream has failed, or has ended
-   * before `onReset` could be retried.
+   * Called with `'connecting'`, and then with each change. `error` is set only when the status is `'closed'`, and only if the stream has
+   * failed, or has ended before a rejected `onReset` call could be retried.
    */
   // biome-ignore lint/suspicious/noExplicitAny: `onReset` may throw an error with any `code`, and callbacks may declare their own.
   onStatus?: ((status: WatchStatus, error: (Error & { code?: any }) | undefined) => unknown) | undefined

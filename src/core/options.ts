@@ -138,7 +138,7 @@ export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
 
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkSubscribeOptions(options: SubscribeOptions, bus: SubscriberDefaults) {
-  rejectListener(options, 'handleEvents')
+  rejectListener(options, 'handleEvents of resumable-bus/router')
   warnOfMisspelledOptions(options, SUBSCRIBE_OPTIONS)
   const lastEventId =
     option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER) ??

@@ -85,7 +85,7 @@ export function rejectOptions(options: object, names: readonly string[], why: st
 }
 
 /** For the options of a function that returns an iterator, where users of an emitter pass an event type or a listener. */
-export function rejectListener(options: unknown, alternative?: 'handleEvents' | 'watchBus'): void {
+export function rejectListener(options: unknown, alternative?: string): void {
   if (typeof options !== 'function' && typeof options !== 'string') return
   const remedy = `Read the result with for await${alternative ? `, or use ${alternative}, which takes a callback` : ''}`
   throw wrongType('options', 'of type object', options, remedy)

@@ -222,8 +222,9 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   /**
    * Appends an event to the log. Events are stored in call order, at most once each.
    *
-   * Resolves with the event, after a JSON round trip, once this bus has delivered it; later subscribers without a
-   * cursor do not receive it. Resolves with undefined if the bus has ended or the input is invalid, including data that
+   * Resolves once this bus has delivered the event, so a subscriber that joins afterward without a cursor does not receive the event. The
+   * resolved value is the event after a JSON round trip. Resolves with undefined if the bus has ended or the input is invalid, including
+   * data that
    * is not JSON-serializable. The `event_rejected` diagnostic gives the reason.
    *
    * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend stores nothing for this bus within
@@ -235,7 +236,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * With `{ idempotencyKey }`, a retry in any process resolves with the first event and delivers nothing, for as long as that event is
    * retained. A backend that cannot store keys rejects with `code: 'backend_unsupported'` or `'schema_outdated'`.
    *
-   * Awaiting is optional. The promise never causes an unhandled rejection, and a diagnostic reports that events are lost.
+   * Awaiting is optional. The promise never causes an unhandled rejection. If events are lost because a publish fails, the bus reports the
+   * loss in a diagnostic.
    */
   publish<Ignored = never>(
     input: PublishInput<Inputs>,
@@ -265,8 +267,9 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * Registers a subscriber synchronously. Without a cursor, it receives the events after this bus's `lastEventId`. With a cursor,
    * delivery starts after the cursor is checked against the log, so the cursor may come from another process or be ahead of this one.
    *
-   * While the backend is unavailable, replays wait and live subscriptions stay open. `state_resync_required` reports events
-   * trimmed before a slow reader reached them, and a deleted or replaced log. A fatal error of the driver rejects
+   * While the backend is unavailable, replays wait and live subscriptions stay open. The subscriber receives `state_resync_required` if it
+   * reads so slowly that events are trimmed before it reaches them, or if the log is deleted or replaced. A fatal error of the driver
+   * rejects
    * the replay's next read and ends the subscription. Returns and throws like `EventBus.subscribe`.
    */
   subscribe(options: SubscribeOptions<EventOf<Events>> = {}): Subscription<Frame<Events>> {

@@ -13,8 +13,8 @@ import { checkPool, type PostgresPool } from './pool.ts'
 export interface PostgresBusOptions extends LogBusOptions {
   /**
    * A `Pool` of `pg`. Its settings and `connect` listeners are copied for the connections that a process shares. No queries are sent
-   * on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails. A Proxy
-   * is resolved when the bus opens.
+   * on it, so it may be exhausted or ended. Changes to its `options`, such as a new password, apply when a connection fails. If the pool is
+   * a JavaScript `Proxy`, the bus keeps the pool that the proxy points to when the bus opens.
    */
   pool: PostgresPool
   /**
@@ -30,7 +30,8 @@ export interface PostgresBusOptions extends LogBusOptions {
   /** Goes before `key`. SQL functions take the key with its prefix. Default: none. */
   prefix?: string | undefined
   /**
-   * Milliseconds until the log is deleted after its last bus closes and its last event. Default: 0, which means never. Positive values
+   * The log is deleted this many milliseconds after its last bus closes or its last event is published, whichever is later. Default: 0,
+   * which means never. Positive values
    * below 3000 are raised to 3000. An open bus renews the log three times per `ttlMs`, even while it is idle, so a short `ttlMs` costs
    * writes for every open bus. Ignored with `readOnly`.
    */

@@ -10,10 +10,11 @@ import { checkClient, keyPrefixOf, type RedisClient } from './client.ts'
 /** The options of `createRedisBus`: where the stream is and when it expires, and all options of `createLogBus`. */
 export interface RedisBusOptions extends LogBusOptions {
   /**
-   * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. Its settings are copied for the
-   * connections that a process shares, so it may be closed or busy. The bus stays in the database that the client has selected when
-   * the bus opens. To find out which one that is, it sends one `CLIENT INFO` on a connected client of `redis`. A Proxy is resolved
-   * when the bus opens.
+   * A client of `redis` or `ioredis` 5 or later, for a single server, Sentinel or a Cluster. The buses of a process share their own
+   * connections, which copy this client's settings, so the client itself may be closed or busy. The bus stays in the database that the
+   * client has selected when
+   * the bus opens. If the client is from the `redis` package and is connected, the bus sends one `CLIENT INFO` command on it to identify
+   * that database. If the client is a JavaScript `Proxy`, the bus keeps the client that the proxy points to when the bus opens.
    */
   client: RedisClient
   /**

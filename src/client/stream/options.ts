@@ -68,7 +68,7 @@ export interface SseOptions {
    * The base retry delay in milliseconds, which doubles with each consecutive failure; 0 retries immediately. The
    * server's `retry:` field replaces it, and `serveSse` sends one by default. Default: 3000.
    *
-   * The first retry after a healthy connection happens within 500 ms, at most once every ten seconds.
+   * When a healthy connection drops, the first retry happens within 500 ms. The client makes such a fast retry at most once every ten seconds.
    */
   retryMs?: number | undefined
   /**
@@ -114,7 +114,10 @@ export interface SseOptions {
    * such as the next poll or a handover at the server's `maxDurationMs`.
    */
   onOpen?: ((open: SseOpen) => void) | undefined
-  /** Called after a connection has failed or dropped, before the delay that precedes the next attempt. */
+  /**
+   * Called after a connection has failed or dropped, before the delay that precedes the next attempt. Without this callback, a wrong host
+   * or port is retried silently.
+   */
   onRetry?: ((retry: SseRetry) => void) | undefined
   /**
    * Called for each skipped block; the cursor still advances. `connectBus` skips invalid frames, with the `SyntaxError`

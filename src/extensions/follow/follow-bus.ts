@@ -96,7 +96,7 @@ export function followBus<Events = AnyEvents>(
   options: FollowBusOptions<EventOf<Events>> = {},
 ): BusFollower<EventOf<Events>> {
   checkBus(bus)
-  rejectListener(options, 'handleEvents')
+  rejectListener(options, 'handleEvents of resumable-bus/router')
   const { cursor, from, ...shared } = readOptions(options as FollowBusOptions, FOLLOW_RULES)
   // Ignoring these would lose the events of every disconnect.
   rejectOptions(options, ['lastEventId', 'epoch'], 'is not an option of followBus: pass cursor')

@@ -20,9 +20,9 @@ export interface ProjectionOptions<State, Event = BusEvent> {
    * whenever the bus loses events. If it fails, takes longer than a minute, or returns a state older than the retained
    * events, `ready` rejects and `load` is retried after 1 to 30 seconds.
    *
-   * Return the `epoch` that `save` was given. After a restart, an in-memory bus has a new epoch and its IDs start
-   * again. The projection then keeps the state and applies all new events to it. Without `epoch`, it would skip the new
-   * events up to `lastEventId`.
+   * Include the `epoch` that was passed to `save` in the result. After a restart, an in-memory bus has a new epoch and its IDs start again.
+   * The saved `epoch` lets the projection detect the restart, so that it keeps the loaded state and applies all new events to it. Without
+   * `epoch`, the projection would skip the new events whose IDs are at or below the saved `lastEventId`.
    */
   load?: (() => LoadedSnapshot<State> | PromiseLike<LoadedSnapshot<State>>) | undefined
   /**

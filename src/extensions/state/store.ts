@@ -75,8 +75,8 @@ export interface StateStore<State> {
   readonly getSnapshot: () => State
   /**
    * Calls the listener after the state or status changes, once per batch of events. Subscribing does not call it.
-   * Returns a function that unsubscribes. Exceptions of the listener are reported as uncaught in a page, and printed
-   * elsewhere.
+   * Returns a function that unsubscribes. If the listener throws, a browser page reports the exception as an uncaught error. In other
+   * environments, the exception is printed.
    */
   readonly subscribe: (listener: () => void) => () => void
   /**
@@ -90,7 +90,8 @@ export interface StateStore<State> {
    */
   readonly error: unknown
   /**
-   * Resolves when the store is live for the first time: it has a state and the events published before it connected. If it closes
+   * Resolves when the store first becomes live, which means that it has received a state and applied the events that were published before
+   * it connected. If it closes
    * first, rejects with `error`, or else with `code: 'ended_early'`. Rejects with `code: 'invalid_argument'` for a relative URL
    * outside a browser. Never causes an unhandled rejection. With `lazy`, it stays pending until a listener subscribes.
    */

@@ -8,7 +8,7 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   /**
    * Identifies the user who sent a request, and must not read the body. Only the owner can read or stop a run, and each
    * owner has separate keys and names. If it returns nothing, the handler still runs, so authenticate requests
-   * yourself. Only the call that started such a run has access to it.
+   * yourself. A run that has no owner is accessible only to the client call that started it.
    *
    * Default: a run is accessible to the call that started it, and to requests with identical credential headers.
    */

@@ -183,8 +183,8 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
    * property when each piece of work starts.
    *
    * The abort reason is the argument of `cancel`, if there was one. Otherwise it is an `AbortError`. Its `code` is
-   * `'cancelled'` after `cancel`. After a close, it is the reason that `onClose` receives, or `'closed'` if there is
-   * none.
+   * `'cancelled'` after `cancel`. After the session has closed, the `code` is the reason that `onClose` receives, or `'closed'` if there is
+   * no reason.
    */
   get signal(): AbortSignal {
     return this.#controller.signal
@@ -196,8 +196,9 @@ export class ResumableSession<Bus extends BusLike = BusLike> {
    * the client receives everything not yet sent. Unacknowledged replies keep their position among the events, and
    * replies after the last event follow `replay_complete`.
    *
-   * The previous transport is closed with `session_taken_over`, so that its client does not reconnect. If both clients
-   * sent a cursor, it is closed without a reason instead, because they may be one client with a delayed request. If
+   * The previous transport is closed with `session_taken_over`, so that its client does not reconnect. If both the previous client and the
+   * new client sent a cursor, the previous transport is closed without a reason instead, because both requests may come from the same
+   * client, with one of them delayed. If
    * both keep reconnecting, one of them receives `session_taken_over`.
    *
    * Returns false in four cases. If the session is closed, the new transport is closed with `gone`. If the transport is

@@ -153,8 +153,9 @@ export interface SseStreamOptions<Events = AnyEvents>
    * Called for each frame of each stream, whereas the built-in formats encode each event once for all streams. Disables
    * ephemeral events.
    *
-   * An event's ID must be `<epoch>:<id>`, as `formatSseFrame` writes it with `epoch`. Otherwise a warning is printed, unless `cursor`
-   * says that this is intended. The ID of a snapshot is added to its last block.
+   * An event's ID must be `<epoch>:<id>`, as `formatSseFrame` writes it with `epoch`. Otherwise a warning is printed, unless you set
+   * `cursor` to `'id'` for IDs without an epoch, or to `false` for no IDs. If this function returns several SSE blocks for a snapshot, the
+   * server adds the snapshot's ID to the last block that has data.
    *
    * An exception is reported as `callback_error`. If the frame was an event, the client gets `state_resync_required` in
    * its place.
@@ -162,9 +163,8 @@ export interface SseStreamOptions<Events = AnyEvents>
   format?: ((frame: Frame<Events>) => string | undefined) | undefined
   /**
    * The query parameter that holds the cursor if there is no `Last-Event-ID` header. Default: `'lastEventId'`. If you
-   * rename it, a `lastEventId` parameter still takes precedence when its cursor has an epoch. If your IDs have no
-   * epoch, as with `cursor: 'id'`, pass the same name as `cursorParam` to clients on another origin, or they miss
-   * events when they reconnect.
+   * rename it, a `lastEventId` parameter still takes precedence when its cursor has an epoch. If your IDs have no epoch, as with `cursor:
+   * 'id'`, clients on another origin must set their `cursorParam` option to the same name. Otherwise, they miss events when they reconnect.
    */
   lastEventIdParam?: string | undefined
   /**

@@ -23,7 +23,7 @@ export interface SseTransportOptions
   cursor?: false | undefined
   /**
    * Whether to send `event: cursor` blocks with empty data. Disable them for clients that parse every `data:` line as
-   * JSON. Only a later event then acknowledges a reply. Default: true.
+   * JSON. Without these blocks, a client can acknowledge a reply only after it has received a later event. Default: true.
    */
   cursorBlocks?: boolean | undefined
 }

@@ -18,7 +18,8 @@ export interface AcpLimits {
   /**
    * Maximum running agents across the bridge. At the limit, the bridge closes an agent to make room. It first looks for an agent of the
    * same owner that has no work and no connected client, then for any owner's agent that has no connection and no running turn. As a last
-   * resort, it closes an agent of the same owner whose work waits only for disconnected clients. If there is no such agent, `initialize`
+   * resort, it closes one of the same owner's agents whose only remaining work is waiting for a response from a disconnected client. If
+   * there is no such agent, `initialize`
    * gets a 503 or WebSocket close code 1013.
    * Default: `maxConnections`.
    */
@@ -113,8 +114,8 @@ export interface AcpBridgeOptions {
    * it immediately. After it has expired, the client must load the session again. The session's turn is then canceled,
    * unless another client is in the session or `agentGraceMs` applies. Default: 60,000.
    *
-   * A client also has this long to open the stream of a new session. If this option is 0, it has `connectionGraceMs`
-   * for that.
+   * A client also has this long to open the stream of a new session. If this option is 0, the client must open that stream within
+   * `connectionGraceMs` instead.
    */
   sessionGraceMs?: number | undefined
   /**
@@ -143,9 +144,9 @@ export interface AcpBridgeOptions {
    */
   maxUnattendedMs?: number | undefined
   /**
-   * How many milliseconds an agent may stay silent about a session that it was asked to create, fork, load, resume,
-   * close, archive or delete; 0 or `Infinity` disables the timeout. The request then fails with `data.code` set to
-   * `open_timeout`. The bridge also cancels the request in the agent, unless it is a request to end the session. Time
+   * How many milliseconds the bridge waits for any message about a session after asking the agent to create, fork, load, resume, close,
+   * archive or delete that session; 0 or `Infinity` disables the timeout. When the timeout expires, the request fails with `data.code` set
+   * to `open_timeout`. The bridge also cancels the request in the agent, unless it is a request to end the session. Time
    * that the agent spends waiting for a client's response does not count, except when it waits for the response to an
    * extension request. Default: 600,000 (10 minutes).
    */
