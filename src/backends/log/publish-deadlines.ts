@@ -52,20 +52,25 @@ export class PublishDeadlines {
     this.#total += size
     if (!this.#cancelTimer) {
       this.#progressAt = time
-      this.#startTimer(ticket)
+      this.#startTimer(ticket, time)
     }
     return ticket
   }
 
   /** The backend has stored a batch of this bus or returned its duplicates, or the bus has delivered one of its events. */
   onProgress(): void {
+    if (!this.#cancelTimer) return
     this.#progressAt = now()
     // The timer is in its extra wait for a blocked event loop, which the next batch may need again.
-    if (this.#progressAt >= this.#timerDueAt) this.#startTimer(this.#backlog.oldest())
+    if (this.#progressAt >= this.#timerDueAt) this.#startTimer(this.#backlog.oldest(), this.#progressAt)
   }
 
   /** Takes what a new batch has left unsent, and returns how many of the oldest must fail for overload. */
   excessOf(unsent: readonly { readonly ticket: Ticket }[]): number {
+    if (unsent.length === 0) {
+      this.#onCaughtUp()
+      return 0
+    }
     const time = now()
     const isOverdue = (index: number): boolean => (unsent[index]?.ticket.overdueAt ?? Infinity) <= time
     const sizeFrom = (index: number): number => this.#total - (unsent[index]?.ticket.offset ?? this.#total)
@@ -74,13 +79,12 @@ export class PublishDeadlines {
     while (isOverdue(count) && sizeFrom(count) > this.#limit) count++
     this.#hasOverdue = isOverdue(count)
     if (count > 0) this.isOverloaded = true
-    if (unsent.length === 0) this.#onCaughtUp()
     return count
   }
 
   /** Nothing is pending. */
   reset(): void {
-    this.#startTimer(undefined)
+    this.#stopTimer()
     this.#onCaughtUp()
   }
 
@@ -90,18 +94,23 @@ export class PublishDeadlines {
   }
 
   /** One timer, for the oldest publish: none expires before it. */
-  #startTimer(oldest: Ticket | undefined): void {
+  #startTimer(oldest: Ticket | undefined, time: number): void {
+    this.#stopTimer()
+    if (!oldest) return
+    this.#timerDueAt = Math.max(oldest.overdueAt, this.#progressAt + this.#timeoutMs)
+    // Without the rounding error of the sum, a fake clock reaches the timeout after exactly `timeoutMs`.
+    const ms = Math.min(Math.ceil(Math.max(0, this.#timerDueAt - time)), this.#timeoutMs)
+    this.#cancelTimer = afterTimeout(ms, () => this.#onTimeout(), 'awaited')
+  }
+
+  #stopTimer(): void {
     this.#cancelTimer?.()
     this.#cancelTimer = undefined
-    this.#timerDueAt = Math.max(oldest?.overdueAt ?? Infinity, this.#progressAt + this.#timeoutMs)
-    if (!oldest) return
-    const ms = Math.ceil(Math.max(0, this.#timerDueAt - now()))
-    this.#cancelTimer = afterTimeout(ms, () => this.#onTimeout(), 'awaited')
   }
 
   #onTimeout(): void {
     const time = now()
     if (this.#progressAt + this.#timeoutMs <= time) this.#backlog.expire(time)
-    this.#startTimer(this.#backlog.oldest())
+    this.#startTimer(this.#backlog.oldest(), now())
   }
 }

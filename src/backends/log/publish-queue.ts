@@ -149,9 +149,9 @@ export class PublishQueue {
     if (batch === undefined || !dedupKey?.startsWith(`${batch.dedupKey}.`)) return
     const place = Number(dedupKey.slice(batch.dedupKey.length + 1))
     if (!(place >= 1 && place <= batch.publishes.length)) return
-    this.#deadlines.onProgress()
     batch.firstId = event.id + 1 - place
     this.#confirm(batch, place, event)
+    this.#deadlines.onProgress()
   }
 
   /** The bus continues elsewhere in the log, or in another epoch. */
