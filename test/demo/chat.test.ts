@@ -8,6 +8,10 @@ const START = fileURLToPath(new URL('../../examples/chat/start.mjs', import.meta
 const PATIENCE = { timeout: 60_000 }
 /** The last words of the whole answer. */
 const LAST_WORDS = 'the fetch that it was given.'
+const WORD_MS = 20
+
+/** The model repeats the question word by word, so this one keeps a response running while a slow browser acts on it. */
+const questionLasting = (ms: number) => 'word '.repeat(ms / WORD_MS)
 
 describeInBrowser('the page of the chat example', () => {
   let browser: Browser
@@ -31,28 +35,30 @@ describeInBrowser('the page of the chat example', () => {
   })
 
   const open = async () => {
-    served = await startServing(process.execPath, [START], { PORT: '0', WORD_MS: '20' })
+    served = await startServing(process.execPath, [START], { PORT: '0', WORD_MS: `${WORD_MS}` })
     page = await (await browser.newContext({ viewport: { width: 1280, height: 844 } })).newPage()
     faults = faultsOf(page, (text) => /net::ERR_/.test(text))
     await page.goto(served.url)
     await page.locator('.empty').waitFor(PATIENCE)
   }
-  const ask = async () => {
-    await page.fill('.composer input', 'Are you whole?')
+  const ask = async (question = 'Are you whole?') => {
+    await page.fill('.composer input', question)
     await page.click('.composer button')
   }
   const waitForWords = (text: string, on = page) =>
     on.locator('.assistant', { hasText: text }).waitFor(PATIENCE)
+  const waitForSuccess = (verb: string, nth = 0) =>
+    page.locator(`.connections .${verb} code`, { hasText: /^2/ }).nth(nth).waitFor(PATIENCE)
   const answer = (on = page) => on.locator('.assistant').last().textContent()
 
   it('shows one answer of one run through cuts, a reload and a second tab', async () => {
     await open()
-    await ask()
-    for (const words of ['You wrote', 'Disconnect', 'Reload the page']) {
-      await waitForWords(words)
+    await ask(questionLasting(15_000))
+    await waitForWords('You wrote')
+    for (let disconnects = 0; disconnects < 3; disconnects++) {
       await page.click('#cut')
+      await waitForSuccess('resume', disconnects)
     }
-    await page.locator('.connections .resume').nth(2).waitFor(PATIENCE)
     await page.reload()
     const second = await page.context().newPage()
     await second.goto(page.url())
@@ -70,13 +76,13 @@ describeInBrowser('the page of the chat example', () => {
 
   it('stops an answer, also one that was joined after a reload', async () => {
     await open()
-    await ask()
+    await ask(questionLasting(3 * PATIENCE.timeout))
     await waitForWords('You wrote')
     await page.reload()
-    await waitForWords('While I write')
+    await waitForWords('You wrote')
     await page.click('#stop')
     await page.locator('#stop:disabled').waitFor(PATIENCE)
-    await page.locator('.connections .stop').waitFor(PATIENCE)
+    await waitForSuccess('stop')
     await page.reload()
     await page.locator('.connections', { hasText: 'No response' }).waitFor(PATIENCE)
     expect((await page.locator('.assistant').allTextContents()).join()).not.toContain(LAST_WORDS)
