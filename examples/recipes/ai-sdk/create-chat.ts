@@ -43,5 +43,6 @@ export const createChat = (options?: ResumableOptions) =>
   resumable(respond, {
     ownerOf,
     nameOf: async (request) => runName(ownerOf(request), (await request.json()).id),
+    maxDurationMs: 60_000,
     ...options,
   })

@@ -26,7 +26,7 @@ const server = createServer((req, res) => {
   const header = req.headers['last-event-id']
   const cursor = parseCursor(header)
   if (header && !cursor) return void res.writeHead(400).end() // ignoring it would replay everything
-  const transport = sseTransport(req, res, { epoch: opened.bus.epoch, retryMs: 1000 })
+  const transport = sseTransport(req, res, { epoch: opened.bus.epoch, retryMs: 1000, maxDurationMs: 60_000 })
   // A new page starts from 0.
   const attached = session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
   if (attached) clearTimeout(opened.attachTimeout)
