@@ -13,7 +13,7 @@ import { toNodeHandler, toNodeUpgradeHandler } from '../dist/node.js'
 import { fail, forkCompanion } from './harness/tools.mjs'
 
 const bridge = { name: 'Bridge', create: createBridge }
-const sdk = { name: 'SDK `AcpServer`', create: createSdkServer }
+const sdk = { name: 'SDK `AcpServer` (cannot replay)', create: createSdkServer }
 
 export default ['HTTP', 'WebSocket'].flatMap((transport) =>
   [1, 2].flatMap((version) => [

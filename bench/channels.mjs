@@ -35,7 +35,7 @@ const WORKLOADS = {
 const multiplexed = { name: 'serveChannels', create: createChannels, open: openChannels }
 const resumed = { ...multiplexed, name: 'serveChannels, resumed', resumes: true }
 const sse = { name: '`serveSse`', create: createSse, open: openSse, channels: 1 }
-const socketIo = { name: 'Socket.IO rooms', create: createSocketIo, open: openSocketIo }
+const socketIo = { name: 'Socket.IO rooms (cannot replay)', create: createSocketIo, open: openSocketIo }
 
 export default [
   cpuBenchmark(20, { rounds: 2, warmups: 2, samples: 4 }),

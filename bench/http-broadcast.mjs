@@ -18,7 +18,7 @@ import { BYTE_LIMITS, fail, forkCompanion, temporaryDatabase } from './harness/t
 const bus = { name: 'In memory', create: createBus }
 const limitedBus = { name: 'Byte limits', create: createBus, limits: BYTE_LIMITS }
 const bareWrite = { name: 'Bare `res.write`', create: createBareWrite }
-const betterSse = { name: 'better-sse', create: createBetterSse }
+const betterSse = { name: 'better-sse (cannot replay)', create: createBetterSse }
 
 export default [
   {

@@ -33,7 +33,7 @@ export default [
     prepare: prepareResponses,
     rows: [
       {
-        title: 'Median first byte of 100 responses that start together, 70 ms round trip',
+        title: 'Median first byte of 100 responses that start together, 70 ms round trip, already connected',
         unit: 's',
         subject: responses,
         pick: ({ seconds }) => seconds,

@@ -45,7 +45,7 @@ export default [
         title: '1,000 chunks to 10 readers',
         unit: 'ms',
         subject: bus,
-        baselines: [{ name: 'resumable-stream', open: openResumableStream }],
+        baselines: [{ name: 'resumable-stream (stores no chunks)', open: openResumableStream }],
       },
     ],
   },

@@ -12,7 +12,7 @@ export default {
       title: '`connectBus`, per 300-byte event',
       unit: 'ns',
       subject: { name: 'connectBus', create: createClient },
-      baselines: [{ name: 'eventsource-parser with `JSON.parse`', create: createBareParser }],
+      baselines: [{ name: 'eventsource-parser with `JSON.parse` (only parses)', create: createBareParser }],
     },
   ],
 }

@@ -44,7 +44,8 @@ const NOISE_PERCENT = 20
 const SINGULAR = { timers: 'timer', bytes: 'byte' }
 
 const RATIOS = `Parentheses give our result divided by the other. Lower is better, except for events/s.
-Brackets give the range of the middle half of the samples, where that exceeds ${NOISE_PERCENT}% of the median.`
+Brackets give the range of the middle half of the samples, where that exceeds ${NOISE_PERCENT}% of the median.
+A note after a name, such as "cannot replay", marks a comparison that is not like for like, because that contender does less work.`
 
 const BUSY_ROOM = `In a busy room, ${USERS} users each POST one 200-byte event at a time to one server process, and every client reads every event.
 Throughput counts the events that reach all clients when the users never pause. Latency counts from when an event was due.
@@ -52,9 +53,19 @@ Each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would ke
 
 const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
 once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. The figures for 100 responses are medians of three samples, and the others are from one.
+The time to the first byte runs from the request to the response headers, and excludes connecting. For \`resumable\`, it includes creating the log that stores the response.
+resumable-stream keeps the tokens only in the memory of the process that writes them, so it does less work.
 A first byte that takes seconds means that the machine, which also runs the backend and the readers, cannot sustain that load.`
 
 const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
+
+/** What a reader of a section's table must know to compare its figures. */
+const SECTION_NOTES = {
+  ...CAPTIONS,
+  'Event bus':
+    'Of the other libraries, only RxJS keeps a history, in a `ReplaySubject`. The rest cannot replay, so they do less work.',
+  Router: 'The emitters in this section keep no history and cannot replay, so they do less work.',
+}
 
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
@@ -134,7 +145,7 @@ function wherePeersLead(rows) {
 function sections(rows) {
   return [...new Set([...SECTION_ORDER, ...rows.map((row) => row.section)])].flatMap((section) => {
     const own = rows.filter((row) => row.section === section)
-    return own.length > 0 ? [`## ${section}`, table(own)] : []
+    return own.length > 0 ? [`## ${section}`, SECTION_NOTES[section], table(own)].filter(Boolean) : []
   })
 }
 
