@@ -14,8 +14,8 @@ export default {
       unit: 'ns',
       subject: { name: 'AwaitService', create: createAwaitService },
       baselines: [
-        { name: '`events.once`', create: createEventsOnce, timeoutMs: 30_000 },
-        { name: '`events.once` without timeout', create: createEventsOnce },
+        { name: '`events.once` (cannot replay)', create: createEventsOnce, timeoutMs: 30_000 },
+        { name: '`events.once` without timeout (cannot replay)', create: createEventsOnce },
       ],
     },
   ],
