@@ -31,7 +31,7 @@ const LOADS = [{ count: 10_000 }, { count: 100_000 }, { count: 10_000, roundTrip
 export default BACKENDS.flatMap(({ section, start, bus, bare }) =>
   LOADS.map(({ count, roundTripMs }) => {
     const subject = { name: `${section} bus`, open: bus }
-    const baselines = [{ name: 'Bare client, same batches (delivers nothing)', open: bare }]
+    const baselines = [{ name: 'Bare client, same batches (returns no events)', open: bare }]
     const title = `Unawaited burst of ${count.toLocaleString('en')} events${roundTripMs ? `, ${roundTripMs} ms round trip` : ''}`
     return {
       section,
