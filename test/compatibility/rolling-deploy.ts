@@ -25,7 +25,7 @@ type Package = typeof current
 type Open = (version: Package, key: string) => Promise<LogBus>
 
 /** The oldest release that can run beside this one, and the latest. Each has a `package.tar.gz` in `fixtures`. */
-export const RELEASES = ['e65251c', '8d01851'] as const
+export const RELEASES = ['e65251c', '1925ab1'] as const
 type Version = (typeof RELEASES)[number] | 'current'
 
 export const ORDERS = RELEASES.flatMap((release): [Version, Version][] => [

@@ -11,6 +11,7 @@ import commit0a07283 from './fixtures/0a07283/written.json'
 import commit2ddedf8 from './fixtures/2ddedf8/written.json'
 import commit8d01851 from './fixtures/8d01851/written.json'
 import commit795e5b6 from './fixtures/795e5b6/written.json'
+import commit1925ab1 from './fixtures/1925ab1/written.json'
 import d4b5b25 from './fixtures/d4b5b25/written.json'
 import e173b88 from './fixtures/e173b88/written.json'
 import e65251c from './fixtures/e65251c/written.json'
@@ -228,6 +229,7 @@ export const VERSIONS = [
   { version: '795e5b6', folder: '795e5b6', dump: '795e5b6', stored: commit795e5b6 },
   { version: '0a07283', folder: '0a07283', dump: '0a07283', stored: commit0a07283 },
   { version: '8d01851', folder: '8d01851', dump: '8d01851', stored: commit8d01851 },
+  { version: '1925ab1', folder: '1925ab1', dump: '1925ab1', stored: commit1925ab1 },
 ]
 
 export function testBackend(
@@ -236,7 +238,7 @@ export function testBackend(
   load: Load,
 ): void {
   testStoredData(stored[backend], load)
-  const withKeys = [e173b88, commit795e5b6, commit0a07283, commit8d01851].find(
+  const withKeys = [e173b88, commit795e5b6, commit0a07283, commit8d01851, commit1925ab1].find(
     (version) => version === stored,
   )
   const withHistory = [d4b5b25, commit2ddedf8, withKeys].find((version) => version === stored)

@@ -19,6 +19,7 @@ for (const [commit, describeWithServer, server] of [
   ['795e5b6', describeOnPostgres, PostgresServer],
   ['0a07283', describeOnPostgres, PostgresServer],
   ['8d01851', describeOnPostgres, PostgresServer],
+  ['1925ab1', describeOnPostgres, PostgresServer],
 ] as const) {
   describeWithServer(`a program that uses the exports of ${commit}`, () => {
     test.each(FORMATS)('runs as $format without a warning', async ({ format, type }) => {

@@ -18,6 +18,7 @@ describe.each([
   '795e5b6',
   '0a07283',
   '8d01851',
+  '1925ab1',
 ] as const)('a program that uses the exports of %s', (commit) => {
   test.each(FORMATS)('compiles as $format under $resolution', async ({ type, resolution }) => {
     const program = await copyConsumer(project(), commit, type)

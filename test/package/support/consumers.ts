@@ -13,6 +13,7 @@ const FOLDERS = {
   '795e5b6': 'consumer-795e5b6',
   '0a07283': 'consumer-0a07283',
   '8d01851': 'consumer-8d01851',
+  '1925ab1': 'consumer-1925ab1',
 }
 
 export const FORMATS = [
