@@ -39,6 +39,19 @@ const LOAD_TESTS = [
   'test/server/stream/load.property.heavy.test.ts',
 ]
 
+/**
+ * What depends on the version of Node.js, Redis or PostgreSQL, besides the quick tests. `.ci/run` repeats only these on a second set of
+ * versions.
+ */
+const VERSION_TESTS = {
+  heavy: ['test/{server/node,backends/sqlite,conformance}/**/*.heavy', 'test/**/*sqlite.heavy'],
+  server: ['test/conformance/*{redis,postgres}'],
+}
+
+const { heavy, server } = process.env.ONLY_VERSION_TESTS
+  ? VERSION_TESTS
+  : { heavy: [HEAVY_TESTS], server: SERVER_TESTS }
+
 /** Files that take minutes, or nearly so. Started late, one of them would leave the other workers idle. */
 const LONG_TESTS =
   /\/test\/(conformance\/postgres|backends\/redis\/cluster|hosts\/(install|next)|demo\/live\.|server\/node\/channel-memory|package\/(readme|types))/
@@ -77,14 +90,17 @@ function withClockProject(name: string, files: string[], { exclude = [], ...opti
   ]
 }
 
+/** `npm test` needs none of these libraries, so that a fresh clone starts it sooner. */
+const LIBRARIES = { globalSetup: ['test/support/install-libraries.ts'] }
+
 const BUILT = {
-  globalSetup: ['test/package/support/pack.ts'],
+  globalSetup: [...LIBRARIES.globalSetup, 'test/package/support/pack.ts'],
   testTimeout: 120_000,
   hookTimeout: 120_000,
 }
 
 /** Groups run one after the other, so that a compiler or a browser cannot starve a server into a failover. */
-const SERVER_GROUP = { sequence: { groupOrder: 1 } }
+const SERVER_GROUP = { ...LIBRARIES, sequence: { groupOrder: 1 } }
 const INTEGRATION_GROUP = { sequence: { groupOrder: 2 } }
 
 export default defineConfig({
@@ -104,6 +120,7 @@ export default defineConfig({
     // The limits are for tests that hang. On a busy machine, sound ones take longer than the defaults.
     testTimeout: 60_000,
     hookTimeout: 60_000,
+    expect: { poll: { timeout: 30_000 } },
     sequence: { sequencer: LongFirst },
     coverage: {
       include: ['src/**/*.ts'],
@@ -115,9 +132,9 @@ export default defineConfig({
       ...withClockProject('unit-quick', ['test/**/*'], {
         exclude: [...NOT_UNIT_TESTS, `${HEAVY_TESTS}{,.clock}.test.ts`],
       }),
-      ...withClockProject('unit-heavy', [HEAVY_TESTS], { exclude: NOT_UNIT_TESTS }),
+      ...withClockProject('unit-heavy', heavy, { ...LIBRARIES, exclude: NOT_UNIT_TESTS }),
       project('package', { ...BUILT, include: ['test/package/**/*.test.ts'] }),
-      ...withClockProject('server', SERVER_TESTS, { ...SERVER_GROUP, exclude: [BUILT_TESTS] }),
+      ...withClockProject('server', server, { ...SERVER_GROUP, exclude: [BUILT_TESTS] }),
       project('valkey', {
         ...SERVER_GROUP,
         ...SHARED_PROCESS,

@@ -10,7 +10,8 @@ export function setUp() {
   if (outdated(`${root}/bench/node_modules/.package-lock.json`, [`${root}/bench/package-lock.json`])) {
     npm('ci', '--prefix', 'bench')
   }
-  if (outdated(`${root}/dist/index.js`, [`${root}/src`, `${root}/tsup.config.ts`])) npm('run', 'build')
+  const inputs = ['src', 'scripts', 'tsup.config.ts'].map((path) => `${root}/${path}`)
+  if (outdated(`${root}/dist/index.js`, inputs)) npm('run', 'build')
 }
 
 function outdated(product, sources) {

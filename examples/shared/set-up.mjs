@@ -9,9 +9,6 @@ import { lstatSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** An example imports ES modules. Declarations and CommonJS would take five times as long. */
-const WHAT_RUNS = ['--format', 'esm', '--no-dts']
-
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 
 /** Milliseconds of the last change; 0 where nothing is there, so that it is older than anything. */
@@ -42,7 +39,10 @@ const buildIsDue = () => {
       changedAt(`dist/${name}.js`),
     ),
   )
-  return built < Math.max(newestIn('src'), changedAt('tsup.config.ts'), changedAt('tsconfig.json'))
+  return (
+    built <
+    Math.max(...['src', 'scripts'].map(newestIn), ...['tsup.config.ts', 'tsconfig.json'].map(changedAt))
+  )
 }
 
 /** The npm that started us, by this very Node; the one on the path where another tool did. */
@@ -92,5 +92,5 @@ export async function install(title) {
 /** Resolves once the package can be imported. Exits if it cannot be built. */
 export async function setUp(title) {
   await install(title)
-  if (buildIsDue()) await step('building', ['run', 'build', '--', ...WHAT_RUNS])
+  if (buildIsDue()) await step('building', ['run', 'build', '--', '--esm-only'])
 }

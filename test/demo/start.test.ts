@@ -179,13 +179,13 @@ describe('the server', () => {
 describe('the set-up before it', () => {
   const install = 'ci --include=dev'
   /** Only what runs: the page is not to wait for declarations. */
-  const build = 'run build -- --format esm --no-dts'
+  const build = 'run build -- --esm-only'
 
   /** A clone with a stand-in for npm that takes all the standard input it can get. */
   function clone({ builds = true } = {}) {
     mkdirSync(join(folder, 'src'))
     writeFileSync(join(folder, 'src', 'index.ts'), '')
-    for (const path of ['examples/live', 'examples/shared']) {
+    for (const path of ['examples/live', 'examples/shared', 'scripts']) {
       cpSync(join(root, path), join(folder, path), { recursive: true })
     }
     for (const name of ['package.json', 'package-lock.json', 'tsup.config.ts', 'tsconfig.json']) {

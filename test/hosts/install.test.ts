@@ -105,7 +105,7 @@ describeOnNode24('installing the package', () => {
     const { name, version, main, files, scripts } = project().manifest
     const source = await temporaryFolder()
     const write = (path: string, value: object) => writeFile(join(source, path), JSON.stringify(value))
-    await mkdir(join(source, 'builder'))
+    for (const folder of ['builder', 'scripts']) await mkdir(join(source, folder))
     await write('package.json', {
       name,
       version,
@@ -114,11 +114,12 @@ describeOnNode24('installing the package', () => {
       scripts,
       devDependencies: { tsup: 'file:./builder' },
     })
-    await write('builder/package.json', { name: 'tsup', version: '1.0.0', bin: 'build.sh' })
+    await write('builder/package.json', { name: 'tsup', version: '1.0.0' })
     await writeFile(
-      join(source, 'builder/build.sh'),
-      `#!/bin/sh\nmkdir -p dist && echo 'exports.isBuilt = true' > ${main}`,
+      join(source, 'builder/index.js'),
+      `require('node:child_process').execSync("mkdir -p dist && echo 'exports.isBuilt = true' > ${main}")`,
     )
+    await writeFile(join(source, 'scripts/build.mjs'), "import 'tsup'")
     const url = `git+${pathToFileURL(await createRepository(source))}`
 
     const app = await createApp()

@@ -1,4 +1,4 @@
-/** Installs what `npm run test:all` needs beyond the development dependencies. Whatever is up to date stays. */
+/** Installs what `npm run test:hosts` needs beyond the development dependencies. Whatever is up to date stays. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 

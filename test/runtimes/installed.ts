@@ -1,4 +1,4 @@
-/** The runtimes and servers that `npm run test:all` installs beside this file, as programs. They are not on the PATH. */
+/** The runtimes and servers that `npm run test:hosts` installs beside this file, as programs. They are not on the PATH. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -2,13 +2,16 @@
  * Runs the unit and server tests on another version of Node.js, against the newest Redis and PostgreSQL. The default Node.js
  * tests the system's servers, so two runs cover both versions of each.
  *
- *   node test/runtimes/on-node.mjs 24 [arguments of Vitest]
+ *   node test/runtimes/on-node.mjs 24 [--short] [arguments of Vitest]
+ *
+ * `--short` runs only the tests that depend on those versions.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { chmodSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { delimiter, dirname, join } from 'node:path'
 
-const [version, ...args] = process.argv.slice(2)
+const [version, ...rest] = process.argv.slice(2)
+const args = rest.filter((argument) => argument !== '--short')
 const here = import.meta.dirname
 const root = join(here, '../..')
 const programs = join(here, 'node_modules')
@@ -43,6 +46,7 @@ const env = {
   REDIS_URL: '',
   DATABASE_URL: '',
   WITHOUT_LOAD_TESTS: args.length === 0 ? '1' : '',
+  ONLY_VERSION_TESTS: rest.includes('--short') ? '1' : '',
 }
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--project=unit*', '--project=server*', ...args]
 process.exitCode = spawnSync(node, vitest, { cwd: root, env, stdio: 'inherit' }).status ?? 1
