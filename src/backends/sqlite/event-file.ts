@@ -5,25 +5,24 @@
 
 import type { BusEvent } from '../../core/event.ts'
 import type { StoredState } from '../../extensions/snapshot/state-keeper.ts'
-import { createError } from '../../util/errors.ts'
-import { printUnhandled } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
 import { AgeLimits } from './age-limits.ts'
 import { Connection } from './connection.ts'
+import { CrashDetection } from './crash-detection.ts'
 import { fileId, openFile, pathOf, type SqliteDatabase } from './database.ts'
 import { DeferredWrites } from './deferred-writes.ts'
-import { lastIdOf, olderCopy, trimLog } from './delete-events.ts'
+import { olderCopy, trimLog } from './delete-events.ts'
 import { errorOf, SqliteBusError, transactionError } from './errors.ts'
 import { Health } from './health.ts'
 import { LastEvent } from './last-event.ts'
-import { bootId, isSameBoot, uptimeMs } from './machine.ts'
+import { LogExpiry } from './log-expiry.ts'
 import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import { parseEvents } from './parse-events.ts'
 import { type PinnedDatabase, pinDatabase } from './pin.ts'
 import { boundsOf, type LogPage, pagesOf } from './read-log.ts'
 import { RowCache } from './row-cache.ts'
-import { type LogRow, TABLES_VERSION, Tables, UNSAVED_ID } from './tables.ts'
+import { type LogRow, Tables, UNSAVED_ID } from './tables.ts'
 import { WriteQueue } from './write-queue.ts'
 
 const RETRY_MS = 1000
@@ -74,16 +73,14 @@ export class EventFile {
   readonly #tables: Tables
   /** Undefined where the database is in memory. */
   readonly #lastEvent: LastEvent | undefined
+  readonly #crashDetection: CrashDetection
+  readonly #expiry: LogExpiry
   readonly #ages: AgeLimits
   readonly #deferred: DeferredWrites
   readonly #health: Health
   readonly #cache = new RowCache()
   readonly #logs = new Map<string, OpenLog>()
-  /** The age of the file when the machine was started; below 0 where the file is younger. */
-  #ageAtBoot = 0
-  #isSynced = false
   #cancelCloseRetry = () => {}
-  #cancelExpiry = () => {}
   /** Set while the file has no bus, but the user's transaction or iterator keeps it from closing. */
   retryClose: (() => void) | undefined
 
@@ -120,6 +117,7 @@ export class EventFile {
     this.#tables = new Tables(this.#connection)
     this.#deferred = new DeferredWrites(this.#connection)
     this.#health = new Health(this.#tables, this.name)
+    const parts = { name: this.name, tables: this.#tables, deferred: this.#deferred }
     const { isBusy } = this.#connection
     let lastEvent: LastEvent | undefined
     try {
@@ -130,7 +128,8 @@ export class EventFile {
       else throw transactionError(this.name)
       if (this.path) lastEvent = new LastEvent(`${this.path}-last`)
       this.#lastEvent = lastEvent
-      this.#begin(isBusy)
+      this.#crashDetection = new CrashDetection({ ...parts, lastEvent })
+      this.#crashDetection.begin(isBusy)
       // The file is there now.
       this.#id = idOf(source)
     } catch (error) {
@@ -141,9 +140,7 @@ export class EventFile {
       throw errorOf(error, this.name)
     }
     this.#ages = new AgeLimits({
-      name: this.name,
-      tables: this.#tables,
-      deferred: this.#deferred,
+      ...parts,
       logs: this.#logs,
       storeStates: (log) => this.queue.storeStates(log),
     })
@@ -155,6 +152,12 @@ export class EventFile {
       this.#health,
       this.name,
     )
+    this.#expiry = new LogExpiry({
+      ...parts,
+      queue: this.queue,
+      lastEvent,
+      crashDetection: this.#crashDetection,
+    })
     openFiles().set(this.#id, this)
   }
 
@@ -198,7 +201,7 @@ export class EventFile {
   #open<Result>(key: string, ttlMs: number, maxAgeMs: number, read: (opened: OpenedLog) => Result): Result {
     try {
       this.queue.prepareRead()
-      this.#dropExpired()
+      this.#expiry.dropExpired()
       this.#ages.expire()
       const { log: number, epoch, has_ended } = this.#openRow(key, ttlMs)
       const known = this.#logs.get(key) ?? this.queue.pendingLog(key)
@@ -373,135 +376,21 @@ export class EventFile {
       this.#logs.delete(log.key)
       log.cancelWarning?.()
       log.trimCache(Infinity)
-      const expiresAt = this.#age + ttlMs
-      if (ttlMs > 0) this.#deferred.add(`close ${log.key}`, () => this.#expireLog(log, expiresAt))
+      this.#expiry.start(log, ttlMs)
     }
     this.#deferred.tryFlush()
     this.#closeUnused()
     this.#health.leave(log, reader)
   }
 
-  #expireLog(log: OpenLog, at: number): void {
-    this.#connection.transaction(() => {
-      this.#tables.expireLog(log.number, at)
-      // After a crash, another machine continues from the age that was written last.
-      this.#writeState(this.#isSynced)
-    })
-    this.#awaitExpiry()
-  }
-
-  get #age(): number {
-    return this.#ageAtBoot + uptimeMs()
-  }
-
-  /** Takes the file over from the process that had it before. In a transaction of the user, it only reads for now. */
-  #begin(isBusy: boolean): void {
-    const tables = this.#tables
-    if (!tables.hasUtf8) {
-      throw new SqliteBusError('file_unavailable', `${this.name} is encoded as UTF-16, but UTF-8 is required`)
-    }
-    const { version } = tables
-    if (version !== undefined && version > TABLES_VERSION) {
-      throw new SqliteBusError('file_too_new', `${this.name} was written by a later version of resumable-bus`)
-    }
-    const before = version === undefined ? undefined : tables.readFile()
-    const boot = bootId()
-    const isSame = before !== undefined && isSameBoot(before.boot ?? undefined, boot)
-    const mayLackEvents = before && ((before.unsynced && !isSame) || !this.#hasLastEvent())
-    if (isBusy && mayLackEvents) throw transactionError(this.name)
-    // SQLite may have put pages of several ages together.
-    if (mayLackEvents && !tables.isSound)
-      throw createError('file_damaged', 'the database pages are inconsistent', { type: SyntaxError })
-    // The uptime of another boot says nothing about the file, which may have just been moved to this machine.
-    // Some containers count their own time, and begin anew on a machine that goes on. The file does not get younger by that.
-    const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : uptimeMs()
-    this.#ageAtBoot = (before?.age_ms ?? 0) - uptimeBefore
-    this.#deferred.runOrAdd('begin', () => {
-      if (isBusy) this.#connection.lock()
-      this.#connection.transaction(() => {
-        tables.create()
-        tables.addMissingTimes(Date.now())
-        if (mayLackEvents) tables.renewEpochs()
-        tables.expireOpenLogs(this.#age)
-        this.#writeState(false)
-      })
-      if (mayLackEvents || !before) this.#lastEvent?.clear()
-      // This commit has waited for the disk: events that are lost with the machine leave a trace.
-      this.#connection.syncsCommits = false
-    })
-  }
-
-  /** False where events are missing, or may be: without the file that names the last one, this is not known. */
-  #hasLastEvent(): boolean {
-    if (!this.#lastEvent) return true
-    const { isNew, log, id } = this.#lastEvent
-    if (isNew) return false
-    // The note may be a little older than the last event, and its own may have left the ring already.
-    return id === 0 || this.#tables.hasRowOf(log, id) || lastIdOf(this.#tables, log) >= id
-  }
-
   /** From now on, each commit waits for the disk, and so does what was committed before. */
   syncCommits(): void {
-    if (this.#isSynced) return
     try {
-      this.#deferred.runOrAdd('sync', () => {
-        this.#connection.syncsCommits = true
-        this.#writeState(true)
-        this.#isSynced = true
-      })
+      this.#crashDetection.syncCommits()
     } catch (error) {
       this.#closeUnused()
       throw errorOf(error, this.name)
     }
-  }
-
-  #writeState(isSynced: boolean): void {
-    this.#tables.writeFile({
-      unsynced: isSynced ? 0 : 1,
-      age_ms: this.#age,
-      boot: bootId() ?? null,
-      uptime_ms: uptimeMs(),
-    })
-  }
-
-  #dropExpired(): void {
-    // The user may roll the deletion back.
-    if (this.#connection.isBusy) {
-      this.#awaitExpiry(RETRY_MS)
-      return
-    }
-    // Pending writes may reopen a log, and pending events must not outlive theirs.
-    this.#deferred.flush()
-    const expired = this.#tables.expiredLogs(this.#age).filter((log) => !this.queue.hasPending(log))
-    if (expired.length > 0) {
-      const lastEvent = this.#lastEvent
-      if (lastEvent && expired.includes(lastEvent.log)) {
-        // The last event must not be looked for when it is gone.
-        const { log, id } = this.#tables.leaveTrace()
-        lastEvent.note(log, id)
-      }
-      // The small file may still name an earlier event.
-      lastEvent?.write()
-      this.#tables.deleteLogs(expired)
-    }
-    this.#awaitExpiry(this.queue.isFailing ? RETRY_MS : 1)
-  }
-
-  /** Waits for the log that expires next. */
-  #awaitExpiry(minDelayMs = 1): void {
-    this.#dropExpiredIn(Math.max((this.#tables.nextExpiry ?? Infinity) - this.#age, minDelayMs))
-  }
-
-  #dropExpiredIn(ms: number): void {
-    this.#cancelExpiry()
-    this.#cancelExpiry = after(ms, () => {
-      try {
-        this.#dropExpired()
-      } catch (error) {
-        printUnhandled('expired keys could not be deleted from SQLite', errorOf(error, this.name))
-        this.#dropExpiredIn(RETRY_MS)
-      }
-    })
   }
 
   #closeUnused(): void {
@@ -522,11 +411,11 @@ export class EventFile {
     try {
       this.#deferred.flush()
       this.#connection.syncsCommits = true
-      this.#writeState(true)
+      this.#crashDetection.writeState(true)
     } catch {
       // As if the process had died. The next one finds what is stored.
     }
-    this.#cancelExpiry()
+    this.#expiry.stop()
     this.#ages.stop()
     this.#deferred.clear()
     this.#health.clear()
