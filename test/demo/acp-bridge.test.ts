@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { speakTo, startAcp, startByNpm, Tether } from './acp.ts'
+import { createGate } from '../support/gate.ts'
+import { speakTo, startAcp, startByNpm, startGatedAcp, Tether, THOUGHT_WORDS } from './acp.ts'
 import { endAll, type Served } from './demo.ts'
 
 let served: Served | undefined
@@ -18,12 +19,15 @@ afterEach(async () => {
 
 describe('the agent of the example', () => {
   it('completes a turn across a disconnect, with one permission request', async () => {
-    served = await startAcp()
+    const gate = await createGate()
+    served = await startGatedAcp(gate)
     const speaker = await speakTo(served.url)
     const turn = speaker.prompt('Is it whole?')
+    gate.allow(THOUGHT_WORDS + 20)
     await speaker.reads(40)
     const before = speaker.text.length
     await speaker.disconnect()
+    gate.allow(Infinity)
     expect(await turn).toBe('end_turn')
     const { text } = await speaker.record()
     expect(speaker.text).toBe(text)
@@ -84,7 +88,9 @@ describe('the end', () => {
   )
 
   it('in the middle of a turn is no other', async () => {
-    served = await startAcp()
+    const gate = await createGate()
+    gate.allow(THOUGHT_WORDS + 20)
+    served = await startGatedAcp(gate)
     const speaker = await speakTo(served.url)
     // The client waits for a bridge that comes back, and its prompt with it.
     speaker.prompt('And now?').catch(() => {})

@@ -1,6 +1,7 @@
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest'
-import { startAcp, Tether } from './acp.ts'
+import { createGate, type Gate } from '../support/gate.ts'
+import { startAcp, startGatedAcp, Tether, THOUGHT_WORDS } from './acp.ts'
 import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served } from './demo.ts'
 
@@ -31,12 +32,19 @@ describeInBrowser('the page of the ACP example', () => {
     expect(faults).toEqual([])
   })
 
-  const open = async (agent: string[] = []) => {
-    served = await startAcp(...agent)
+  const open = async (agent: string[] = [], gate?: Gate) => {
+    served = await (gate ? startGatedAcp(gate, ...agent) : startAcp(...agent))
     page = await (await browser.newContext({ viewport: { width: 1280, height: 844 } })).newPage()
     // Resetting connections is what these tests do, and an agent that does not start is a 500.
     faults = faultsOf(page, (text, url) => /net::ERR_|\b500\b/.test(text) && url.endsWith('/acp'))
     await page.goto(served.url)
+  }
+  /** The turn stops at the pause after these, until the test allows more. */
+  const openGated = async (pauses: number, flags: string[] = []) => {
+    const gate = await createGate()
+    gate.allow(pauses)
+    await open(flags, gate)
+    return gate
   }
   const waitFor = (selector: string) => page.locator(selector).first().waitFor(PATIENCE)
   const waitForWords = (text: string) => page.locator('.response', { hasText: text }).waitFor(PATIENCE)
@@ -47,6 +55,13 @@ describeInBrowser('the page of the ACP example', () => {
     await page.click('#send')
   }
   const allow = () => page.locator('.choices button').first().click(PATIENCE)
+  /** The page stays offline until `reconnect`, however short the server's outage is. */
+  const disconnect = async () => {
+    await page.route('**/acp', (route) => route.abort())
+    await page.click('#disconnect')
+    await waitFor('[data-state="lost"]')
+  }
+  const reconnect = () => page.unroute('**/acp')
   /** Words and marks of the response in their order, each run of one kind once. */
   const runs = () =>
     page
@@ -56,11 +71,16 @@ describeInBrowser('the page of the ACP example', () => {
   const number = async (id: string) => Number(await page.textContent(`#${id}`))
 
   it('completes a response across a disconnect, and highlights what was replayed', async () => {
-    await open()
+    const gate = await openGated(THOUGHT_WORDS + 3)
     await ask('Is it whole?')
     await allow()
-    await waitForWords('3. I run')
-    await page.click('#disconnect')
+    await waitForWords('1. You asked')
+    await disconnect()
+    gate.allow(20)
+    await gate.holds(1)
+    await reconnect()
+    await waitFor('[data-mark="live"]')
+    gate.allow(Infinity)
     await waitFor('[data-complete]')
 
     expect(await page.getAttribute('.result', 'data-complete')).toBe('true')
@@ -80,10 +100,18 @@ describeInBrowser('the page of the ACP example', () => {
   })
 
   it('shows a permission request that was sent during a disconnect once', async () => {
-    await open()
+    const gate = await openGated(0)
     await ask('May you?')
     await waitFor('.thought')
-    await page.click('#disconnect')
+    await disconnect()
+    gate.allow(Infinity)
+    // Another tab shows when the bridge has the request.
+    const second = await page.context().newPage()
+    await second.goto(page.url())
+    await second.locator('.choices').waitFor(PATIENCE)
+    await second.close()
+    expect(await page.locator('.permission').count()).toBe(0)
+    await reconnect()
     await allow()
     await waitFor('[data-complete="true"]')
     expect(await page.locator('.permission').count()).toBe(1)
@@ -93,9 +121,10 @@ describeInBrowser('the page of the ACP example', () => {
     await open()
     await ask('May you?')
     await waitFor('.choices')
-    await page.click('#disconnect')
-    await waitFor('[data-state="lost"]')
+    await disconnect()
     await allow()
+    await page.locator('#happened', { hasText: /POST response.{0,40}no response/ }).waitFor(PATIENCE)
+    await reconnect()
     await waitFor('[data-complete="true"]')
     expect(await page.textContent('.permission .card-head span')).toBe('you chose: Allow once')
   })
@@ -119,7 +148,7 @@ describeInBrowser('the page of the ACP example', () => {
     'keeps its conversation across reloads and in a second tab (version $version)',
     async ({ version, flags }) => {
       const prompt = '<b>Is it</b> &amp; text?'
-      await open(flags)
+      const gate = await openGated(THOUGHT_WORDS + 3, flags)
       await ask(prompt)
       expect(await page.textContent('#source')).toContain(`ACP version ${version}.`)
       await waitFor('.choices')
@@ -132,8 +161,10 @@ describeInBrowser('the page of the ACP example', () => {
       await second.goto(page.url())
       await second.locator('.choices button').first().click(PATIENCE)
       await page.locator('.permission', { hasText: 'no longer needed' }).waitFor(PATIENCE)
-      await waitForWords('2. I')
+      await waitForWords('1. You asked')
       await page.reload()
+      await waitFor('#stop:enabled')
+      gate.allow(Infinity)
       await second.locator('[data-complete="true"]').waitFor(PATIENCE)
       await ready()
 
@@ -194,18 +225,16 @@ describeInBrowser('the page of the ACP example', () => {
   })
 
   it('fits every window width and has readable contrast in both color schemes, in each state', async () => {
-    await open()
+    const gate = await openGated(THOUGHT_WORDS + 80)
     await ask(`${'x'.repeat(300)} and ${'word '.repeat(50)}`)
     await waitFor('.choices')
     await expectReadable(page, 'asking')
     await allow()
     await waitForWords('3. I')
-    // Keeps the page disconnected until it has been checked.
-    await page.route('**/acp', (route) => route.abort())
-    await page.click('#disconnect')
-    await waitFor('[data-state="lost"]')
+    await disconnect()
     await expectReadable(page, 'disconnected')
-    await page.unroute('**/acp')
+    gate.allow(Infinity)
+    await reconnect()
     await waitFor('[data-complete]')
     await expectReadable(page, 'complete')
   })

@@ -1,6 +1,7 @@
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest'
-import { startAcp } from './acp.ts'
+import { createGate, type Gate } from '../support/gate.ts'
+import { startGatedAcp, THOUGHT_WORDS } from './acp.ts'
 import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served } from './demo.ts'
 
@@ -10,6 +11,7 @@ describeInBrowser('the page with ten sessions', () => {
   let browser: Browser
   let context: BrowserContext
   let served: Served
+  let gate: Gate
   let faults: string[]
 
   beforeAll(async () => {
@@ -21,7 +23,9 @@ describeInBrowser('the page with ten sessions', () => {
   })
 
   beforeEach(async () => {
-    served = await startAcp()
+    gate = await createGate()
+    gate.allow(10 * THOUGHT_WORDS)
+    served = await startGatedAcp(gate)
     context = await browser.newContext()
     faults = []
   })
@@ -53,14 +57,18 @@ describeInBrowser('the page with ten sessions', () => {
   it('resumes all turns after a reload, and in a second tab, which can grant permissions', async () => {
     const page = await open()
     await page.click('#send')
+    await expect.poll(() => page.locator('.choices').count(), PATIENCE).toBe(10)
     for (let session = 0; session < 9; session++) await allow(page, session)
-    await waitForWords(page, '3.', 9)
+    await gate.holds(9)
+    gate.allow(9)
+    await waitForWords(page, '1.', 9)
     await page.reload()
     await page.locator('#send:enabled').waitFor(PATIENCE)
 
     const second = await open(page.url())
     await allow(second, 9)
     await page.locator('.choices').waitFor({ state: 'detached', ...PATIENCE })
+    gate.allow(Infinity)
     await waitForWords(page, '12.', 10)
     await waitForWords(second, '12.', 10)
     const whole = Array.from({ length: 12 }, (_, index) => index + 1)

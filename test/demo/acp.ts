@@ -4,17 +4,25 @@ import { fileURLToPath } from 'node:url'
 import { client } from '@agentclientprotocol/sdk'
 import { onTestFinished } from 'vitest'
 import { createAcpHttpStream } from '../../src/integrations/acp/index.ts'
-import { type Served, startServing } from './demo.ts'
+import type { Gate } from '../support/gate.ts'
+import { gatedBy, type Served, startServing } from './demo.ts'
 
 const START = fileURLToPath(new URL('../../examples/acp-bridge/start.mjs', import.meta.url))
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const TETHERED = fileURLToPath(new URL('tethered-agent.mjs', import.meta.url))
-/** Fast, so that a turn takes three seconds or so; the outage is long enough to miss some of it. */
-const PACE = { AGENT_PACE_MS: '20', CUT_MS: '250', PORT: '0' }
+/** Short, since no test relies on these times: one that acts during a turn or an outage holds it. */
+const PACE = { AGENT_PACE_MS: '1', CUT_MS: '50', PORT: '0' }
+
+/** The agent pauses after each word of its thought. It then asks for permission, and pauses in its tool and after each further word. */
+export const THOUGHT_WORDS = 15
 
 /** `npm run acp`, or `npm run acp -- <agent>`, without npm. */
 export const startAcp = (...agent: string[]): Promise<Served> =>
   startServing(process.execPath, [START, ...agent], PACE)
+
+/** The example's own agent, which goes only as far as the gate allows. */
+export const startGatedAcp = (gate: Gate, ...flags: string[]): Promise<Served> =>
+  startServing(process.execPath, [START, ...flags], { ...PACE, ...gatedBy(gate) })
 
 /** The very command, npm included. */
 export const startByNpm = (...agent: string[]): Promise<Served> =>

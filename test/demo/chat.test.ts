@@ -1,17 +1,16 @@
 import { fileURLToPath } from 'node:url'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
+import { createGate } from '../support/gate.ts'
 import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
-import { endAll, type Served, startServing } from './demo.ts'
+import { endAll, gatedBy, type Served, startServing } from './demo.ts'
 
 const START = fileURLToPath(new URL('../../examples/chat/start.mjs', import.meta.url))
 const PATIENCE = { timeout: 60_000 }
 /** The last words of the whole answer. */
 const LAST_WORDS = 'the fetch that it was given.'
-const WORD_MS = 20
-
-/** The model repeats the question word by word, so this one keeps a response running while a slow browser acts on it. */
-const questionLasting = (ms: number) => 'word '.repeat(ms / WORD_MS)
+/** The model pauses before each word. These take it past its tool call, to the words "You wrote". */
+const FIRST_WORDS = 13
 
 describeInBrowser('the page of the chat example', () => {
   let browser: Browser
@@ -34,15 +33,19 @@ describeInBrowser('the page of the chat example', () => {
     expect(faults).toEqual([])
   })
 
+  /** The response stops after its first words, until the test allows more. */
   const open = async () => {
-    served = await startServing(process.execPath, [START], { PORT: '0', WORD_MS: `${WORD_MS}` })
+    const gate = await createGate()
+    gate.allow(FIRST_WORDS)
+    served = await startServing(process.execPath, [START], { PORT: '0', ...gatedBy(gate) })
     page = await (await browser.newContext({ viewport: { width: 1280, height: 844 } })).newPage()
     faults = faultsOf(page, (text) => /net::ERR_/.test(text))
     await page.goto(served.url)
     await page.locator('.empty').waitFor(PATIENCE)
+    return gate
   }
-  const ask = async (question = 'Are you whole?') => {
-    await page.fill('.composer input', question)
+  const ask = async () => {
+    await page.fill('.composer input', 'Are you whole?')
     await page.click('.composer button')
   }
   const waitForWords = (text: string, on = page) =>
@@ -52,16 +55,19 @@ describeInBrowser('the page of the chat example', () => {
   const answer = (on = page) => on.locator('.assistant').last().textContent()
 
   it('shows one answer of one run through cuts, a reload and a second tab', async () => {
-    await open()
-    await ask(questionLasting(15_000))
+    const gate = await open()
+    await ask()
     await waitForWords('You wrote')
     for (let disconnects = 0; disconnects < 3; disconnects++) {
       await page.click('#cut')
+      gate.allow(10)
       await waitForSuccess('resume', disconnects)
     }
     await page.reload()
     const second = await page.context().newPage()
     await second.goto(page.url())
+    await Promise.all([waitForWords('You wrote'), waitForWords('You wrote', second)])
+    gate.allow(Infinity)
     await Promise.all([waitForWords(LAST_WORDS), waitForWords(LAST_WORDS, second)])
     expect(await answer()).toBe(await answer(second))
     expect(await answer()).toContain('Run 1 of the handler')
@@ -75,14 +81,17 @@ describeInBrowser('the page of the chat example', () => {
   })
 
   it('stops an answer, also one that was joined after a reload', async () => {
-    await open()
-    await ask(questionLasting(3 * PATIENCE.timeout))
+    const gate = await open()
+    await ask()
     await waitForWords('You wrote')
     await page.reload()
     await waitForWords('You wrote')
+    await gate.holds(1)
     await page.click('#stop')
     await page.locator('#stop:disabled').waitFor(PATIENCE)
     await waitForSuccess('stop')
+    await gate.holds(0)
+    gate.allow(Infinity)
     await page.reload()
     await page.locator('.connections', { hasText: 'No response' }).waitFor(PATIENCE)
     expect((await page.locator('.assistant').allTextContents()).join()).not.toContain(LAST_WORDS)

@@ -5,6 +5,7 @@ import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { Gate } from '../support/gate.ts'
 import { assertNoNotice } from '../support/notices.ts'
 
 const START = fileURLToPath(new URL('../../examples/live/start.mjs', import.meta.url))
@@ -70,6 +71,12 @@ export function addressOf(child: ChildProcess) {
 
   return { url, output: () => output }
 }
+
+/** The environment in which the chat's model and the ACP agent ask this gate instead of pausing. */
+export const gatedBy = ({ url }: Gate) => ({
+  GATE_URL: url,
+  NODE_OPTIONS: `--import=${new URL('gated-pauses.mjs', import.meta.url)}`,
+})
 
 /** Runs a program and resolves once it has printed its address. */
 export async function startServing(

@@ -1,12 +1,9 @@
 /** Builds and runs examples/next, with a model that writes only as far as the test allows. */
 
-import { once } from 'node:events'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
-import { createServer, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { basename, dirname, join } from 'node:path'
-import { onTestFinished } from 'vitest'
 import { type Project, ROOT } from '../package/support/project.ts'
+import { createGate } from '../support/gate.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { execute, serve, temporaryFolder } from './support.ts'
 
@@ -37,22 +34,6 @@ export async function buildApp(
   await execute(app, 'npm', 'install', '--prefer-offline', `resumable-bus@file:${tarball}`)
   await execute(app, 'npm', 'run', 'build')
   return app
-}
-
-/** The model asks this server before each word. */
-async function createGate() {
-  const waiting: ServerResponse[] = []
-  let allowed = 0
-  function allow(words: number): void {
-    for (allowed += words; allowed > 0 && waiting.length > 0; allowed--) waiting.shift()?.writeHead(204).end()
-  }
-  const server = createServer((_, res) => {
-    waiting.push(res)
-    allow(0)
-  }).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  onTestFinished(() => server.close().closeAllConnections())
-  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, allow }
 }
 
 /** Runs `next start` with an empty database, behind a proxy whose address survives a restart. */

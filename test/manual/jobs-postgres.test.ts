@@ -9,7 +9,7 @@ import type { BusLike } from '../../src/index.ts'
 import * as nodeEntry from '../../src/server/node/index.ts'
 import { evaluate, printedCode, printedWith } from '../support/manual/printed.ts'
 import { describeWithDatabases, node, sql } from '../support/postgres/bus.ts'
-import { pause, until } from '../support/until.ts'
+import { until } from '../support/until.ts'
 
 const PAGE = 'guides/jobs.md'
 const MODULES = { 'resumable-bus/client': client, 'resumable-bus/node': nodeEntry }
@@ -97,6 +97,23 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
     const { withHeartbeats } = evaluate<{
       withHeartbeats(buses: object, name: string, job: () => Promise<unknown>): Promise<void>
     }>(printedCode(PAGE, 'heartbeats.ts').replace('10_000', '50'), MODULES)
+    // The page's clock moves only when the test says so.
+    let time = 0
+    let timer: { dueAt: number; callback(): void } | undefined
+    const clock = {
+      setTimeout: (callback: () => void, ms: number) => {
+        timer = { dueAt: time + ms, callback }
+      },
+      clearTimeout: () => {
+        timer = undefined
+      },
+    }
+    function advance(ms: number): void {
+      time += ms
+      if (!timer || timer.dueAt > time) return
+      timer.callback()
+      timer = undefined
+    }
     const { watchJob } = evaluate<{
       watchJob(
         url: string,
@@ -104,18 +121,36 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
         onSilence: () => void,
         onEnd: (result: unknown) => void,
       ): () => void
-    }>(printedCode(PAGE, 'watch-job.ts').replace('35_000', '1500'), MODULES)
-    // Handovers come more often than the timeout, and must not restart it.
-    const site = await listen((req, res) => nodeEntry.serveSse(server, req, res, { maxDurationMs: 1000 }))
+    }>(`import { setTimeout, clearTimeout } from 'clock'\n${printedCode(PAGE, 'watch-job.ts')}`, {
+      ...MODULES,
+      clock,
+    })
+    let requests = 0
+    const site = await listen((req, res) => {
+      requests++
+      nodeEntry.serveSse(server, req, res, { maxDurationMs: 1000 })
+    })
     const [show, onSilence, onEnd] = [vi.fn(), vi.fn(), vi.fn()]
     onTestFinished(watchJob(site, show, onSilence, onEnd))
 
     await withHeartbeats({ get: () => producer }, 'job', async () => {
       await producer.publish({ type: 'text', data: 'one' })
-      await pause(2500)
+      for (let beats = 0; beats < 3; beats++) {
+        await until(() => timer?.dueAt === time + 35_000, 'a heartbeat')
+        advance(30_000)
+      }
     })
     expect(onSilence).not.toHaveBeenCalled()
-    await until(() => onSilence.mock.calls.length === 1)
+    // Handovers come more often than the timeout, and must not restart it. A late heartbeat may.
+    await until(
+      () => {
+        if (requests > 0) advance(20_000)
+        requests = 0
+        return onSilence.mock.calls.length === 1
+      },
+      'silence',
+      30_000,
+    )
     expect([show.mock.lastCall, server.lastEventId]).toEqual([['one'], 1])
     await producer.publish({ type: 'status', data: 'failed' })
     await until(() => onEnd.mock.calls.length > 0)

@@ -12,7 +12,7 @@ async function killedFile(): Promise<{ file: TestFile; epoch: string; lastId: nu
     lastId = bus.publish({ type: 'tick', data: 'x'.repeat(100) })?.id ?? lastId
     await undefined
   }
-  await vi.waitFor(() => expect(readFileSync(`${file.path}-last`).readDoubleLE(8)).toBe(lastId))
+  await expect.poll(() => readFileSync(`${file.path}-last`).readDoubleLE(8)).toBe(lastId)
   return { file: file.killed(), epoch: bus.epoch, lastId }
 }
 

@@ -136,7 +136,7 @@ describe('ttlMs', () => {
       // Neither the clock nor a jump of it counts.
       vi.setSystemTime(Date.now() + 1e12)
       goes.close()
-      // A file ages with the uptime, which Bun counts in whole seconds. The default wait is one second.
+      // A file ages with the uptime, which Bun counts in whole seconds.
       await vi.waitFor(() => {
         const again = file.open({ ttlMs: 1 }, 'goes')
         const { lastEventId, epoch } = again
@@ -176,7 +176,7 @@ describe('on a bus in a file', () => {
     file.open({}, 'keeps the file open')
     const before = rooms.get('kitchen')
     publish(before, 2)
-    await vi.waitFor(() => expect(before.closed).toBe(true))
+    await expect.poll(() => before.closed).toBe(true)
     const after = rooms.get('kitchen')
     expect(after.epoch).toBe(before.epoch)
     expect(await framesOf(after.subscribe({ lastEventId: 0 }))).toEqual([1, 2, complete(2, 2)])

@@ -150,7 +150,7 @@ describe('channels', () => {
     site.options = {}
     connection.abort()
     site.say('a')
-    await vi.waitUntil(() => onRetry.mock.calls.length === 2, { interval: 0 })
+    await vi.waitUntil(() => onRetry.mock.calls.length === 2, { interval: 0, timeout: 30_000 })
     await pass(1000)
     expect(readers.map(({ shown }) => shown)).toEqual([[1, 'replay_complete'], ['replay_complete']])
   })

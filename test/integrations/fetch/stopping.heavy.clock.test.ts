@@ -3,6 +3,7 @@ import { type ResumableOptions, resumable, resumingFetch } from '../../../src/in
 import { codeOf, type HandlerCall, scripted, textReader } from '../../support/fetch/answers.ts'
 import { fetchWire, type RequestFate } from '../../support/fetch/wire.ts'
 import { collect } from '../../support/garbage.ts'
+import { until } from '../../support/until.ts'
 
 const URL = 'http://host/chat'
 const POST = { method: 'POST', body: 'question' }
@@ -66,7 +67,7 @@ describe('a run is stopped', () => {
     await reader.next()
     abort.abort(new Error('enough'))
     await expect(reader.next()).rejects.toThrow('enough')
-    await vi.waitFor(() => expect(isStopped(calls[0])).toBe(true))
+    await until(() => isStopped(calls[0]) === true)
   })
 
   test('by cancel() of the body', async () => {
@@ -75,7 +76,7 @@ describe('a run is stopped', () => {
     calls[0]?.write('half')
     await reader.next()
     await reader.cancel()
-    await vi.waitFor(() => expect(isStopped(calls[0])).toBe(true))
+    await until(() => isStopped(calls[0]) === true)
   })
 
   test('for a handler that has kept nothing of its request but the signal', async () => {
@@ -87,7 +88,7 @@ describe('a run is stopped', () => {
     const response = await resumingFetch({ fetch: fetchWire(wrapped).fetch })(URL, POST)
     await collect()
     await response.body?.cancel()
-    await vi.waitFor(() => expect(signals[0]?.aborted).toBe(true))
+    await until(() => signals[0]?.aborted === true)
   })
 
   test('before its head is there', async () => {
@@ -101,10 +102,10 @@ describe('a run is stopped', () => {
       ...POST,
       signal: abort.signal,
     })
-    await vi.waitFor(() => expect(signals).toHaveLength(1))
+    await until(() => signals.length === 1)
     abort.abort()
     await expect(answer).rejects.toThrow('aborted')
-    await vi.waitFor(() => expect(signals[0]?.aborted).toBe(true))
+    await until(() => signals[0]?.aborted === true)
   })
 
   test('and says so to a caller whose handler fails for that', async () => {
@@ -115,7 +116,7 @@ describe('a run is stopped', () => {
     const wrapped = resumable(handler)
     const headers = { 'idempotency-key': 'k' }
     const answer = wrapped(new Request(URL, { ...POST, headers }))
-    await vi.waitFor(() => expect(handler).toHaveBeenCalled())
+    await until(() => handler.mock.calls.length > 0)
     const stop = { ...headers, 'resumable-run': 'stop 0123456789abcdef' }
     await wrapped(new Request(URL, { method: 'POST', headers: stop }))
     expect(await (await answer).json()).toEqual({ code: 'run_stopped' })
@@ -179,7 +180,7 @@ describe('a run goes on', () => {
     expect(await reader.next()).toBe('on')
     again.abort()
     await vi.advanceTimersByTimeAsync(1000)
-    await vi.waitFor(() => expect(isStopped(calls[0])).toBe(true))
+    await until(() => isStopped(calls[0]) === true)
   })
 })
 
