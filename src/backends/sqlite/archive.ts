@@ -2,11 +2,17 @@
 
 import { sizeOf } from '../../core/encoding-cache.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'
+import type { CheckedBusOptions } from '../../core/options.ts'
 import { RingReplay } from '../../core/replay.ts'
 import type { EventRing, RingArchive } from '../../core/ring.ts'
 
 /** Returns the next few stored events after an ID, in order, or none if they cannot be read. Never throws. */
 type ReadStored = (afterId: number) => BusEvent[]
+
+type RingLimits = Pick<CheckedBusOptions, 'ringSize' | 'maxRingBytes' | 'measured'>
+
+/** More replays at different places would push each other's rows out of the cache, and parse them again and again. */
+const MAX_READING_REPLAYS = 4
 
 export class Archive implements RingArchive {
   size = 0
@@ -16,11 +22,13 @@ export class Archive implements RingArchive {
   /** The bytes of each event, in the last `size` elements. Empty without a byte limit. */
   #sizes: number[] = []
   readonly #isMeasured: boolean
+  readonly #limits: RingLimits
   /** The replays that began in the archive of a ring without a memory limit. */
   #replays: ArchiveReplay[] = []
 
-  constructor(ring: EventRing, isMeasured: boolean, read: ReadStored) {
-    this.#isMeasured = isMeasured
+  constructor(ring: EventRing, limits: RingLimits, read: ReadStored) {
+    this.#isMeasured = limits.measured
+    this.#limits = limits
     this.#ring = ring
     this.read = read
   }
@@ -44,21 +52,49 @@ export class Archive implements RingArchive {
   }
 
   /**
-   * Without a memory limit, a replay loses nothing to eviction or `close`, however slowly it is read. Call this before either: it loads
-   * the archive if a replay still needs it.
+   * Without a memory limit, a replay loses nothing to eviction or `close`, however slowly it is read. Call this before the ring takes an
+   * event: it loads what the replays need if that event would evict some of it.
    */
-  secureReplays(): void {
+  beforeAppend(event: BusEvent): void {
     if (this.#replays.length === 0) return
+    const neededId = this.#neededId()
+    if (this.#replays.length > MAX_READING_REPLAYS || this.#earliestIdAfter(event) > neededId)
+      this.secureReplays()
+  }
+
+  /** Loads the archived events that the replays still need. */
+  secureReplays(): void {
     const ring = this.#ring
-    const replays = this.#replays.splice(0).filter(({ needsArchive }) => needsArchive)
+    const firstId = this.#neededId()
+    const replays = this.#replays.splice(0)
     if (replays.length === 0 || ring.isWatched || !ring.archive) return
-    const events = [...this.events(0, Infinity)]
+    const events = [...this.events(firstId - 1, Infinity)]
     // A read has failed. The replays announce the gap if they cannot read it either.
-    if (events.length !== this.size || !ring.archive) return
-    for (const event of events.reverse()) ring.prepend(event, this.#isMeasured ? sizeOf(event) : 0)
-    this.size = this.bytes = 0
-    this.#sizes = []
+    if (events.length < ring.firstIdInMemory - firstId || !ring.archive) return
+    for (const event of events.reverse()) {
+      const bytes = this.#sizes.pop() ?? 0
+      ring.prepend(event, this.#isMeasured ? sizeOf(event) : 0)
+      this.size--
+      this.bytes -= bytes
+    }
     for (const replay of replays) replay.renewView()
+  }
+
+  /** The oldest ID that a replay has yet to read from the archive. Forgets the replays that have left it. */
+  #neededId(): number {
+    this.#replays = this.#replays.filter(({ needsArchive }) => needsArchive)
+    const nextId = this.#replays.reduce((id, { nextId }) => Math.min(id, nextId), Infinity)
+    return Math.max(nextId, this.#ring.earliestId)
+  }
+
+  /** The oldest ID that the ring will retain once it has this event, or `Infinity` if more than the archive goes. */
+  #earliestIdAfter(event: BusEvent): number {
+    const { ringSize, maxRingBytes } = this.#limits
+    const ring = this.#ring
+    let excess = this.#isMeasured ? ring.bytes + this.bytes + sizeOf(event) - maxRingBytes : 0
+    let left = this.size
+    while (excess > 0 && left > 0) excess -= this.#sizes.at(-left--) as number
+    return Math.max(excess > 0 ? Infinity : ring.firstIdInMemory - left, event.id + 1 - ringSize)
   }
 
   /** The archived events with `afterId < id <= toId` that storage has when the iteration reaches them. */
@@ -84,12 +120,15 @@ export class ArchiveReplay extends RingReplay {
     archive?.track(this)
   }
 
-  get needsArchive(): boolean {
-    const nextId = this.resync?.data.earliestAvailableId ?? this.position + 1
-    return !this.done && nextId < this.#firstIdInView
+  get nextId(): number {
+    return this.resync?.data.earliestAvailableId ?? this.position + 1
   }
 
-  /** The ring has loaded its archive, and has evicted nothing since this replay began. */
+  get needsArchive(): boolean {
+    return !this.done && this.nextId < this.#firstIdInView
+  }
+
+  /** The ring has loaded the events that this replay needs. */
   renewView(): void {
     this.view = this.ring.view()
     this.#firstIdInView = this.ring.firstIdInMemory

@@ -72,7 +72,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     this.#ttlMs = ttlMs
     this.#hasMaxAge = maxAgeMs > 0
     core.Replay = ArchiveReplay
-    ring.archive = this.#archive = new Archive(ring, bus.measured, (afterId) => this.#readStored(afterId))
+    ring.archive = this.#archive = new Archive(ring, bus, (afterId) => this.#readStored(afterId))
     ring.trim(firstId - 1)
     this.#reader = {
       maxAgeMs,
@@ -83,7 +83,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       },
       take: (event, time, isOwn, idempotencyKey) => {
         if (isOwn === false) this.#received++
-        this.#archive.secureReplays()
+        this.#archive.beforeAppend(event)
         core.deliver(event, this.#retain(event, time, idempotencyKey))
       },
       trim: (toId) => ring.trim(toId),

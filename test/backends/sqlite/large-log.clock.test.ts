@@ -25,7 +25,7 @@ function reopened(options: BusOptions = {}) {
   const database = changed(new TestDatabase(file.path).database, (statement, sql) => ({
     all(...values) {
       if (disk.isBroken && sql.includes('_events')) throw new Error('disk I/O error')
-      disk.reads++
+      if (sql.includes('_events')) disk.reads++
       return statement.all(...values)
     },
   }))
@@ -83,6 +83,34 @@ test('only the newest megabyte is loaded, and rows that were read later are free
     expect(readsAfter(40)).toBeGreaterThan(0)
     await passWithTurns(10_000)
   }
+})
+
+test.each([{ ringSize: 150 }, { maxRingBytes: 1_507_000 }])(
+  'a publish reads the file only once it would evict what a replay needs: %j',
+  (limit) => {
+    const { bus, disk } = reopened({ ...limit, maxQueued: 1000 })
+    const slow = bus.subscribe({ lastEventId: 20, warnings: false })
+    const readsOfPublishing = (count: number) => {
+      disk.reads = 0
+      for (let n = 0; n < count; n++) bus.publish({ type: 'line', data: 'x'.repeat(10_000) })
+      return bus.lastEventId && disk.reads
+    }
+    expect([readsOfPublishing(20), bus.earliestAvailableId]).toEqual([0, 21])
+    expect(readsOfPublishing(1)).toBeGreaterThan(0)
+    readsOfPublishing(150)
+    expect(readAll(slow)).toEqual([...range(21, 150), 'replay_complete', ...range(151, 321)])
+  },
+)
+
+test.each([
+  [4, false],
+  [5, true],
+])('a publish loads the events for %i replays: %s', (replays, loads) => {
+  const { bus, disk } = reopened()
+  for (const lastEventId of range(1, replays)) bus.subscribe({ lastEventId })
+  disk.reads = 0
+  bus.publish({ type: 'tick' })
+  expect([bus.lastEventId, disk.reads > 0]).toEqual([151, loads])
 })
 
 test('a replay loses nothing to a read that fails only during a publish', () => {
