@@ -17,6 +17,26 @@ export interface Outage {
   onProlonged(listener: () => void): () => void
 }
 
+/** What a projection with `storeAs` needs of a shared log, to keep its stored state within reach of the log's events. */
+export interface StateLog {
+  /** How many events the log keeps, including the spare ones beyond the ring. */
+  readonly maxEntries: number
+  readonly maxBytes: number
+  /** Whether publishes of this bus are pending. */
+  readonly isPublishing: boolean
+  /** Like `bus.saveState`. Resolves with the length of the JSON. */
+  save(name: string, snapshot: { data: unknown; lastEventId: number; epoch: string }): Promise<number>
+  /** Like `bus.catchUp`, but waits for as long as an outage lasts, or until the signal aborts. */
+  catchUp(signal: AbortSignal): Promise<void>
+  /** The next consecutive events with `afterId < id <= toId`, or none if the first of them is gone. Waits like `catchUp`. */
+  read(afterId: number, toId: number, signal: AbortSignal): Promise<readonly BusEvent[]>
+  /**
+   * Calls back when a closed bus has no more publishes or reads to wait for. It then still waits for saves. `isReachable` is false if
+   * those requests timed out. Returns a function that removes the callback.
+   */
+  beforeRelease(finish: (isReachable: boolean) => void): () => void
+}
+
 /** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
 export type Successor = () => BusLike | PromiseLike<BusLike> | undefined
 
@@ -34,7 +54,7 @@ type NativeHook =
   | 'hasSmallReplay'
   | 'successor'
   | SharedLogHook
-type SharedLogHook = 'readRange' | 'isStale' | 'outage'
+type SharedLogHook = 'readRange' | 'isStale' | 'outage' | 'stateLog'
 
 export abstract class ExtensionPoints {
   /** Delivers events that a bus holds back until the end of the event loop turn. */
@@ -49,6 +69,8 @@ export abstract class ExtensionPoints {
   declare isStale: (() => boolean) | undefined
   /** On a shared log, whose ring has only the newest events: those with `afterId < id <= toId` that can be read. */
   declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
+  /** Only on a writable shared log. */
+  declare stateLog: (() => StateLog) | undefined
   /** Set by a registry that has closed the bus for idleness. */
   declare successor: Successor | undefined
   /** The diagnostic that the handlers are being called with. */

@@ -1,12 +1,15 @@
 import { node, separateClient, separateIoRedis } from '../support/redis/bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { describeBursts } from './bursts.ts'
+import { describeBursts, type Start } from './bursts.ts'
+import { describeStateBursts } from './state-bursts.ts'
 
 describeOnRedis('Redis', () => {
   for (const [library, clientOf] of Object.entries({ redis: separateClient, ioredis: separateIoRedis })) {
-    describeBursts(library, async () => {
+    const start: Start = async () => {
       const { url } = await RedisServer.start()
       return (options) => node(url, { client: clientOf(url), ...options })
-    })
+    }
+    describeBursts(library, start)
+    describeStateBursts(library, start)
   }
 })

@@ -5,13 +5,13 @@ import { last, type Node, publish, publishTogether, replayedIds } from '../suppo
 import { until } from '../support/until.ts'
 
 /** Starts a backend, and returns a function that opens a node on its one log. */
-type Start = () => Promise<(options?: LogBusOptions) => Promise<Node>>
+export type Start = () => Promise<(options?: LogBusOptions) => Promise<Node>>
 
 const BATCH = 500
 const TIMEOUT_MS = 1000
 const BATCH_MS = 400
 
-function fakeClock(): void {
+export function fakeClock(): void {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
   onTestFinished(() => void vi.useRealTimers())
 }

@@ -32,22 +32,22 @@ import { afterTurn } from '../../util/after-turn.ts'
 import { check } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
 import { hasCode } from '../../util/errors.ts'
-import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { Backend, OPENING } from './backend.ts'
 import { storedJsonOf } from './entries.ts'
 import { EphemeralRelay } from './ephemeral-relay.ts'
-import { invalidLog, readOnlyError } from './errors.ts'
+import { readOnlyError } from './errors.ts'
 import { type CheckedLogOptions, checkLogOptions, type LogBusOptions } from './options.ts'
 import { PublishQueue } from './publish-queue.ts'
 import { readOnlyLog } from './read-only-log.ts'
 import { readRange } from './read-range.ts'
 import { LogReplay } from './replay.ts'
 import type { SharedLog } from './shared-log.ts'
+import { StateStore } from './state-store.ts'
 import { LogSubscription } from './subscription.ts'
 import { LogTail } from './tail.ts'
-import { afterTimeout } from './timeout.ts'
+import { settlesInTime } from './timeout.ts'
 import { TrimTarget, trimLog } from './trim.ts'
 
 /**
@@ -109,6 +109,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   readonly #queue: PublishQueue
   /** Created on first use: a process may have thousands of buses that never see an ephemeral event. */
   #relay: EphemeralRelay | undefined
+  /** Created on first use. */
+  #states: StateStore | undefined
   /** For subscribers that fall behind their queue. */
   readonly #retained: RetainedEvents = {
     covers: (cursor) => cursor + 1 >= this.earliestAvailableId,
@@ -152,6 +154,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     core.outage = tail.outage
     core.isStale = () => tail.isStale
     core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
+    if (!options.readOnly) core.stateLog = () => this.#stateStore()
     tail.backend.health.onChange = (diagnostic) => core.report(diagnostic)
     tail.listener = {
       onEvent: (event, bytes, dedupKey) => {
@@ -356,7 +359,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * the events in memory and report the rest as a gap.
    *
    * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. After
-   * a burst, that can take longer than `timeoutMs`. Never rejects, but throws a `TypeError` for an invalid option.
+   * a burst, that can take longer than `timeoutMs`. Meanwhile, a projection with `storeAs` still applies those publishes, so its `value`
+   * may advance. Never rejects, but throws a `TypeError` for an invalid option.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const drain = checkCloseOptions(options)
@@ -371,16 +375,17 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   /** @internal Use `storeAs` of `createProjection`. */
-  async loadState(name: string): Promise<PlacedSnapshot | null> {
-    const log = this.#stateStore()
-    const state = await this.#tail.backend.confirm('loadState', () => log.loadState(name))
-    return state ? { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch } : null
+  loadState(name: string): Promise<PlacedSnapshot | null> {
+    return this.#stateStore().load(name)
   }
 
   /** @internal Use `storeAs` of `createProjection`. */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void> {
-    const saving = this.#saveState(name, snapshot)
-    this.stayOpenFor(saving)
+    const saving = this.#stateStore()
+      .save(name, snapshot)
+      .then(() => {})
+    // Prevents an unhandled rejection.
+    saving.catch(() => {})
     return saving
   }
 
@@ -392,9 +397,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
 
   /** @internal Use `save` of `createProjection`, for which this makes `close` wait up to `timeoutMs`. */
   stayOpenFor(saving: Promise<void>): void {
-    const over = new Promise<void>((resolve) => {
-      saving.finally(afterTimeout(this.#options.timeoutMs, resolve)).then(resolve, () => resolve())
-    })
+    const over = settlesInTime(this.#options.timeoutMs, saving)
     // Without a value, which would hold those of all earlier ones.
     this.#saving = Promise.all([this.#saving, over]).then(() => {})
   }
@@ -426,18 +429,9 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return this.#relay
   }
 
-  #stateStore(): Required<Pick<SharedLog, 'loadState' | 'saveState'>> {
-    const { log } = this.#tail.backend
-    if (log.loadState && log.saveState) return log as Required<SharedLog>
-    throw invalidLog('storeAs requires a log with loadState and saveState')
-  }
-
-  async #saveState(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<void> {
-    const log = this.#stateStore()
-    const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
-    const { backend, window } = this.#tail
-    const { position } = window
-    await backend.confirm('saveState', () => log.saveState(name, state, position))
+  #stateStore(): StateStore {
+    this.#states ??= new StateStore(this.#tail, this.#queue, this.#options, this)
+    return this.#states
   }
 
   /** Reports the first one too, since the caller may not be waiting. Not each: an `onDiagnostic` that publishes would never stop. */
@@ -502,7 +496,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   async #leave(): Promise<void> {
-    await Promise.allSettled([this.#ending, this.#queue.idle()])
+    const [hasTimedOut] = await Promise.all([this.#queue.idle(), this.#ending?.catch(() => {})])
+    if (this.#states) await this.#states.release(!hasTimedOut)
     let saved: unknown
     while (saved !== this.#saving) {
       saved = this.#saving

@@ -81,7 +81,7 @@ export class PublishQueue {
   #failures = 0
   #lastError: unknown
   #lastLossAt = -Infinity
-  #onIdle: (() => void)[] = []
+  #onIdle: ((hasTimedOut: boolean) => void)[] = []
 
   constructor(tail: LogTail, options: CheckedLogOptions) {
     this.#tail = tail
@@ -125,8 +125,8 @@ export class PublishQueue {
     await this.#add(undefined, '')
   }
 
-  /** Resolves when nothing is pending. */
-  idle(): Promise<void> {
+  /** Resolves when nothing is pending, with whether the last publish timed out. */
+  idle(): Promise<boolean> {
     return new Promise((resolve) => {
       this.#onIdle.push(resolve)
       this.#checkIdle()
@@ -422,7 +422,7 @@ export class PublishQueue {
     if (!this.#pending.delete(publish)) return
     this.#outcomes?.delete(publish.key)
     publish.reject(error ?? this.#timeoutOf(publish.json))
-    this.#checkIdle()
+    this.#checkIdle(error === undefined)
   }
 
   #timeoutOf(json: string | undefined): Error {
@@ -430,10 +430,10 @@ export class PublishQueue {
     return backend.unavailable(json === undefined ? 'end' : 'publish', this.#lastError ?? backend.lastError)
   }
 
-  #checkIdle(): void {
+  #checkIdle(hasTimedOut = false): void {
     if (this.#pending.size > 0) return
     this.#deadlines.reset()
-    for (const resolve of this.#onIdle.splice(0)) resolve()
+    for (const resolve of this.#onIdle.splice(0)) resolve(hasTimedOut)
   }
 
   #expire(time: number): void {

@@ -12,6 +12,7 @@ import { WAITING } from '../../core/queue.ts'
 import { Replay, type RetainedRange, resyncFor } from '../../core/replay.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import type { WindowView } from './event-window.ts'
+import { retryRead } from './retry-read.ts'
 import type { LogSubscription } from './subscription.ts'
 import type { LogTail } from './tail.ts'
 
@@ -179,12 +180,8 @@ export class LogReplay extends Replay {
     const { backend } = this.#tail
     this.#pending = new AbortController()
     const { signal } = this.#pending
-    // A fatal error must reach the subscriber.
-    const isPaced = (): boolean =>
-      (this.#tail.isPaced || backend.health.isPaced('read')) &&
-      backend.classify(backend.lastError) !== 'fatal'
     try {
-      return await backend.retry(() => send(signal), signal, isPaced)
+      return await retryRead(this.#tail, () => send(signal), signal)
     } catch (error) {
       if (backend.classify(error) === 'fatal' && !backend.isClosed) {
         this.#error = error

@@ -21,3 +21,15 @@ export function afterTimeout(ms: number, onTimeout: () => void, awaited?: 'await
   let cancel = after(ms, onTimer, awaited)
   return () => cancel()
 }
+
+/** Resolves with true when the promise settles, or with false at the timeout. */
+export function settlesInTime(ms: number, promise: Promise<unknown>): Promise<boolean> {
+  return new Promise((resolve) => {
+    const cancel = afterTimeout(ms, () => resolve(false))
+    const onSettled = (): void => {
+      cancel()
+      resolve(true)
+    }
+    promise.then(onSettled, onSettled)
+  })
+}

@@ -53,9 +53,10 @@ export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: strin
 }
 
 /** The ring no longer has every event after a snapshot. */
-export function snapshotTooOld(lastEventId: number): Error {
-  const message =
-    `the bus no longer has all events after ${lastEventId}, the last one in the state: pass storeAs or load to createProjection (both, with maxAgeMs), ` +
-    'increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
+export function snapshotTooOld(lastEventId: number, hasStoreAs = false): Error {
+  const remedy = hasStoreAs
+    ? 'pass a load function that rebuilds the state, and make ringSize and maxRingBytes large enough for the largest burst'
+    : 'pass storeAs or load to createProjection (both, with maxAgeMs), increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
+  const message = `the bus no longer has all events after ${lastEventId}, the last one in the state: ${remedy}`
   return createError('snapshot_too_old', message)
 }

@@ -1,18 +1,17 @@
 /*
  * A state that follows a bus on the server. Each event is reduced as it is published, before any subscriber has it.
  *
- * - *Starting*: `load` is running, or the events after the state are read out of the ring. On an `EventBus` without `load`,
+ * - *Starting*: `load` is running, or the state is catching up with the events after it. On an `EventBus` without `load`,
  *   that is over when `createProjection` returns.
  * - *Following*: the state has every event that was published.
- * - *Waiting*: `load` or the replay failed, or the ring did not reach back to the state. It starts again after a delay.
+ * - *Waiting*: `load` or the replay failed, or events after the state were gone. It starts again after a delay.
  * - *Over*: closed, or failed for good. The state stays as it was.
  *
  * On Redis, a gap or another epoch leads from *following* back to *starting*. The state is saved while the projection is following, and
- * when that ends for good.
+ * when that ends for good. With `storeAs` on a shared log, a projection outlasts `bus.close()` until the pending publishes have settled.
  */
 
 import { hooksOf, isDurable, reportOnce } from '../../bus-internals/hooks.ts'
-import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import { backoff } from '../../client/internal.ts'
 import type { BusHooks } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
@@ -23,7 +22,6 @@ import type { WithJsonEvent } from '../../core/typed-bus.ts'
 import { checkBus } from '../../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
-import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
 import {
   checkSnapshot,
@@ -33,8 +31,10 @@ import {
 } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper, StoredState } from '../snapshot/state-keeper.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
+import { type CatchUp, catchUpFromLog, catchUpFromRing } from './catch-up.ts'
 import { eventSkipped, notStored } from './errors.ts'
 import { freezeState } from './freeze.ts'
+import { KeptEvents } from './kept-events.ts'
 import { nextState } from './next-state.ts'
 import { checkProjectionOptions, type LoadedSnapshot, type ProjectionOptions } from './projection-options.ts'
 import { carriedOver, inheritedFrom, openStorage, type StateStorage } from './storage.ts'
@@ -47,7 +47,10 @@ const MAX_RETRY_MS = 30_000
 export interface Projection<State> extends ProjectedState<State> {
   /**
    * Stops applying events, starts to store unsaved changes and releases the `storeAs` name. `value` stays readable, and a
-   * pending `ready` rejects with `code: 'closed'`. Closing the bus does the same. Idempotent.
+   * pending `ready` rejects with `code: 'closed'`. Idempotent.
+   *
+   * Closing the bus does the same. With `storeAs` on a shared log, the projection then still applies and stores the bus's pending
+   * publishes, so `value` may advance until `bus.close()` resolves. To get that, close only the bus.
    */
   close(): void
 }
@@ -110,8 +113,12 @@ class BusProjection<State> implements Projection<State> {
   /** Withdraws the call of `load` that is under way, or the next one. */
   #cancelLoad: (() => void) | undefined
   /** Reads the events after the state, while the projection is starting. */
-  #reader: SubscriptionReader | undefined
+  #catchUp: AbortController | undefined
+  /** Set while a projection with `storeAs` on a shared log is starting. */
+  #kept: KeptEvents | undefined
   #isFollowing = false
+  /** The bus is closed, and waits for this projection. */
+  #isFinishing = false
   /** The epoch of the bus when the projection was last starting. */
   #startEpoch = ''
   #failures = 0
@@ -128,7 +135,7 @@ class BusProjection<State> implements Projection<State> {
     this.#storage = storage
     this.#cleanups = [
       () => this.#storage.close?.(),
-      this.#hooks.onClose(() => this.#end(closedError('the bus was closed'))),
+      this.#hooks.onClose(() => this.#onBusClose()),
       this.#hooks.onEvent((frame) => this.#onFrame(frame)),
     ]
     const leaveTrim =
@@ -153,6 +160,27 @@ class BusProjection<State> implements Projection<State> {
   close(): void {
     this.#hooks.flush()
     this.#end(closedError('the projection was closed'))
+  }
+
+  /** Events that the bus is still to store, or that this projection has missed, may push the stored state out of the log. */
+  #onBusClose(): void {
+    if (this.#isFinishing) return
+    const error = closedError('the bus was closed')
+    const { log, flush, abandon } = this.#storage
+    const isActive = this.#isFollowing || this.#kept !== undefined
+    if (!log || !isActive || !(log.isPublishing || this.#kept?.hasSeenEvents)) {
+      this.#end(error)
+      return
+    }
+    this.#isFinishing = true
+    this.#settleReady?.reject(error)
+    const finish = (isReachable: boolean) => {
+      // Another request would only add its timeout to `bus.close()`.
+      if (!isReachable) abandon?.()
+      this.#end(error)
+    }
+    this.#cleanups.push(log.beforeRelease(finish))
+    flush?.()
   }
 
   /** A projection that cannot start has nothing to store, and is not waited for. Its stored state decides whether a trim may go ahead. */
@@ -186,6 +214,7 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #start(): void {
+    if (this.#storage.log) this.#kept ??= new KeptEvents()
     // Otherwise `load` would see an old `lastEventId`, and `ready` would resolve with an old state.
     if (this.#hooks.isStale?.() && this.#bus.catchUp) {
       this.#cancelLoad = whenSettled(
@@ -195,9 +224,12 @@ class BusProjection<State> implements Projection<State> {
       )
       return
     }
+    this.#startFrom(this.#storage.load)
+  }
+
+  #startFrom(load: StateStorage<State>['load']): void {
     const { epoch } = this.#bus
     this.#startEpoch = epoch
-    const { load } = this.#storage
     if (!load) {
       this.#goOnFrom(this.#last())
       return
@@ -216,7 +248,7 @@ class BusProjection<State> implements Projection<State> {
     )
   }
 
-  /** Takes a state, and the events after it that are in the ring. */
+  /** Takes a state, and catches up with the events after it. */
   #goOnFrom({ data, lastEventId, epoch }: PlacedSnapshot<State>): void {
     this.#value = data
     this.#lastEventId = lastEventId
@@ -225,34 +257,20 @@ class BusProjection<State> implements Projection<State> {
       this.#follow()
       return
     }
-    try {
-      const subscription = this.#bus.subscribe({ lastEventId, epoch, warnings: false, onEvicted: 'resume' })
-      const reader = new SubscriptionReader(subscription, () => runSoon(() => this.#readOn(reader)))
-      this.#reader = reader
-      this.#readOn(reader)
-    } catch (error) {
-      // The bus has as many subscribers as it may have.
-      this.#retryAfter(error)
+    this.#catchUp = new AbortController()
+    const catchUp: CatchUp = {
+      signal: this.#catchUp.signal,
+      lastEventId,
+      epoch,
+      onEvent: (event) => this.#reduce(event),
+      onSkipped: (id) => this.#skip(id),
+      onGap: () => this.#onGap(),
+      onError: (error) => this.#retryAfter(error),
+      onCaughtUp: () => this.#follow(),
     }
-  }
-
-  /** Reads what is there. After the last event, the projection needs no subscription any more. */
-  #readOn(reader: SubscriptionReader): void {
-    while (reader === this.#reader) {
-      const frame = reader.next()
-      if (frame?.type === 'state_resync_required') this.#onResync(frame as StateResyncRequired)
-      else if (frame?.id !== undefined) this.#reduce(frame)
-      else if (frame) continue
-      // The rest of the replay is missing, so live events must not be applied.
-      else if (reader.error !== undefined) this.#retryAfter(reader.error)
-      else if (reader.subscription.isReplaying) return
-      else this.#follow()
-    }
-  }
-
-  #onResync({ data }: StateResyncRequired): void {
-    if (data.reason === 'not_serialisable') this.#skip(data.earliestAvailableId - 1)
-    else this.#onGap()
+    const { log } = this.#storage
+    if (log && this.#kept) void catchUpFromLog(this.#bus, log, this.#kept, catchUp)
+    else catchUpFromRing(this.#bus, catchUp)
   }
 
   /** One unusable event must not cost everybody the state. Clients do not get it either. */
@@ -262,17 +280,17 @@ class BusProjection<State> implements Projection<State> {
     reportOnce(this.#bus, eventSkipped(id))
   }
 
-  /** The ring does not have every event after the state, or the state is of another epoch. */
+  /** Events after the state are gone, or the state is of another epoch. */
   #onGap(): void {
+    this.#pause()
     const { epoch } = this.#bus
     if (this.epoch === epoch) {
-      const error = snapshotTooOld(this.#lastEventId)
-      if (this.#storage.load) this.#retryAfter(error)
+      const error = snapshotTooOld(this.#lastEventId, this.#options.storeAs !== undefined)
+      const rebuild = this.#storage.takeRebuild?.()
+      if (rebuild) this.#startFrom(rebuild)
+      else if (this.#storage.load) this.#retryAfter(error)
       else this.#fail(error)
-    } else if (this.#startEpoch === epoch) {
-      this.#pause()
-      this.#goOnFrom(this.#inherited())
-    }
+    } else if (this.#startEpoch === epoch) this.#goOnFrom(this.#inherited())
     // The stream was replaced meanwhile.
     else this.#restart()
   }
@@ -294,7 +312,7 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #follow(): void {
-    this.#pause()
+    this.#stop()
     this.#failures = 0
     this.#isFollowing = true
     this.#settleReady?.resolve()
@@ -302,8 +320,10 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #onFrame(frame: BusEvent | StateResyncRequired): void {
-    if (!this.#isFollowing) return
-    if (frame.id === undefined) this.#restart()
+    if (!this.#isFollowing) {
+      if (frame.id === undefined) this.#kept?.clear()
+      else this.#kept?.add(frame)
+    } else if (frame.id === undefined) this.#restart()
     // The state may already have an event that is still being published.
     else if (frame.id > this.#lastEventId) this.#reduce(frame)
   }
@@ -318,6 +338,7 @@ class BusProjection<State> implements Projection<State> {
       const value = nextState(this.#options, this.#value, sent)
       this.#value = value
       this.#lastEventId = event.id
+      this.#storage.onEvent?.(event)
       if (this.#isFollowing) this.#storage.onChange?.()
     } catch (error) {
       this.#fail(error)
@@ -326,13 +347,21 @@ class BusProjection<State> implements Projection<State> {
 
   /** On Redis: this node has missed events, or the stream was replaced. */
   #restart(): void {
+    if (this.#isFinishing) {
+      this.close()
+      return
+    }
     this.#pause()
     this.#renewReady()
     this.#start()
   }
 
   #retryAfter(error: unknown): void {
-    this.#pause()
+    if (this.#isFinishing) {
+      this.close()
+      return
+    }
+    this.#stop()
     reportOnce(this.#bus, error)
     this.#settleReady?.reject(error)
     this.#renewReady()
@@ -351,7 +380,7 @@ class BusProjection<State> implements Projection<State> {
   #end(error: unknown): void {
     // Only once: another projection may have the name by the time of a second `close`.
     for (const cleanUp of this.#cleanups.splice(0)) cleanUp()
-    this.#pause()
+    this.#stop()
     this.#settleReady?.reject(error)
   }
 
@@ -359,9 +388,15 @@ class BusProjection<State> implements Projection<State> {
   #pause(): void {
     this.#cancelLoad?.()
     this.#isFollowing = false
-    const reader = this.#reader
-    this.#reader = undefined
-    reader?.close()
+    this.#catchUp?.abort()
+    this.#catchUp = undefined
+  }
+
+  /** Like `#pause`, and drops the kept events. */
+  #stop(): void {
+    this.#pause()
+    this.#kept?.clear()
+    this.#kept = undefined
   }
 
   /** The last promise then settles with the new one. */

@@ -1,6 +1,6 @@
 /*
  * Saves the state of a projection: a second after it has changed, with all that came meanwhile, and when the projection ends. One
- * call of `save` follows the other, and one that fails is repeated.
+ * call of `save` follows the other, and one that fails is repeated. With `storeAs` on a shared log, a burst makes it save sooner.
  */
 
 import { reportOnce } from '../../bus-internals/hooks.ts'
@@ -9,6 +9,7 @@ import { hasCode } from '../../util/errors.ts'
 import { after, now } from '../../util/timer.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
+import type { EarlySaves } from './early-saves.ts'
 
 const SAVE_EVERY_MS = 1000
 /**
@@ -16,69 +17,121 @@ const SAVE_EVERY_MS = 1000
  * more than a twentieth of the time.
  */
 const PAUSE_FACTOR = 20
+/**
+ * Waiting for the backend counts toward that time in proportion to the JSON's length, and fully from this length on. A small save waits
+ * for a round trip, which delays nobody. A large one occupies the link that publishes need.
+ */
+const LARGE_STATE_LENGTH = 1_000_000
 
 interface SavedState<State> {
   /** Returns the present state, or undefined where there is none. */
   read(): PlacedSnapshot<State> | undefined
+  /** With early saves, resolves with the length of the JSON. */
   save(snapshot: PlacedSnapshot<State>): unknown
 }
 
 export class StateSaver<State> {
   readonly #bus: BusLike
   readonly #state: SavedState<State>
+  readonly #early: EarlySaves | undefined
   /** No call of `save` was given the present state. */
   #isChanged = false
   #isSaving = false
+  /** The next call follows the one under way at once. */
+  #isUrgent = false
   #pauseMs = SAVE_EVERY_MS
   #cancelNext: (() => void) | undefined
+  #cancelEarly: (() => void) | undefined
   /** What is to be saved for the last time. Set when the projection has ended, which then has no present state any more. */
   #last: { readonly snapshot: PlacedSnapshot<State> | undefined } | undefined
 
-  constructor(bus: BusLike, state: SavedState<State>) {
+  constructor(bus: BusLike, state: SavedState<State>, early?: EarlySaves) {
     this.#bus = bus
     this.#state = state
+    this.#early = early
   }
 
   noteChange(): void {
     this.#isChanged = true
-    if (!this.#isSaving) this.#cancelNext ??= after(this.#pauseMs, () => this.#saveNow())
+    if (this.#isSaving || this.#cancelEarly) return
+    this.#cancelNext ??= after(this.#pauseMs, () => this.#saveNow())
+    const delayMs = this.#early?.delayMs ?? Infinity
+    // Not after a timer, which would let the next batch go first.
+    if (delayMs <= 0) this.#saveNow()
+    else if (delayMs < Infinity) this.#cancelEarly = after(delayMs, () => this.#saveNow())
   }
 
-  /** Saves what is not saved yet, for the last time: at once, or after the call that is under way. */
-  end(): void {
-    if (this.#last) return
-    this.#last = { snapshot: this.#state.read() }
-    this.#cancelNext?.()
+  /** Saves what is not saved yet: at once, or after the call that is under way. */
+  flush(): void {
+    this.#isUrgent = true
     if (!this.#isSaving) this.#goOn()
   }
 
+  /** Like `flush`, for the last time. */
+  end(): void {
+    this.#endWith(this.#last ?? { snapshot: this.#state.read() })
+  }
+
+  /** Ends without another call. */
+  abandon(): void {
+    this.#endWith({ snapshot: undefined })
+  }
+
+  #endWith(last: { readonly snapshot: PlacedSnapshot<State> | undefined }): void {
+    if (this.#last) return
+    this.#last = last
+    this.#cancelTimers()
+    if (!this.#isSaving) this.#goOn()
+  }
+
+  #cancelTimers(): void {
+    this.#cancelNext?.()
+    this.#cancelEarly?.()
+    this.#cancelNext = this.#cancelEarly = undefined
+  }
+
   #saveNow(): void {
-    this.#cancelNext = undefined
+    this.#cancelTimers()
     this.#isSaving = true
     const start = now()
     const saving = this.#save()
-    this.#pauseMs = Math.max(SAVE_EVERY_MS, (now() - start) * PAUSE_FACTOR)
-    const onSettled = () => {
+    const blockedMs = now() - start
+    this.#pauseMs = Math.max(SAVE_EVERY_MS, blockedMs * PAUSE_FACTOR)
+    const onSettled = (hasFailed: boolean, length: unknown) => {
+      if (this.#early) {
+        const waitedMs = (now() - start - blockedMs) * Math.min(Number(length ?? 0) / LARGE_STATE_LENGTH, 1)
+        this.#early.pause(start, (blockedMs + waitedMs) * PAUSE_FACTOR)
+        this.#early.hasFailed = hasFailed
+      }
       this.#isSaving = false
       this.#goOn()
     }
-    whenSettled(saving, onSettled, (error) => {
-      this.#report(error)
-      this.#isChanged = true
-      onSettled()
-    })
+    whenSettled(
+      saving,
+      (length) => onSettled(false, length),
+      (error) => {
+        this.#report(error)
+        this.#isChanged = true
+        onSettled(true, 0)
+      },
+    )
   }
 
   #goOn(): void {
+    const isUrgent = this.#isUrgent
+    this.#isUrgent = false
     if (!this.#isChanged) return
     if (this.#last) this.#save().catch((error) => this.#report(error))
+    else if (isUrgent) this.#saveNow()
     else this.noteChange()
   }
 
-  async #save(): Promise<void> {
+  async #save(): Promise<unknown> {
     this.#isChanged = false
     const { snapshot } = this.#last ?? { snapshot: this.#state.read() }
-    if (snapshot) await this.#state.save(snapshot)
+    if (!snapshot) return undefined
+    this.#early?.reset()
+    return await this.#state.save(snapshot)
   }
 
   #report(error: unknown): void {

@@ -8,12 +8,15 @@
 
 import { hooksOf, reportOnce } from '../../bus-internals/hooks.ts'
 import type { EventBus } from '../../core/bus.ts'
+import type { StateLog } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
+import type { BusEvent } from '../../core/event.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { findJsonLoss } from '../../util/json-loss.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper, StateKeeper, StoredState } from '../snapshot/state-keeper.ts'
+import { EarlySaves } from './early-saves.ts'
 import { mayExpire } from './errors.ts'
 import type { ProjectionOptions } from './projection-options.ts'
 import { StateSaver } from './state-saver.ts'
@@ -28,12 +31,22 @@ export interface StateStorage<State> {
   readonly load: Load<State>
   /** What to start from if `load` has no state. Unlike a replay, it includes the expired events that were held for this projection. */
   readonly fallback?: (() => StoredState | undefined) | undefined
+  /** Set for `storeAs` on a writable shared log. Missing on a wrapper, and on a bus of an earlier version. */
+  readonly log?: StateLog | undefined
+  /** The user's `load`, once, if the last state was the stored one. For when that turns out to be too old. */
+  takeRebuild?(): Load<State>
   /** The projection has caught up with the bus. */
   onCaughtUp?(): void
+  /** It has applied an event, live or replayed. */
+  onEvent?(event: BusEvent): void
   /** It has applied a live event. */
   onChange?(): void
   /** Stores the state now, on a shared log that is about to be trimmed. */
   saveNow?(): Promise<void>
+  /** Starts to store unsaved changes. */
+  flush?(): void
+  /** Makes `close` store nothing. */
+  abandon?(): void
   /** Stores the state for the last time. */
   close?(): void
 }
@@ -110,19 +123,30 @@ function inSharedLog<State>(
   load: Load<State>,
   read: ReadState<State>,
 ): StateStorage<State> {
+  const log = hooksOf(bus).stateLog?.()
+  let rebuild: Load<State>
   const loadStored = async () => {
     const stored = (await bus.loadState(name)) as PlacedSnapshot<State> | null
-    return stored && (!load || hasEventsAfter(bus, stored)) ? stored : load?.()
+    // Only reading shows how far the spare entries and the kept events reach.
+    const isUsable = stored && (!load || hasEventsAfter(bus, stored, log ? 0 : bus.earliestAvailableId))
+    rebuild = isUsable && log ? load : undefined
+    return isUsable ? stored : load?.()
   }
   if (bus.readOnly) return { load: loadStored }
   if (!load && Number.isFinite(hooksOf(bus).maxAgeMs)) reportOnce(bus, mayExpire())
-  const save = (snapshot: PlacedSnapshot<State>) => bus.saveState(name, snapshot)
+  const save = (snapshot: PlacedSnapshot<State>) =>
+    log ? log.save(name, snapshot) : bus.saveState(name, snapshot)
   // It may overlap with a call of the saver. The log keeps the newer state.
   const saveNow = async () => {
     const snapshot = read()
     if (snapshot) await save(snapshot)
   }
-  return { ...withSaver(bus, loadStored, save, read), saveNow }
+  const takeRebuild = () => {
+    const taken = rebuild
+    rebuild = undefined
+    return taken
+  }
+  return { ...withSaver(bus, loadStored, save, read, log), saveNow, takeRebuild }
 }
 
 function withSaver<State>(
@@ -130,10 +154,21 @@ function withSaver<State>(
   load: Load<State>,
   save: Save<State>,
   read: ReadState<State>,
+  log?: StateLog,
 ): StateStorage<State> {
-  const saver = new StateSaver(bus, { read, save })
+  const early = log && new EarlySaves(log)
+  const saver = new StateSaver(bus, { read, save }, early)
   const onChange = () => saver.noteChange()
-  return { load, onCaughtUp: onChange, onChange, close: () => saver.end() }
+  return {
+    load,
+    log,
+    onCaughtUp: onChange,
+    onEvent: (event) => early?.add(event),
+    onChange,
+    flush: () => saver.flush(),
+    abandon: () => saver.abandon(),
+    close: () => saver.end(),
+  }
 }
 
 /** On a shared log, a failover may take back events that are already in the state. Such a state must not be saved. */
@@ -166,13 +201,14 @@ function takeName(bus: BusLike, name: string): () => void {
   return () => void names.delete(name)
 }
 
-/** Whether the retained events continue the state. */
+/** Whether the events from `firstId` on continue the state. */
 function hasEventsAfter(
-  { epoch, earliestAvailableId, inheritedId = 0 }: BusLike,
+  { epoch, inheritedId = 0 }: BusLike,
   state: PlacedSnapshot,
+  firstId: number,
 ): boolean {
-  if (state.epoch === epoch) return state.lastEventId + 1 >= earliestAvailableId
-  return inheritedId > 0 && Math.min(state.lastEventId, inheritedId) + 1 >= earliestAvailableId
+  if (state.epoch === epoch) return state.lastEventId + 1 >= firstId
+  return inheritedId > 0 && Math.min(state.lastEventId, inheritedId) + 1 >= firstId
 }
 
 /** The last event that a bus has in common with a state of another epoch. */
