@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createPostgresBus } from '../../src/backends/postgres/index.ts'
 import { SCHEMA_REVISION } from '../../src/backends/postgres/schema.ts'
 import type { BusEvent } from '../../src/index.ts'
@@ -14,6 +14,7 @@ import {
   poolOf,
   sql,
   storedIds,
+  uniqueName,
 } from '../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { RELEASES, testSharing, useVersions } from './rolling-deploy.ts'
@@ -21,12 +22,22 @@ import { closedAfterTest, type Open, replayOf, testBackend, VERSIONS } from './s
 
 describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
   describeOnPostgres('in PostgreSQL', () => {
-    async function restore(): Promise<string> {
-      const server = await PostgresServer.start()
+    let server: PostgresServer
+
+    beforeAll(async () => {
+      server = await PostgresServer.startForFile()
       await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures', dump, 'bus.dump')])
       // As if the tables had always been here. A restore would start new epochs.
       await sql(server.url, 'update resumable_bus.settings set origin = default')
-      return server.url
+    })
+
+    afterAll(() => server?.end())
+
+    /** A copy of a database has the same origin. */
+    async function restore(): Promise<string> {
+      const name = uniqueName()
+      await sql(server.url, `create database ${name} template postgres strategy file_copy`)
+      return Object.assign(new URL(server.url), { pathname: name }).href
     }
 
     async function load(backdateMs?: number): Promise<Open> {

@@ -1,11 +1,10 @@
-import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { Follower, last, publish, replayedIds } from '../support/log/shared-bus.ts'
 import { KEY, node, separateClient } from '../support/redis/bus.ts'
 import { backdate, HOUR, retainedIds } from '../support/redis/history.ts'
-import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
+import { describeOnRedis, quickClient, RedisServer } from '../support/redis/server.ts'
 import { until } from '../support/until.ts'
 import { RELEASES, testSharing, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, testBackend, VERSIONS } from './stored-data.ts'
@@ -25,7 +24,7 @@ describe.each(VERSIONS)('data of $version', ({ folder, stored }) => {
     testBackend(stored, 'redis', async (backdateMs) => {
       const server = await RedisServer.start('--dir', copyFixtures(folder))
       if (backdateMs) await moveTimes(server, 'aged', backdateMs)
-      const client = createClient({ url: server.url })
+      const client = quickClient({ url: server.url })
       return async (key, options) => closedAfterTest(await createRedisBus({ client, key, ...options }))
     })
 

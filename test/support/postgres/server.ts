@@ -1,11 +1,22 @@
 /** PostgreSQL and PgBouncer of a test's own: on a free port, in a temporary directory, and ended after the test. */
 
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
-import { chownSync, existsSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { createHash } from 'node:crypto'
+import {
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, describe, onTestFinished } from 'vitest'
+import { describe, onTestFinished } from 'vitest'
 import { freePort } from '../network/free-port.ts'
 import { within } from '../until.ts'
 
@@ -30,11 +41,7 @@ const USER = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined
 
 function describeIf(isThere: boolean, missing: string, name: string, tests: () => void): void {
   if (!isThere) console.warn(`Skipped "${name}": ${missing}`)
-  describe.skipIf(!isThere)(name, { timeout: 60_000 }, () => {
-    // Vitest ends its workers without an `exit` event.
-    afterAll(removeTemplate)
-    tests()
-  })
+  describe.skipIf(!isThere)(name, { timeout: 60_000 }, tests)
 }
 
 /** A suite that starts servers. Without PostgreSQL, it is skipped with a notice. */
@@ -81,29 +88,42 @@ function copyFiles(from: string, to: string): void {
 
 const toolOf = (name: string) => join(dirname(realpathSync(POSTGRES as string)), name)
 
-/** `initdb` takes several times as long as a copy. */
+const INITDB_OPTIONS = [
+  '--username=postgres',
+  '--auth=trust',
+  '--encoding=UTF8',
+  '--locale=C',
+  '--wal-segsize=1',
+  '--no-sync',
+]
+const LOGINS = 'host all with_password 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n'
+const CACHE = join(import.meta.dirname, '../../../node_modules/.cache')
+
 let template: string | undefined
 
-function removeTemplate(): void {
-  if (template) removeDirectory(template)
-  template = undefined
-}
-
+/** `initdb` takes ten times as long as a copy, so all test files share its result. */
 function emptyCluster(): string {
   if (template) return template
-  template = newDirectory()
-  const options = [
-    '--username=postgres',
-    '--auth=trust',
-    '--encoding=UTF8',
-    '--locale=C',
-    '--wal-segsize=1',
-    '--no-sync',
-  ]
-  execFileSync(toolOf('initdb'), [...options, template], { ...USER, cwd: template, stdio: 'pipe' })
-  const logins = ['host all with_password 127.0.0.1/32 scram-sha-256', 'host all all 127.0.0.1/32 trust']
-  writeFileSync(join(template, 'pg_hba.conf'), `${logins.join('\n')}\n`)
-  return template
+  const inputs = [execFileSync(POSTGRES as string, ['--version']), process.getuid?.(), INITDB_OPTIONS, LOGINS]
+  const cached = join(CACHE, `postgres-${createHash('sha1').update(inputs.join()).digest('hex')}`)
+  if (!existsSync(cached)) {
+    // The other user may have no access to the cache.
+    const made = newDirectory()
+    execFileSync(toolOf('initdb'), [...INITDB_OPTIONS, made], { ...USER, cwd: made, stdio: 'pipe' })
+    writeFileSync(join(made, 'pg_hba.conf'), LOGINS)
+    mkdirSync(CACHE, { recursive: true })
+    const copy = mkdtempSync(`${cached}-`)
+    copyFiles(made, copy)
+    try {
+      renameSync(copy, cached)
+    } catch (error) {
+      // Another worker may have been faster.
+      if (!existsSync(cached)) throw error
+    }
+    for (const directory of [made, copy]) removeDirectory(directory)
+  }
+  template = cached
+  return cached
 }
 
 async function startProgram(

@@ -1,18 +1,17 @@
 /** Buses on a test's own Redis. */
 
 import { Redis, type RedisOptions } from 'ioredis'
-import { createClient } from 'redis'
 import { createRedisBus, type RedisBusOptions, type RedisClient } from '../../../src/backends/redis/index.ts'
 import { type Node, openNode, openNodeWithRetries } from '../log/shared-bus.ts'
 import { meddled, operationOf } from './client.ts'
-import type { RedisServer } from './server.ts'
+import { quickClient, type RedisServer } from './server.ts'
 
 export const KEY = 'bus'
 
 /** A client of `redis` that shares its connections with no other, as if it were of another process. */
 export function separateClient(url: string): RedisClient {
   // Clients of one address share their connections. The query makes it another one, and Redis knows none.
-  return createClient({ url: `${url}?client=${++clients}` })
+  return quickClient({ url: `${url}?client=${++clients}` })
 }
 
 /** The same of `ioredis`. */

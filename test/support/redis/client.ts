@@ -1,8 +1,8 @@
 /** A client whose commands a test may change, hold or lose on their way: what a network or a server does by chance. */
 
-import { createClient } from 'redis'
 import type { RedisClient } from '../../../src/backends/redis/index.ts'
 import { scripts } from '../../../src/backends/redis/scripts.ts'
+import { quickClient } from './server.ts'
 
 type Send = (args: readonly string[]) => Promise<unknown>
 
@@ -13,7 +13,7 @@ let clients = 0
 
 /** Announcements are lost while `hears` returns false. */
 export function meddled(url: string, meddle: Meddle, hears = () => true): RedisClient {
-  const model = createClient({ url: `${url}?meddled=${++clients}` })
+  const model = quickClient({ url: `${url}?meddled=${++clients}` })
   return {
     options: model.options,
     connect: () => model.connect(),

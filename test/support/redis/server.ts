@@ -7,7 +7,7 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createClient } from 'redis'
+import { createClient, type RedisClientOptions, type RedisClientType } from 'redis'
 import { afterAll, beforeAll, beforeEach, describe, onTestFinished } from 'vitest'
 import { freePort } from '../network/free-port.ts'
 import { within } from '../until.ts'
@@ -24,6 +24,14 @@ const isThere = (() => {
     return false
   }
 })()
+
+let prototype: RedisClientType | undefined
+
+/** Like `createClient`, which takes 70 ms to build a class whenever its options differ from the last call's. */
+export function quickClient(options: Pick<RedisClientOptions, 'url' | 'socket'>): RedisClientType {
+  prototype ??= createClient()
+  return prototype.duplicate(options) as unknown as RedisClientType
+}
 
 /** A suite that starts servers; skipped, and that said, where there is no `redis-server` to start. */
 export function describeOnRedis(name: string, tests: () => void): void {
@@ -169,7 +177,7 @@ export class RedisServer {
 
   /** One command, on a connection of its own. */
   async call(...args: string[]): Promise<unknown> {
-    const client = createClient({ url: this.url, socket: { reconnectStrategy: false } })
+    const client = quickClient({ url: this.url, socket: { reconnectStrategy: false } })
     client.on('error', () => {})
     await client.connect()
     try {
