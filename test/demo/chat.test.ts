@@ -11,6 +11,8 @@ const PATIENCE = { timeout: 60_000 }
 const LAST_WORDS = 'the fetch that it was given.'
 /** The model pauses before each word. These take it past its tool call, to the words "You wrote". */
 const FIRST_WORDS = 13
+const WORDS_ACROSS_DISCONNECTS =
+  'You wrote “Are you whole?”. I cannot answer that, since I am a few lines of JavaScript, not a real model. But I can tell you about the server: it runs Node'
 
 describeInBrowser('the page of the chat example', () => {
   let browser: Browser
@@ -63,6 +65,7 @@ describeInBrowser('the page of the chat example', () => {
       gate.allow(10)
       await waitForSuccess('resume', disconnects)
     }
+    await waitForWords(WORDS_ACROSS_DISCONNECTS)
     await page.reload()
     const second = await page.context().newPage()
     await second.goto(page.url())
