@@ -17,6 +17,9 @@ export interface Outage {
   onProlonged(listener: () => void): () => void
 }
 
+/** Resolves with the next consecutive events with `afterId < id <= toId`, or with none if the first of them is gone. */
+export type ReadEvents = (afterId: number, toId: number) => Promise<readonly BusEvent[]>
+
 /** What a projection with `storeAs` needs of a shared log, to keep its stored state within reach of the log's events. */
 export interface StateLog {
   /** How many events the log keeps, including the spare ones beyond the ring. */
@@ -28,8 +31,8 @@ export interface StateLog {
   save(name: string, snapshot: { data: unknown; lastEventId: number; epoch: string }): Promise<number>
   /** Like `bus.catchUp`, but waits for as long as an outage lasts, or until the signal aborts. */
   catchUp(signal: AbortSignal): Promise<void>
-  /** The next consecutive events with `afterId < id <= toId`, or none if the first of them is gone. Waits like `catchUp`. */
-  read(afterId: number, toId: number, signal: AbortSignal): Promise<readonly BusEvent[]>
+  /** For a state that ends with `lastEventId`. Each read waits like `catchUp`. */
+  readerFrom(lastEventId: number, signal: AbortSignal): ReadEvents
   /**
    * Calls back when a closed bus has no more publishes or reads to wait for. It then still waits for saves. `isReachable` is false if
    * those requests timed out. Returns a function that removes the callback.
@@ -197,7 +200,8 @@ export abstract class ExtensionPoints {
     for (const listener of this.#closeListeners) listener(hadEnded)
   }
 
-  protected noteUse(): void {
+  /** Calls the callbacks of `onUse`. */
+  noteUse(): void {
     if (this.#useListeners.size === 0) return
     for (const listener of this.#useListeners) listener(this.subscribers.size > 0)
   }

@@ -360,7 +360,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    *
    * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. After
    * a burst, that can take longer than `timeoutMs`. Meanwhile, a projection with `storeAs` still applies those publishes, so its `value`
-   * may advance. Never rejects, but throws a `TypeError` for an invalid option.
+   * may advance. One that is starting first catches up if its stored state would be lost otherwise. Never rejects, but throws a `TypeError` for an invalid option.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const drain = checkCloseOptions(options)
@@ -370,6 +370,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     this.#ended = this.#closed = true
     this.#core.notifyClosed(hadEnded)
     this.#core.closeAll(drain)
+    // A projection may still follow, but safety checks would compete with the pending publishes.
+    this.#tail.setIdle(true)
     this.#closing ??= this.#leave()
     return this.#closing
   }
@@ -430,7 +432,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
   }
 
   #stateStore(): StateStore {
-    this.#states ??= new StateStore(this.#tail, this.#queue, this.#options, this)
+    this.#states ??= new StateStore(this.#tail, this.#queue, this.#options, {
+      stayOpenFor: (saving) => this.stayOpenFor(saving),
+      noteUse: () => this.#core.noteUse(),
+    })
     return this.#states
   }
 

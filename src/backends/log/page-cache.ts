@@ -75,6 +75,11 @@ export class PageCache {
     }).finally(() => forgetSignal())
   }
 
+  has(id: number): boolean {
+    const page = this.#pageAfter(id - 1)
+    return page !== undefined && includes(page, id)
+  }
+
   /** Drops the events up to `toId`, including those of a read in flight. */
   trim(toId: number): void {
     this.#trimmedId = toId

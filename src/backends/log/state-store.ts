@@ -1,35 +1,33 @@
 /* The stored states of one bus, and the events that lead from a stored state to the end of the log. */
 
-import type { StateLog } from '../../core/bus-hooks.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { ReadEvents, StateLog } from '../../core/bus-hooks.ts'
 import type { PlacedSnapshot } from '../../extensions/snapshot/snapshot.ts'
-import type { RemoteStateKeeper } from '../../extensions/snapshot/state-keeper.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { invalidLog } from './errors.ts'
 import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
 import type { PublishQueue } from './publish-queue.ts'
-import { readPage } from './read-page.ts'
 import { retryRead } from './retry-read.ts'
 import type { SharedLog } from './shared-log.ts'
 import type { LogTail } from './tail.ts'
 import { settlesInTime } from './timeout.ts'
+
+interface Owner {
+  stayOpenFor(saving: Promise<void>): void
+  /** Keeps a registry from taking the bus for idle. */
+  noteUse(): void
+}
 
 export class StateStore implements StateLog {
   readonly maxEntries: number
   readonly maxBytes: number
   readonly #tail: LogTail
   readonly #queue: PublishQueue
-  readonly #bus: Pick<RemoteStateKeeper, 'stayOpenFor'>
-  /** The requests that starting projections wait for. */
-  readonly #reads = new Set<Promise<unknown>>()
+  readonly #bus: Owner
+  /** The requests that starting projections wait for, each with the ID that its projection started from, if that is known. */
+  readonly #reads = new Map<Promise<unknown>, number>()
   readonly #finishers = new Set<(isReachable: boolean) => void>()
 
-  constructor(
-    tail: LogTail,
-    queue: PublishQueue,
-    { ringSize, maxRingBytes }: CheckedLogOptions,
-    bus: Pick<RemoteStateKeeper, 'stayOpenFor'>,
-  ) {
+  constructor(tail: LogTail, queue: PublishQueue, { ringSize, maxRingBytes }: CheckedLogOptions, bus: Owner) {
     this.maxEntries = maxEntriesOf(ringSize)
     this.maxBytes = maxRingBytes
     this.#tail = tail
@@ -57,8 +55,33 @@ export class StateStore implements StateLog {
     return this.#track(retryRead(this.#tail, () => this.#tail.catchUp(signal), signal))
   }
 
-  read(afterId: number, toId: number, signal: AbortSignal): Promise<readonly BusEvent[]> {
-    return this.#track(retryRead(this.#tail, () => this.#read(afterId, toId, signal), signal))
+  readerFrom(lastEventId: number, signal: AbortSignal): ReadEvents {
+    const tail = this.#tail
+    let hasSynced = false
+    const read: ReadEvents = async (afterId, toId) => {
+      const { window, pages } = tail
+      const isInMemory = (): boolean => afterId + 1 >= window.ring.firstIdInMemory
+      // Another process may have trimmed what this one has in memory. A read of the log needs no such check, and must not wait for one
+      // while a burst is evicting.
+      if (!hasSynced && (isInMemory() || pages.has(afterId + 1))) {
+        await tail.sync(signal)
+        hasSynced = true
+      }
+      const page = isInMemory()
+        ? window.ring.slice(afterId, toId)
+        : await pages.load(afterId, Math.min(toId, window.ring.firstIdInMemory - 1), signal)
+      const events = page.filter(({ id }) => id > afterId && id <= toId)
+      const isNext = events[0]?.id === afterId + 1
+      // A backend may return expired events until it has deleted them. And a replaced log must not pass for an evicted event.
+      if (!isNext || tail.expiry?.isDue) await tail.sync(signal)
+      this.#bus.noteUse()
+      return isNext && tail.trimmedIdOf(window.epoch) <= afterId ? events : []
+    }
+    return (afterId, toId) =>
+      this.#track(
+        retryRead(tail, () => read(afterId, toId), signal),
+        lastEventId,
+      )
   }
 
   beforeRelease(finish: (isReachable: boolean) => void): () => void {
@@ -66,13 +89,23 @@ export class StateStore implements StateLog {
     return () => void this.#finishers.delete(finish)
   }
 
-  /** The pending publishes of a closed bus have settled. Waits for the projections that are reading, and then ends all. */
+  /** The pending publishes of a closed bus have settled. Waits for the projections whose states are at risk, and then ends all. */
   async release(isReachable: boolean): Promise<void> {
+    const tail = this.#tail
+    const wait = (request: Promise<unknown>) => settlesInTime(tail.backend.timeoutMs, request)
+    // Only the backend knows which events exceed the byte limit.
+    let needsSync = this.maxBytes < Infinity
     while (isReachable && this.#finishers.size > 0) {
       // One request leads to the next.
-      await this.#tail.nextTurn()
-      if (this.#reads.size === 0) break
-      isReachable = await settlesInTime(this.#tail.backend.timeoutMs, Promise.allSettled(this.#reads))
+      await tail.nextTurn()
+      if (this.#reads.size === 0 || !tail.backend.isAvailable) break
+      // The next process can replay the ring just as well.
+      const atRisk = [...this.#reads].filter(([, stateId]) => stateId + 1 < tail.window.earliestAvailableId)
+      if (atRisk.length > 0) isReachable = await wait(Promise.allSettled(atRisk.map(([read]) => read)))
+      else if (needsSync) {
+        needsSync = false
+        isReachable = await wait(tail.catchUp())
+      } else break
     }
     for (const finish of this.#finishers) finish(isReachable)
   }
@@ -92,21 +125,8 @@ export class StateStore implements StateLog {
     return state.json.length
   }
 
-  /** Not from the window in memory, which may have events that another process has trimmed. */
-  async #read(afterId: number, toId: number, signal: AbortSignal): Promise<readonly BusEvent[]> {
-    const tail = this.#tail
-    const { backend, window } = tail
-    const { events } = await readPage(backend, window, afterId, toId)
-    const isNext = events[0]?.id === afterId + 1
-    // A backend may return expired events until it has deleted them. And a replaced log must not pass for an evicted event.
-    if (!isNext || tail.expiry?.isDue) await tail.sync(signal)
-    // Without `maxAgeMs`, what was read was retained at that time, even if a burst has evicted it since.
-    const mayBeExpired = tail.expiry !== undefined && tail.trimmedIdOf(window.epoch) > afterId
-    return isNext && !mayBeExpired ? events : []
-  }
-
-  #track<T>(read: Promise<T>): Promise<T> {
-    this.#reads.add(read)
+  #track<T>(read: Promise<T>, stateId = -Infinity): Promise<T> {
+    this.#reads.set(read, stateId)
     return read.finally(() => this.#reads.delete(read))
   }
 }

@@ -66,15 +66,16 @@ export async function catchUpFromLog(
 ): Promise<void> {
   const { signal, epoch } = catchUp
   let position = catchUp.lastEventId
+  const read = log.readerFrom(position, signal)
   try {
     // Another process may have stored the state, and be ahead of this one.
     if (epoch !== bus.epoch || position > bus.lastEventId) await log.catchUp(signal)
     while (!signal.aborted) {
       if (epoch !== bus.epoch || position > bus.lastEventId) return catchUp.onGap()
       if (position === bus.lastEventId) return catchUp.onCaughtUp()
-      const next = kept.firstAfter(position)
+      const next = kept.skipTo(position)
       const toId = next ? next.id - 1 : bus.lastEventId
-      const events = next && toId === position ? [next] : await log.read(position, toId, signal)
+      const events = next && toId === position ? [next] : await read(position, toId)
       if (events.length === 0 && !signal.aborted) return catchUp.onGap()
       for (const event of events) {
         if (signal.aborted || epoch !== bus.epoch) break

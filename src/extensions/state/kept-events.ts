@@ -13,34 +13,34 @@ let totalBytes = 0
 export class KeptEvents {
   /** An event has arrived since the last `clear`, whether or not it was kept. */
   hasSeenEvents = false
-  /** In the order of their IDs, with holes where the budget was full. */
-  #events: BusEvent[] = []
-  /** The events before this index are in the state. */
-  #index = 0
-  #bytes = 0
+  /** In the order of their IDs, with holes where the budget was full. Those before `#first` were dropped. */
+  #events: (BusEvent | undefined)[] = []
+  #first = 0
 
   /** Beyond the budget, the older events stay: the log drops those first, and may still have the newer ones. */
   add(event: BusEvent): void {
     this.hasSeenEvents = true
-    const bytes = sizeOf(event) + EVENT_OVERHEAD
-    if (totalBytes + bytes > MAX_KEPT_BYTES) return
-    totalBytes += bytes
-    this.#bytes += bytes
+    if (totalBytes + bytesOf(event) > MAX_KEPT_BYTES) return
+    totalBytes += bytesOf(event)
     this.#events.push(event)
   }
 
-  /** The oldest kept event after an ID. */
-  firstAfter(id: number): BusEvent | undefined {
-    // `load` may return a state that is older than one that was tried before.
-    if ((this.#events[this.#index - 1]?.id ?? 0) > id) this.#index = 0
-    while ((this.#events[this.#index]?.id ?? Infinity) <= id) this.#index++
-    return this.#events[this.#index]
+  /** Drops the events up to an ID, and returns the oldest that is left. */
+  skipTo(id: number): BusEvent | undefined {
+    for (; ; this.#first++) {
+      const event = this.#events[this.#first]
+      if (!event || event.id > id) return event
+      totalBytes -= bytesOf(event)
+      this.#events[this.#first] = undefined
+    }
   }
 
   clear(): void {
-    totalBytes -= this.#bytes
-    this.#events = []
-    this.#index = this.#bytes = 0
+    this.skipTo(Infinity)
     this.hasSeenEvents = false
   }
+}
+
+function bytesOf(event: BusEvent): number {
+  return sizeOf(event) + EVENT_OVERHEAD
 }

@@ -11,7 +11,7 @@ import type { EventBus } from '../../core/bus.ts'
 import type { StateLog } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
-import { invalidArgument } from '../../util/errors.ts'
+import { createError, invalidArgument } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { findJsonLoss } from '../../util/json-loss.ts'
 import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
@@ -120,10 +120,11 @@ function inFile<State>(
 function inSharedLog<State>(
   bus: BusLike & RemoteStateKeeper,
   name: string,
-  load: Load<State>,
+  ownLoad: Load<State>,
   read: ReadState<State>,
 ): StateStorage<State> {
   const log = hooksOf(bus).stateLog?.()
+  const load = ownLoad && whileOpen(bus, ownLoad)
   let rebuild: Load<State>
   const loadStored = async () => {
     const stored = (await bus.loadState(name)) as PlacedSnapshot<State> | null
@@ -147,6 +148,15 @@ function inSharedLog<State>(
     return taken
   }
   return { ...withSaver(bus, loadStored, save, read, log), saveNow, takeRebuild }
+}
+
+/** During a shutdown, `load` may return a part of the state, as when a subscription ends early. That must not be stored. */
+function whileOpen<State>(bus: BusLike, load: NonNullable<Load<State>>): Load<State> {
+  return async () => {
+    const loaded = bus.closed ? undefined : await load()
+    if (bus.closed) throw createError('closed', 'the bus was closed')
+    return loaded
+  }
 }
 
 function withSaver<State>(

@@ -3,8 +3,10 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { LogBus, LogBusOptions } from '../../../src/backends/log/index.ts'
 import { createProjection, type ProjectionOptions } from '../../../src/extensions/state/index.ts'
+import { BusRegistry } from '../../../src/index.ts'
+import { sleep } from '../../../src/util/timer.ts'
 import { EPOCH } from '../../support/bus/frames.ts'
-import { publishTogether } from '../../support/log/shared-bus.ts'
+import { publishTogether, replayedIds } from '../../support/log/shared-bus.ts'
 import {
   failAll,
   failure,
@@ -53,6 +55,16 @@ describe('the events that starting projections keep', () => {
     expect(await first.outcome()).toEqual({ value: 6 })
   })
 
+  test('are not needed to catch up with a bus that never pauses', async () => {
+    const full = await loading(32)
+    await publishTogether(full.bus, 7000)
+    const { bus, log, real } = await open({}, new QuietServer(5))
+    log.read.mockImplementation((...range) => bus.publish(TICK).then(() => real.read(...range)))
+    const ready = outcomeOf(countOn(bus).ready.then(() => true))
+    await settle()
+    expect([ready, log.read.mock.calls.length]).toEqual([{ value: true }, 1])
+  })
+
   test('are continued from the log where they did not fit', async () => {
     expect(await (await loading(36)).outcome()).toEqual({ value: 9 })
   })
@@ -82,6 +94,37 @@ describe('catching up', () => {
     })
     await projection.ready
     expect([...applied, projection.value]).toEqual([0, 50, 100, 150])
+  })
+
+  test('shares its reads with other projections, and takes recent events from memory', async () => {
+    const { bus, log } = await open({}, new QuietServer(100))
+    await publishTogether(bus, 100)
+    const projections = ['a', 'b', 'c'].map((storeAs) => countOn(bus, { storeAs }))
+    await Promise.all(projections.map(({ ready }) => ready))
+    expect(projections.map(({ value }) => value)).toEqual([200, 200, 200])
+    expect(log.read.mock.calls.map(([afterId]) => afterId)).toEqual([0, 50])
+  })
+
+  test.each(['window', 'cache'])(
+    'does not take events from its %s that another process has trimmed',
+    async (place) => {
+      const { bus, server } = await open({}, new QuietServer(place === 'cache' ? 5 : 0))
+      if (place === 'cache') await replayedIds(bus, { lastEventId: 0 })
+      else await publishTogether(bus, 5)
+      server.trimTo(3)
+      const projection = countOn(bus)
+      await expect(projection.ready).rejects.toMatchObject({ code: 'snapshot_too_old' })
+      expect(projection.value).toBe(0)
+    },
+  )
+
+  test('keeps a registry from closing the bus as idle', async () => {
+    const { bus, log, real } = await open({}, new QuietServer(500))
+    log.read.mockImplementation((...range) => sleep(400).then(() => real.read(...range)))
+    new BusRegistry({ create: () => bus, idleMs: 1000 }).get('room')
+    const ready = outcomeOf(countOn(bus).ready.then(() => true))
+    for (let page = 0; page <= 10; page++) await pass(400)
+    expect(ready).toEqual({ value: true })
   })
 
   test('does not skip an entry that is no event', async () => {
@@ -239,18 +282,59 @@ describe('`close`', () => {
     expect(closed).toEqual({ value: true })
   })
 
-  test('waits for a starting projection only if it has missed events, and then for one timeout at most', async () => {
-    for (const missed of [0, 1]) {
-      const { bus, log } = await open({ timeoutMs: 5000 }, new QuietServer(5))
-      log.read.mockImplementation(never)
-      countOn(bus)
-      await publishTogether(bus, missed)
-      const closed = outcomeOf(bus.close().then(() => true))
-      await settle()
-      expect(closed).toEqual(missed ? {} : { value: true })
-      await pass(5000)
-      expect([closed, log.saveState.mock.calls]).toEqual([{ value: true }, []])
-    }
+  test.each([
+    ['has missed no event', { ringSize: 1 }, 0, 0],
+    ['can be replayed from the ring', {}, 1, 0],
+    ['can be replayed within the byte limit', { maxRingBytes: 1000 }, 1, 0],
+    ['is beyond the ring', { ringSize: 1 }, 1, 5000],
+    ['is beyond the byte limit', { maxRingBytes: 200 }, 1, 5000],
+  ])('waits for a replay only if the state is at risk: one that %s', async (_, limits, missed, ms) => {
+    const { bus, log } = await open({ timeoutMs: 5000, ...limits }, new QuietServer(5))
+    log.read.mockImplementation(never)
+    countOn(bus)
+    await publishTogether(bus, missed)
+    const closed = outcomeOf(bus.close().then(() => true))
+    await settle().then(settle)
+    expect(closed).toEqual(ms ? {} : { value: true })
+    await pass(ms)
+    expect([closed, log.saveState.mock.calls]).toEqual([{ value: true }, []])
+  })
+
+  test('does not wait for a replay from a backend that is down', async () => {
+    const { bus, log, server } = await open({ timeoutMs: 0, ringSize: 1 }, new QuietServer(5))
+    log.read.mockImplementation(never)
+    countOn(bus)
+    await bus.publish(TICK)
+    server.kill()
+    await expect(bus.close()).resolves.toBeUndefined()
+  })
+
+  test('makes no safety checks for a projection that still follows', async () => {
+    const { bus, log } = await withUnsavedEvent({ checkIntervalMs: 100 })
+    log.append.mockImplementation(never)
+    bus.publish(TICK)
+    void bus.close()
+    await settle()
+    log.sync.mockClear()
+    await pass(1000)
+    expect(log.sync).not.toHaveBeenCalled()
+  })
+
+  test.each(['before', 'during'])('%s `load` stores nothing that it returns', async (when) => {
+    const { bus, log } = await open()
+    const reply = holdReply(log.append)
+    // As a `load` does whose subscription has ended early.
+    const load = vi.fn(async () => {
+      await bus.publish(TICK)
+      void bus.close()
+      return { data: 'a part', lastEventId: bus.lastEventId }
+    })
+    countOn(bus, { load })
+    if (when === 'before') void [bus.publish(TICK), bus.close()]
+    await settle()
+    await reply()
+    await bus.close()
+    expect([load.mock.calls.length, log.saveState.mock.calls]).toEqual([when === 'before' ? 0 : 1, []])
   })
 
   test('stores the events that a projection has missed while its stored state was on the way', async () => {
