@@ -360,7 +360,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    *
    * Resolves when pending publishes, `trim`, `end` and projection saves have settled and the connections are released. After
    * a burst, that can take longer than `timeoutMs`. Meanwhile, a projection with `storeAs` still applies those publishes, so its `value`
-   * may advance. One that is starting first catches up if its stored state would be lost otherwise. Never rejects, but throws a `TypeError` for an invalid option.
+   * may advance. If it has missed events while starting, `close` also waits for its stored state to load, and for its replay if that state is
+   * older than the ring. Never rejects, but throws a `TypeError` for an invalid option.
    */
   close(options: CloseOptions = {}): Promise<void> {
     const drain = checkCloseOptions(options)

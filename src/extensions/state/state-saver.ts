@@ -21,7 +21,7 @@ const PAUSE_FACTOR = 20
  * Waiting for the backend counts toward that time in proportion to the JSON's length, and fully from this length on. A small save waits
  * for a round trip, which delays nobody. A large one occupies the link that publishes need.
  */
-const LARGE_STATE_LENGTH = 1_000_000
+const LARGE_STATE_LENGTH = 100_000
 
 interface SavedState<State> {
   /** Returns the present state, or undefined where there is none. */

@@ -211,7 +211,7 @@ describe('an early save', () => {
 
   test.each([
     ['does not count the round trip of a small state', 10, 2],
-    ['counts the transfer of a large state', 1e6, 1],
+    ['counts the transfer of a large state', 1e5, 1],
   ])('%s as such time', async (_, length, saves) => {
     const opened = await open({ ringSize: 0 })
     await countOn(opened.bus, { reduce: () => 'x'.repeat(length) }).ready
