@@ -68,7 +68,7 @@ export class CrashDetection {
     if (mayLackEvents && !tables.isSound)
       throw createError('file_damaged', 'the database pages are inconsistent', { type: SyntaxError })
     // The uptime of another boot says nothing about the file, which may have just been moved to this machine.
-    // Some containers count their own time, and begin anew on a machine that goes on. The file does not get younger by that.
+    // Some containers have their own uptime, which restarts while the machine keeps running. That must not reduce the file's age.
     const uptimeBefore = isSame ? Math.min(before.uptime_ms, uptimeMs()) : uptimeMs()
     this.#ageAtBoot = (before?.age_ms ?? 0) - uptimeBefore
     this.#deferred.runOrAdd('begin', () => {

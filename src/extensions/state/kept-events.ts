@@ -14,23 +14,25 @@ export class KeptEvents {
   /** An event has arrived since the last `clear`, whether or not it was kept. */
   hasSeenEvents = false
   /** In the order of their IDs, with holes where the budget was full. Those before `#first` were dropped. */
-  #events: (BusEvent | undefined)[] = []
+  #events: ({ readonly event: BusEvent; readonly bytes: number } | undefined)[] = []
   #first = 0
 
   /** Beyond the budget, the older events stay: the log drops those first, and may still have the newer ones. */
   add(event: BusEvent): void {
     this.hasSeenEvents = true
-    if (totalBytes + bytesOf(event) > MAX_KEPT_BYTES) return
-    totalBytes += bytesOf(event)
-    this.#events.push(event)
+    // Recorded, since an event from another copy of the package does not cache its size.
+    const bytes = sizeOf(event) + EVENT_OVERHEAD
+    if (totalBytes + bytes > MAX_KEPT_BYTES) return
+    totalBytes += bytes
+    this.#events.push({ event, bytes })
   }
 
   /** Drops the events up to an ID, and returns the oldest that is left. */
   skipTo(id: number): BusEvent | undefined {
     for (; ; this.#first++) {
-      const event = this.#events[this.#first]
-      if (!event || event.id > id) return event
-      totalBytes -= bytesOf(event)
+      const kept = this.#events[this.#first]
+      if (!kept || kept.event.id > id) return kept?.event
+      totalBytes -= kept.bytes
       this.#events[this.#first] = undefined
     }
   }
@@ -39,8 +41,4 @@ export class KeptEvents {
     this.skipTo(Infinity)
     this.hasSeenEvents = false
   }
-}
-
-function bytesOf(event: BusEvent): number {
-  return sizeOf(event) + EVENT_OVERHEAD
 }
