@@ -118,6 +118,8 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   readonly #released = new WeakValues<NamedBus<Made>, RingUsage>()
   /** The retired buses of a name share one function, and keep it alive. */
   readonly #successors = new WeakValues<Successor>()
+  /** No active bus has an earlier `lastUsedAt`. */
+  #earliestUse = Infinity
   #cancelSweep: (() => void) | undefined
   #isClosed = false
 
@@ -227,7 +229,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   #checkLimit(): void {
     const limit = this.#maxBuses
     // The timer that releases idle ones may be late.
-    if (this.size >= limit) this.#releaseIdle()
+    if (this.size >= limit && this.#isIdle(this.#earliestUse, now())) this.#releaseIdle()
     if (this.size < limit) return
     this.#stats.countRefusal()
     throw createError('bus_limit_exceeded', `maxBuses reached: ${limit} are in use`)
@@ -268,6 +270,7 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
   /** The bus is in use, or was until now. */
   #use(named: NamedBus<Made>, isSubscribed: boolean): void {
     named.lastUsedAt = isSubscribed ? Infinity : now()
+    this.#earliestUse = Math.min(this.#earliestUse, named.lastUsedAt)
     if (this.#released.get(named.name) === named) {
       this.#released.delete(named.name)
       this.#active.set(named.name, named)
@@ -290,13 +293,20 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     })
   }
 
+  /** A timer may fire a fraction of a millisecond early. */
+  #isIdle(lastUsedAt: number, time: number): boolean {
+    return time - lastUsedAt > this.#idleMs - 1
+  }
+
   #releaseIdle(): void {
+    const time = now()
     let idleSince = Infinity
     for (const named of this.#active.values()) {
-      // A timer may fire a fraction of a millisecond early.
-      if (now() - named.lastUsedAt > this.#idleMs - 1) this.#release(named)
+      if (this.#isIdle(named.lastUsedAt, time)) this.#release(named)
       else idleSince = Math.min(idleSince, named.lastUsedAt)
     }
+    // Closing a bus runs user code, which may have used one that the loop had passed.
+    this.#earliestUse = Math.min(idleSince, time)
     const left = idleSince + this.#idleMs - now()
     if (left < Infinity) this.#sweepIn(Math.max(left, this.#idleMs / SWEEPS_PER_IDLE_TIME))
   }

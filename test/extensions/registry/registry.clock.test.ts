@@ -236,6 +236,22 @@ describe('maxBuses', () => {
     expect([rooms.peek('a'), rooms.size]).toEqual([undefined, 1])
     vi.restoreAllMocks()
   })
+
+  it('refuses without looking at every bus, until one can be idle', () => {
+    const rooms = new BusRegistry({ maxBuses: 2, idleMs })
+    const [a] = [rooms.get('a'), rooms.get('b')]
+    vi.advanceTimersByTime(idleMs / 2)
+    a.publish({ type: 'said' })
+    vi.advanceTimersByTime(idleMs / 2)
+    rooms.get('c')
+    const scan = vi.spyOn(Map.prototype, 'values')
+    for (const name of ['d', 'e']) expect(() => rooms.get(name)).toThrow('maxBuses')
+    const scans = scan.mock.contexts.filter((map) => (map as Map<string, unknown>).has('c')).length
+    const later = performance.now() + idleMs / 2
+    vi.spyOn(performance, 'now').mockReturnValue(later)
+    expect([scans, rooms.get('d').closed, rooms.peek('a')]).toEqual([0, false, undefined])
+    vi.restoreAllMocks()
+  })
 })
 
 describe('delete', () => {
