@@ -79,16 +79,17 @@ local can_check, may_publish = pcall(redis.acl_check_cmd, 'SPUBLISH', key, '')
 -- The check fails on a host that lacks it, and with this message on one that lacks the command.
 local announces = may_publish and (can_check or not string.find(tostring(may_publish), 'Invalid command', 1, true))
 
-local command = { 'XADD', key, 'MAXLEN', max_entries, '0-*', epoch, '', 'mark', '' }
-if cap ~= '0' then command[10], command[11] = 'before', '' end
+local command = { 'XADD', key, '0-*', epoch, '', 'mark', '' }
+if cap ~= '0' then command[8], command[9] = 'before', '' end
 if announces then command[#command + 1], command[#command + 2] = 'announced', '' end
 
 local first_id, id
 local batch_bytes = 0
 for i = first_event, #ARGV do
-  command[7], command[9] = ARGV[i], mark .. '.' .. (i - first_event + 1)
-  if cap ~= '0' then command[11] = string.format('%.0f', total) end
-  id = redis.pcall(unpack(command))
+  command[5], command[7] = ARGV[i], mark .. '.' .. (i - first_event + 1)
+  if cap ~= '0' then command[9] = string.format('%.0f', total) end
+  -- One trim for the whole batch is much faster than one for each event.
+  if i < #ARGV then id = redis.pcall(unpack(command)) else id = redis.pcall('XADD', key, 'MAXLEN', max_entries, unpack(command, 3)) end
   if type(id) == 'table' then
     -- An error. Redis takes nothing after the end.
     return redis.call('XRANGE', key, '1-0', '1-0')[1] and 'ended' or id
