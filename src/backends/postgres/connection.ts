@@ -9,8 +9,6 @@ import { type Client, type Pool, SILENCE_MS } from './pool.ts'
  */
 export type Query = (text: string, values?: readonly unknown[]) => Promise<string[][]>
 
-/** `pg` has no way to disable the pool's timeout for one query. */
-const HOUR_MS = 3_600_000
 const AS_TEXT = { getTypeParser: () => String }
 
 const connections = /* @__PURE__ */ new WeakMap<Client, Connection>()
@@ -37,13 +35,15 @@ export class Connection {
 
   private constructor(client: Client) {
     this.client = client
+    // `unlessSilent` replaces this timeout. No public setting turns it off if it comes from the URL or from `pg.defaults`.
+    if (client.connectionParameters) client.connectionParameters.query_timeout = false
   }
 
   /** After a timeout, the caller must destroy the client. */
   readonly query: Query = async (text, values) => {
     // Prepared statements save a tenth of a publish, but do not work through every pooler.
     const name = this.isDirect && values ? this.#nameOf(text) : undefined
-    const config = { name, text, values, rowMode: 'array', types: AS_TEXT, query_timeout: HOUR_MS }
+    const config = { name, text, values, rowMode: 'array', types: AS_TEXT }
     try {
       return (await unlessSilent(this.client.query(config))).rows
     } catch (error) {

@@ -25,6 +25,8 @@ export interface Notification {
 
 export interface Client {
   readonly processID?: number
+  /** Not documented by `pg`. */
+  readonly connectionParameters?: { query_timeout?: unknown }
   query(config: object): Promise<{ rows: string[][] }>
   on(event: 'notification', listener: (notification: Notification) => void): void
   on(event: 'error', listener: (error: unknown) => void): void
@@ -40,6 +42,8 @@ export interface Pool {
     readonly password?: unknown
     readonly Client?: unknown
     readonly stream?: unknown
+    readonly onConnect?: unknown
+    readonly verify?: unknown
   }
   /** Includes the clients that are still connecting. */
   readonly totalCount: number
@@ -88,8 +92,8 @@ export function copyOf(pool: PoolModel, max: number): Pool {
     min: 0,
     max: Math.min(max, pool.options.max),
     connectionTimeoutMillis: SILENCE_MS,
-    // For the queries of the application's hooks. `Connection` has its own timeout, which allows for a blocked event loop.
-    query_timeout: SILENCE_MS,
+    // Nothing else limits the queries of these hooks, which run before `Connection` gets the client.
+    query_timeout: pool.options.onConnect || pool.options.verify ? SILENCE_MS : undefined,
     // A pipelined client does not end while its query hangs.
     pipeline: false,
     idleTimeoutMillis: IDLE_MS,

@@ -43,3 +43,38 @@ describeOnPostgres('a query that takes more than 15 s', () => {
     expect(await published).toMatchObject({ id: 1 })
   })
 })
+
+describeOnPostgres("pg's query_timeout", () => {
+  /** The delays of the timers that `pg` sets for the statements that contain `text`. */
+  async function timersOf(text: string, search: string, settings: pg.PoolConfig): Promise<unknown[]> {
+    const url = (await PostgresServer.start()).url + search
+    const delays: unknown[] = []
+    class Client extends pg.Client {
+      override query(config: unknown): never {
+        const timers = vi.spyOn(globalThis, 'setTimeout')
+        const result = super.query(config as pg.QueryConfig)
+        if (JSON.stringify(config).includes(text)) delays.push(timers.mock.lastCall?.[1])
+        timers.mockRestore()
+        return result as never
+      }
+    }
+    const { bus } = await node(url, { pool: poolOf(url, { ...settings, Client: Client as never }) })
+    await bus.publish({ type: 'said' })
+    return [...new Set(delays)]
+  }
+  const onConnect = async (client: pg.ClientBase) => void (await client.query('select 1 as hook'))
+  const verify = (client: pg.ClientBase, done: () => void) => void onConnect(client).then(done)
+
+  it.each([
+    ['no setting', '', {}],
+    ['an option', '', { query_timeout: 1000 }],
+    ['the URL', '?query_timeout=1000', {}],
+    ['a hook', '', { onConnect }],
+  ])('sets no timer for the queries of a bus, with %s', async (_, search, settings) => {
+    expect(await timersOf('resumable_bus.', search, settings)).toEqual([undefined])
+  })
+
+  it.each([{ onConnect }, { verify }])('limits the queries of a hook to 15 s: %o', async (settings) => {
+    expect(await timersOf('as hook', '', settings as pg.PoolConfig)).toEqual([15_000])
+  })
+})
