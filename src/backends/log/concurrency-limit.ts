@@ -25,6 +25,10 @@ export class ConcurrencyLimit {
     return this.#running + this.#waiting.length
   }
 
+  get waitingCount(): number {
+    return this.#waiting.length
+  }
+
   /** Whether the next task would have to wait. */
   get isFull(): boolean {
     return this.#running >= this.#max

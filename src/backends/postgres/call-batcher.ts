@@ -1,8 +1,8 @@
 /* Collects calls into groups, each sent as one statement when a connection is free. A group never waits for more members. */
 
-import type { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import type { Query } from './connection.ts'
 import { classify } from './errors.ts'
+import type { RequestLimits } from './request-limits.ts'
 import { GROUP_REVISION } from './schema.ts'
 
 /** In `call_group`, each call is a subtransaction. From 64 in one transaction, PostgreSQL's snapshots overflow, which slows down other sessions. */
@@ -13,7 +13,7 @@ export type Call<Name = string> = readonly [name: Name, key: string, ...values: 
 
 export interface Requests {
   readonly request: Query
-  readonly writes: ConcurrencyLimit
+  readonly limits: RequestLimits
   lacksRevision(revision: number): Promise<boolean>
 }
 
@@ -39,7 +39,7 @@ export class CallBatcher {
   async join(call: Call, hasWaited = false): Promise<string | undefined> {
     if (!this.#next || this.#next.members.length === MAX_GROUP_SIZE) {
       const members: Call[] = []
-      this.#next = { members, rows: this.#database.writes.run(() => this.#send(members), hasWaited) }
+      this.#next = { members, rows: this.#database.limits.writes.run(() => this.#send(members), hasWaited) }
     }
     const { members, rows } = this.#next
     const index = members.push(call) - 1

@@ -6,8 +6,6 @@
 import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { now, settlesWithin } from '../../util/timer.ts'
 import { inBackground } from '../log/background.ts'
-import type { CheckQueue } from '../log/check-queue.ts'
-import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import type { PinnedClient } from '../log/pinned-client.ts'
 import { hasNewIdentity } from '../log/settings-identity.ts'
 import { Cleanup } from './cleanup.ts'
@@ -18,12 +16,11 @@ import { Listener } from './listener.ts'
 import { Outbox } from './notifications.ts'
 import { paced } from './paced-query.ts'
 import { copyOf, identityOf, type PoolModel } from './pool.ts'
+import { MAX_CONNECTIONS, type RequestLimits } from './request-limits.ts'
 import { RequestPool } from './request-pool.ts'
 import { isSchemaMissing, outdatedFor } from './schema.ts'
 import type { KeyWatcher } from './watchers.ts'
 
-/** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
-const MAX_CONNECTIONS = 4
 /** How long closing waits for a server that is silent. */
 const CLOSE_MS = 1000
 
@@ -40,18 +37,14 @@ function identityOfAll({ pool, listenPool, readOnly }: DatabaseSettings): string
 }
 
 export class Database {
-  /** Leaves a connection free, so that a publish does not queue behind the replays of every room. */
-  readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
-  /** Leaves a connection free, so that a read does not queue behind commits that wait for a standby. */
-  readonly writes = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
   /** That of the first bus, which the connections keep anyway. */
   readonly context = captureContext()
   /** For requests that no caller waits for. A `Client` subclass is user code, which may need the context of the first bus. */
   readonly inBackground: AsyncContext
   readonly calls: GroupCommit = new GroupCommit(this)
-  readonly #write: Query = (text, values) => this.writes.run(() => this.query(text, values))
+  readonly #write: Query = (text, values) => this.limits.writes.run(() => this.query(text, values))
   /** Like `query`, but fails at once during an outage. */
-  readonly renewalQuery: Query = paced(this.#write)
+  readonly renewalQuery: Query
   readonly #identity: string
   readonly #requests: RequestPool
   readonly #listener: Listener
@@ -72,15 +65,16 @@ export class Database {
     this.#identity = identity
     const hasSubclass = pool.current.options.Client || listenPool.current.options.Client
     this.inBackground = hasSubclass ? this.context : inBackground
-    this.#requests = new RequestPool(copyOf(pool.current, MAX_CONNECTIONS), this.pageReads)
+    this.#requests = new RequestPool(copyOf(pool.current, MAX_CONNECTIONS))
+    this.renewalQuery = paced(this.#write, this.limits.renewals)
     const onDue = (delayMs: number): void => this.#cleanup?.runWithin(delayMs)
     const ownListenPool = copyOf(listenPool.current, 1)
     this.#listener = new Listener(ownListenPool, this.#requests, readOnly, onDue, this.inBackground)
     this.#cleanup = readOnly ? undefined : new Cleanup(this.#write, this.#listener)
   }
 
-  get checkQueue(): CheckQueue {
-    return this.#requests.checkQueue
+  get limits(): RequestLimits {
+    return this.#requests.limits
   }
 
   get lacksNotifications(): boolean {

@@ -1,18 +1,15 @@
 import { now } from '../../util/timer.ts'
-import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import type { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import type { Query } from './connection.ts'
 import { concernsAllLogs } from './errors.ts'
 
 const PAUSE_MS = 1000
-/** Bounds the queries that are already on their way when the first one fails. */
-const MAX_RUNNING = 3
 
 /**
  * For background queries that every bus sends. Each failure costs a connection, so after one that concerns the whole database, the
  * queries of the next second get the same error without being sent.
  */
-export function paced(query: Query): Query {
-  const limit = new ConcurrencyLimit(MAX_RUNNING)
+export function paced(query: Query, limit: ConcurrencyLimit): Query {
   let failure: { readonly error: unknown; readonly at: number } | undefined
   return (text, values) =>
     limit.run(async () => {

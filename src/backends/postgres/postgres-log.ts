@@ -73,7 +73,7 @@ export class PostgresLog implements Driver {
   }
 
   get checkQueue(): CheckQueue {
-    return this.#database.checkQueue
+    return this.#database.limits.checks
   }
 
   get isPaused(): boolean {
@@ -118,7 +118,7 @@ export class PostgresLog implements Driver {
           )
         : this.#json('select resumable_bus.sync($1, $2, $3, $4, $5, $6, $7)', ...values)
     // Opening may create the log.
-    const bounds = await (epoch === '' ? this.#write(sync) : sync())
+    const bounds = await (epoch === '' ? this.#write(sync) : this.#read(sync))
     this.#renewals.start()
     if (this.#database.revision < OUTAGE_REVISION) this.#holder = undefined
     else if (ttlMs > 0 && (!this.#holder || bounds.epoch !== epoch)) {
@@ -137,7 +137,7 @@ export class PostgresLog implements Driver {
     await this.#requireHistory('readOnly')
     const values = [epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs)]
     if (epoch === '') return this.#open('inspect', ...values)
-    return this.#json('select resumable_bus.inspect($1, $2, $3, $4, $5, $6)', ...values)
+    return this.#read(() => this.#json('select resumable_bus.inspect($1, $2, $3, $4, $5, $6)', ...values))
   }
 
   append(batch: LogBatch): Promise<number | 'epoch' | 'ended'> {
@@ -167,7 +167,8 @@ export class PostgresLog implements Driver {
 
   async read(afterId: number, toId: number): Promise<LogEntry[]> {
     const sql = 'select id, epoch, body, dedup_key from resumable_bus.read($1, $2, $3)'
-    const rows = (await this.#database.pageReads.run(() => this.#query(sql, afterId, toId))) as EventRow[]
+    const { pageReads } = this.#database.limits
+    const rows = (await pageReads.run(() => this.#query(sql, afterId, toId))) as EventRow[]
     return rows.map(([id, epoch, json, dedupKey]) => ({ id: Number(id), epoch, json, dedupKey }))
   }
 
@@ -186,7 +187,7 @@ export class PostgresLog implements Driver {
 
   async loadState(name: string): Promise<LogState | null> {
     const sql = 'select body, epoch, last_event_id from resumable_bus.load_state($1, $2)'
-    const [row] = (await this.#query(sql, checkKey('storeAs', name))) as StateRow[]
+    const [row] = (await this.#read(() => this.#query(sql, checkKey('storeAs', name)))) as StateRow[]
     if (!row) return null
     const [json, epoch, lastEventId] = row
     return { json, epoch, lastEventId: Number(lastEventId) }
@@ -200,7 +201,8 @@ export class PostgresLog implements Driver {
 
   async listStates(): Promise<ListedState[]> {
     await this.#requireHistory('trim')
-    const rows = (await this.#query('select * from resumable_bus.list_states($1)')) as ListedStateRow[]
+    const sql = 'select * from resumable_bus.list_states($1)'
+    const rows = (await this.#read(() => this.#query(sql))) as ListedStateRow[]
     return rows.map(([name, epoch, lastEventId]) => ({ name, epoch, lastEventId: Number(lastEventId) }))
   }
 
@@ -297,8 +299,12 @@ export class PostgresLog implements Driver {
     )
   }
 
+  #read<T>(request: () => Promise<T>): Promise<T> {
+    return this.#database.limits.reads.run(request)
+  }
+
   #write<T>(request: () => Promise<T>): Promise<T> {
-    return this.#database.writes.run(request)
+    return this.#database.limits.writes.run(request)
   }
 
   /** `$1` is the key. */

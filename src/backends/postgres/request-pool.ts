@@ -1,11 +1,10 @@
 /* The connections on which the buses of a process send their queries. */
 
 import { after, settlesWithin } from '../../util/timer.ts'
-import { CheckQueue } from '../log/check-queue.ts'
-import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 import { Connection, type Query } from './connection.ts'
 import { closedError, isConnectionLimit, sqlStateOf } from './errors.ts'
 import type { Client, Pool } from './pool.ts'
+import { RequestLimits } from './request-limits.ts'
 
 /** Raised by `refuse_isolation_level` in schema.sql. */
 const NOT_READ_COMMITTED = 'RB001'
@@ -13,32 +12,30 @@ const NOT_READ_COMMITTED = 'RB001'
 const AT_LIMIT_MS = 5000
 
 export class RequestPool {
-  readonly checkQueue: CheckQueue
+  readonly limits: RequestLimits
   readonly #pool: Pool
   readonly #busyClients = new Set<Client>()
-  /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */
-  readonly #limit: ConcurrencyLimit
   #isClosed = false
   /** Set if the default isolation level is stricter. Each query then takes two more round trips. */
   #setsIsolation = false
 
-  /** `pageReads` holds further requests, which wait before they get here. */
-  constructor(pool: Pool, pageReads: ConcurrencyLimit) {
+  constructor(pool: Pool) {
     this.#pool = pool
-    this.#limit = new ConcurrencyLimit(pool.options.max)
-    this.checkQueue = new CheckQueue(pool.options.max, () => this.#limit.size + pageReads.size)
+    this.limits = new RequestLimits(pool.options.max)
   }
 
   /** Runs one statement in a transaction of its own. */
   readonly query: Query = async (text, values) => {
     if (this.#isClosed) throw closedError()
-    const rows = await this.#limit.run(() => this.#run(text, values).catch((error) => this.#yieldSlot(error)))
+    const rows = await this.limits.connections.run(() =>
+      this.#run(text, values).catch((error) => this.#yieldSlot(error)),
+    )
     return rows ?? this.query(text, values)
   }
 
   /** Rejects the queries that have not been sent. */
   rejectWaiting(error: unknown): void {
-    this.#limit.rejectWaiting(error)
+    this.limits.connections.rejectWaiting(error)
   }
 
   /** Gives running queries `graceMs` to finish. */
@@ -72,9 +69,10 @@ export class RequestPool {
 
   /** If the server has refused a further connection, makes do with the others for a while. Throws any other error. */
   #yieldSlot(error: unknown): undefined {
-    const isLastSlot = this.#limit.max === 1
+    const { connections, checks } = this.limits
+    const isLastSlot = connections.max === 1
     if (!isConnectionLimit(error) || this.#pool.totalCount === 0 || isLastSlot) throw error
-    for (const limit of [this.#limit, this.checkQueue.limit]) after(AT_LIMIT_MS, limit.lower())
+    for (const limit of [connections, checks.limit]) after(AT_LIMIT_MS, limit.lower())
   }
 
   #release(client: Client, destroy = false): void {

@@ -3,9 +3,19 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { range } from '../../support/bus/frames.ts'
-import { clientOf, HOUR, node, pagedIds, poolOf, roleOn, sql } from '../../support/postgres/bus.ts'
+import { replayedIds } from '../../support/log/shared-bus.ts'
+import {
+  clientOf,
+  HOUR,
+  node,
+  pagedIds,
+  poolOf,
+  recordingPool,
+  roleOn,
+  sql,
+} from '../../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
-import { settle, until, untilAsync } from '../../support/until.ts'
+import { hops, settle, until, untilAsync } from '../../support/until.ts'
 
 async function expectRoomsToWork(url: string, pool: pg.Pool) {
   await node(url, { pool })
@@ -121,6 +131,22 @@ describeOnPostgres('buses that share connections', () => {
       expect(passed).toBeLessThanOrEqual(3)
     },
   )
+
+  it('publish ahead of most syncs of resuming clients', async () => {
+    const { url } = await PostgresServer.start()
+    const { pool, traffic } = recordingPool(url)
+    const open = (key: number) => node(url, { pool, key: `${key}`, checkIntervalMs: Infinity })
+    const rooms = await Promise.all(range(1, 100).map(open))
+    const { bus } = await open(0)
+    await Promise.all(rooms.map((room) => room.bus.catchUp()))
+    traffic.statements.length = 0
+    const replays = rooms.map((room) => replayedIds(room.bus, { lastEventId: 0 }))
+    await hops(100)
+    await Promise.all([bus.publish({ type: 'said' }), ...replays])
+    const requests = traffic.statements.filter((text) => /\.(sync|append)\(/.test(text))
+    expect(requests.findIndex((text) => text.includes('append'))).toBeLessThan(50)
+    expect(requests.length).toBe(101)
+  })
 
   it('release a log although a renewal was still on its way at the close', async () => {
     const { url } = await PostgresServer.start()

@@ -1,18 +1,28 @@
 import { expect, it } from 'vitest'
 import type { PostgresBusOptions } from '../../../src/backends/postgres/index.ts'
+import { createProjection } from '../../../src/extensions/state/index.ts'
 import { range } from '../../support/bus/frames.ts'
-import { publish } from '../../support/log/shared-bus.ts'
+import { publish, replayedIds } from '../../support/log/shared-bus.ts'
 import {
+  age,
   clientOf,
   contentsOf,
   describeWithDatabases,
   HOUR,
   node,
+  pagedIds,
   poolOf,
   recordingPool,
   roleOn,
   sql,
 } from '../../support/postgres/bus.ts'
+import {
+  describeOnPgBouncer,
+  describeOnPostgres,
+  PostgresServer,
+  startPgBouncer,
+} from '../../support/postgres/server.ts'
+import { until, untilAsync } from '../../support/until.ts'
 
 const COUNT = 40
 
@@ -25,16 +35,17 @@ async function openAll(url: string, options: Partial<PostgresBusOptions> = {}) {
   return (await Promise.all(nodes)).map(({ bus }) => bus)
 }
 
-describeWithDatabases('opens that would wait for a connection', (databases) => {
-  /** Log n has n % 3 events. */
-  async function filled(options: Partial<PostgresBusOptions> = {}): Promise<string> {
-    const url = await databases.create()
-    for (const [at, bus] of (await openAll(url, options)).entries()) {
-      await publish(bus, (at + 1) % 3)
-      await bus.close()
-    }
-    return url
+/** Log n gets n % 3 events. */
+async function fill(url: string, options: Partial<PostgresBusOptions> = {}): Promise<string> {
+  for (const [at, bus] of (await openAll(url, options)).entries()) {
+    await publish(bus, (at + 1) % 3)
+    await bus.close()
   }
+  return url
+}
+
+describeWithDatabases('opens that would wait for a connection', (databases) => {
+  const filled = async (options?: Partial<PostgresBusOptions>) => fill(await databases.create(), options)
   const LAST_IDS = range(1, COUNT).map((n) => n % 3)
 
   it.each([{}, { ttlMs: HOUR }, { maxAgeMs: HOUR, maxRingBytes: 5000 }, { readOnly: true }])(
@@ -56,6 +67,43 @@ describeWithDatabases('opens that would wait for a connection', (databases) => {
     const before = await contentsOf(url)
     await openAll(url)
     expect(await contentsOf(url)).toEqual(before)
+  })
+
+  it('treat keys as text', async () => {
+    const url = await databases.create()
+    const keys = range(1, COUNT).map((n) => `${n}'); select 1 --\\ %L %s $1 "é"`)
+    const { pool, traffic } = recordingPool(url)
+    const open = () => Promise.all(keys.map((key) => node(url, { pool, key })))
+    await Promise.all((await open()).map(({ bus }) => publish(bus, 1)))
+    traffic.statements.length = 0
+    expect((await open()).map(({ bus }) => bus.lastEventId)).toEqual(keys.map(() => 1))
+    expect(traffic.statements.filter((text) => text.includes('call_group'))).toEqual([])
+  })
+
+  it('show no reader the expired events that they leave to the cleanup', async () => {
+    const options = { maxAgeMs: HOUR }
+    const url = await filled(options)
+    await age(url, '2 hours')
+    await sql(url, "update resumable_bus.age_limits set due_at = now() + interval '1 day'")
+    const buses = await openAll(url, options)
+    expect((await sql(url, 'select from resumable_bus.events')).length).toBeGreaterThan(COUNT / 2)
+    const seen = buses.map(async (bus, at) => {
+      const reduce = (ids: number[], { id }: { id: number }) => [...ids, id]
+      const readers = [
+        () => replayedIds(bus, { lastEventId: 0 }),
+        () => pagedIds(bus),
+        ...[undefined, 'ids'].map((storeAs) => async () => {
+          const projection = createProjection(bus, { initial: [], reduce, storeAs })
+          return projection.ready.then(
+            () => projection.value,
+            () => [],
+          )
+        }),
+      ]
+      // Only the first reader of a bus finds the events in place.
+      return readers[at % readers.length]?.()
+    })
+    expect((await Promise.all(seen)).flat()).toEqual([])
   })
 
   it.each(['read committed', 'serializable'])(
@@ -99,3 +147,55 @@ describeWithDatabases('opens that would wait for a connection', (databases) => {
     await locked
   })
 })
+
+/** `connect` returns the URL for the buses. */
+function holdUpNobody(connect: (url: string) => Promise<string>): void {
+  it('open while a standby is lost, although one of them must write', async () => {
+    const server = await PostgresServer.start()
+    const url = await connect(await fill(server.url))
+    const pool = poolOf(url)
+    await node(url, { pool, key: 'keeps the connections' })
+    const admin = await clientOf(server.url)
+    async function waitForStandby(name: string) {
+      await admin.query(`alter system set synchronous_standby_names = '${name}'`)
+      await admin.query('select pg_reload_conf()')
+    }
+    await waitForStandby('absent')
+    const isLost = async () => {
+      const probe = await clientOf(server.url)
+      probe.query('select pg_current_xact_id(); create temp table t ()').catch(() => {})
+      return (await admin.query("select from pg_stat_activity where wait_event = 'SyncRep'")).rows.length > 0
+    }
+    await untilAsync(isLost, 'commits to wait')
+    let opened = 0
+    const opening = range(1, COUNT).map(async (n) => {
+      await node(url, { pool, key: `${n}`, ringSize: n === 20 ? 5 : undefined, timeoutMs: 0 })
+      opened++
+    })
+    await until(() => opened === COUNT - 1).finally(() => waitForStandby(''))
+    await Promise.all(opening)
+  })
+
+  it.each([0, HOUR])('do not keep locks while others trim, with a ttlMs of %i', async (ttlMs) => {
+    const server = await PostgresServer.start()
+    const url = await connect(await fill(server.url, { ttlMs }))
+    // Stands in for a long trim of one log.
+    await sql(
+      server.url,
+      `create table opened (key text, tx xid8 default pg_current_xact_id());
+      create function note() returns trigger language plpgsql as
+        'begin insert into public.opened values (new.key); perform pg_sleep(0.4) where new.key = ''20''; return null; end';
+      create trigger note after update on resumable_bus.logs for each row when (new.max_entries <> old.max_entries) execute function note()`,
+    )
+    await openAll(url, { ttlMs, ringSize: 5 })
+    const sameCommit =
+      "select max(key::integer) from opened where tx = (select tx from opened where key = '20')"
+    expect(await sql(server.url, sameCommit)).toEqual([{ max: 20 }])
+    expect((await sql(server.url, 'select from opened')).length).toBe(COUNT)
+  })
+}
+
+describeOnPostgres('grouped opens', () => holdUpNobody(async (url) => url))
+describeOnPgBouncer('grouped opens behind PgBouncer', () =>
+  holdUpNobody((url) => startPgBouncer(url, 'transaction')),
+)

@@ -1,0 +1,39 @@
+/*
+ * Which request goes first. Every request ends up in `connections`, which serves them in order. Those that a process can have
+ * thousands of wait in a queue of their own kind first, so a request waits for all earlier ones of its kind, and only a few of the others:
+ *
+ *   renewals -> writes ----+
+ *   checks ---> reads -----+--> connections
+ *        `----> pageReads -+
+ *
+ * Broadcasts, checks of the schema, and a write that its group has skipped go straight to `connections`.
+ */
+
+import { CheckQueue } from '../log/check-queue.ts'
+import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+
+/** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
+export const MAX_CONNECTIONS = 4
+
+export class RequestLimits {
+  /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */
+  readonly connections: ConcurrencyLimit
+  /** Publishes, opens, saves, trims and the cleanup. Leaves a connection free, since commits may wait for a standby. */
+  readonly writes = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
+  /** Syncs and loads of states. They get most turns when many clients resume, and delay a publish by four round trips. */
+  readonly reads = new ConcurrencyLimit(4 * MAX_CONNECTIONS)
+  /** Pages of events. Leaves a connection free, since they can be large. */
+  readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
+  /** Bounds the renewals that are already on their way when the first one fails. */
+  readonly renewals = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
+  /** Catch-ups that nobody waits for. One for each connection, and more after an outage. */
+  readonly checks: CheckQueue
+
+  constructor(connections: number) {
+    this.connections = new ConcurrencyLimit(connections)
+    this.checks = new CheckQueue(
+      connections,
+      () => this.connections.size + this.reads.waitingCount + this.pageReads.size,
+    )
+  }
+}
