@@ -1,6 +1,7 @@
 import { node, separateClient, separateIoRedis } from '../support/redis/bus.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { describeBursts, type Start } from './bursts.ts'
+import { describeRoomBursts } from './room-bursts.ts'
 import { describeStateBursts } from './state-bursts.ts'
 
 describeOnRedis('Redis', () => {
@@ -11,5 +12,12 @@ describeOnRedis('Redis', () => {
     }
     describeBursts(library, start)
     describeStateBursts(library, start)
+    describeRoomBursts(library, {
+      start: async () => (await RedisServer.start()).port,
+      connect(port) {
+        const client = clientOf(`redis://127.0.0.1:${port}`)
+        return (options) => node('', { client, ...options })
+      },
+    })
   }
 })

@@ -8,6 +8,7 @@ import { sleep } from '../../util/timer.ts'
 import type { CheckQueue } from './check-queue.ts'
 import { BackendUnavailableError } from './errors.ts'
 import { type Ability, Health, type Probe } from './health.ts'
+import { lineOf, type RequestLine } from './request-line.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
 import { afterTimeout } from './timeout.ts'
 
@@ -61,6 +62,18 @@ export class Backend {
     this.log = log
     this.inBackground = log.backgroundContext ?? callDirectly
     this.timeoutMs = timeoutMs
+  }
+
+  /** Undefined for a custom driver, which does not say which logs share its connections. */
+  get line(): RequestLine | undefined {
+    const { failureDomain } = this.log
+    return failureDomain && lineOf(failureDomain)
+  }
+
+  /** Lets the requests behind this one count its success as progress. */
+  inLine<T>(request: Promise<T>): Promise<T> {
+    this.line?.add(request)
+    return request
   }
 
   classify(error: unknown): LogErrorKind {

@@ -11,6 +11,7 @@ import type { BusStats } from '../../core/diagnostics.ts'
 import { rejection } from '../../core/draft.ts'
 import {
   type AnyEvents,
+  type BusEvent,
   controlFrame,
   type EphemeralOf,
   type EventMap,
@@ -230,8 +231,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * data that
    * is not JSON-serializable. The `event_rejected` diagnostic gives the reason.
    *
-   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend stores nothing for this bus within
-   * `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. A publish may wait longer behind a burst, but
+   * Rejects with `BackendUnavailableError` (`code: 'backend_unavailable'`) if the backend stores neither this event nor one ahead of
+   * it within `timeoutMs`, or if a reply was lost and the outcome can no longer be determined. A publish may wait longer behind a burst, but
    * rejects if that backlog keeps growing. Rejects immediately if the backend is unavailable and 10,000 publishes are pending. The event
    * may still be stored, so use an `idempotencyKey` if you retry. Also rejects, without waiting, with `code: 'event_too_large'` above
    * `maxEventBytes`, with `'read_only'`, and with a fatal error of the driver, such as a missing permission.
@@ -246,10 +247,11 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     input: PublishInput<Inputs>,
     options?: PublishArgument<Ignored>,
   ): Promise<EventOf<Events> | undefined> {
-    const published = this.#publish(input, options)
-    // Prevents an unhandled rejection.
-    published.catch(() => {})
-    return published
+    try {
+      return this.#publish(input, options) as Promise<EventOf<Events> | undefined>
+    } catch (error) {
+      return handled(Promise.reject(error))
+    }
   }
 
   /**
@@ -338,7 +340,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * Ends the bus in every process. The end is recorded after this bus's earlier publishes, and each bus sets `ended`
    * when it reads that far. Later publishes return undefined. Retained events stay readable until `close()`.
    *
-   * If the backend stores nothing for this bus within `timeoutMs`, rejects with `BackendUnavailableError` and the bus stays open,
+   * Times out like `publish`: it rejects with `BackendUnavailableError` and the bus stays open,
    * though the end may still be recorded. Also rejects with `code: 'read_only'`, and with a fatal error of the driver. Idempotent.
    */
   end(): Promise<void> {
@@ -384,12 +386,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
 
   /** @internal Use `storeAs` of `createProjection`. */
   saveState(name: string, snapshot: PlacedSnapshot): Promise<void> {
-    const saving = this.#stateStore()
-      .save(name, snapshot)
-      .then(() => {})
-    // Prevents an unhandled rejection.
-    saving.catch(() => {})
-    return saving
+    const saving = this.#stateStore().save(name, snapshot)
+    return handled(saving.then(() => {}))
   }
 
   /** @internal Use `storeAs` of `createProjection`, for which this makes `trim` store the state first. */
@@ -447,14 +445,14 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     return error
   }
 
-  async #publish(input: PublishInput<Inputs>, options: unknown): Promise<EventOf<Events> | undefined> {
+  /** Not async, since a suspended call would keep the input and its draft in memory for as long as the publish is pending. */
+  #publish(input: PublishInput<Inputs>, options: unknown): Promise<unknown> {
     if (this.readOnly) throw this.#refuseWrite('publish')
-    if (this.#isEnding)
-      return this.#forward('publish', input, options) as Promise<EventOf<Events> | undefined>
+    if (this.#isEnding) return handled(Promise.resolve(this.#forward('publish', input, options)))
     const { draft, key } = this.#core.admit(input, options, true, () => this.#isEnding) ?? {}
-    if (!draft) return undefined
+    if (!draft) return Promise.resolve()
     if (this.#tail.head + this.#queue.size >= Number.MAX_SAFE_INTEGER) {
-      return this.#core.reject(rejection('ids_exhausted', draft.type))
+      return Promise.resolve(this.#core.reject(rejection('ids_exhausted', draft.type)))
     }
     let json: string
     try {
@@ -463,19 +461,27 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
       this.#core.reject(rejection('too_large', draft.type))
       throw error
     }
-    try {
-      const { publishedCount } = this.#queue
-      const event = await this.#queue.publish(json, key)
-      // A duplicate does not show that the backend can write.
-      const isStored = event && this.#queue.publishedCount > publishedCount
-      if (isStored && !this.#queue.isOverloaded) this.#tail.backend.health.onSuccess('store')
-      return event as EventOf<Events> | undefined
-    } catch (error) {
-      const lacksKeys = key && (hasCode(error, 'backend_unsupported') || hasCode(error, 'schema_outdated'))
-      if (lacksKeys) this.#core.reject({ ...rejection('not_stored', draft.type), error })
-      else this.#queue.reportLoss(error)
-      throw error
-    }
+    return this.#store(json, key, draft.type)
+  }
+
+  #store(json: string, key: string | undefined, type: string): Promise<BusEvent | undefined> {
+    const { publishedCount } = this.#queue
+    const published: Promise<BusEvent | undefined> = this.#queue.publish(json, key).then(
+      (event) => {
+        // A duplicate does not show that the backend can write.
+        const isStored = event && this.#queue.publishedCount > publishedCount
+        if (isStored && !this.#queue.isOverloaded) this.#tail.backend.health.onSuccess('store')
+        return event
+      },
+      (error) => {
+        void handled(published)
+        const lacksKeys = key && (hasCode(error, 'backend_unsupported') || hasCode(error, 'schema_outdated'))
+        if (lacksKeys) this.#core.reject({ ...rejection('not_stored', type), error })
+        else this.#queue.reportLoss(error)
+        throw error
+      },
+    )
+    return published
   }
 
   /** `publish` takes no more events. */
@@ -513,4 +519,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     }
     await this.#tail.close()
   }
+}
+
+/** Prevents an unhandled rejection. */
+function handled<T>(promise: Promise<T>): Promise<T> {
+  promise.catch(() => {})
+  return promise
 }

@@ -1,5 +1,6 @@
 import { ConcurrencyLimit } from './concurrency-limit.ts'
 import { OutageTimer } from './outage.ts'
+import type { MovedAt } from './request-line.ts'
 
 /** Every publish waits behind these. Half as many are too few for quiet rooms beside dozens of busy ones. */
 const MAX_TURNS_PER_CONNECTION = 8
@@ -22,8 +23,16 @@ export class CheckQueue {
     )
   }
 
-  /** Calls `onStall` if the queue stands still for as long as a prolonged outage while this check waits. */
-  run(check: () => Promise<void>, onStall: () => void, isInOutage: boolean): Promise<void> {
+  /**
+   * Calls `onStall` if the queue stands still for as long as a prolonged outage while this check waits. `movedAt` is of the requests that
+   * the running checks may be waiting behind.
+   */
+  run(
+    check: () => Promise<void>,
+    onStall: () => void,
+    isInOutage: boolean,
+    movedAt?: MovedAt,
+  ): Promise<void> {
     if (isInOutage) this.#urgent.add(check)
     const stopWaiting = this.#stall.onProlonged(() => {
       stopWaiting()
@@ -36,7 +45,7 @@ export class CheckQueue {
       // No check can finish within one synchronous step of a fake clock, which would otherwise fire the timer.
       await undefined
       this.#stall.stop()
-      this.#stall.start()
+      this.#stall.start(movedAt)
       return check().finally(() => this.#stall.stop())
     })
   }

@@ -19,8 +19,8 @@ export interface LogBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAft
   onDiagnostic?: BackendDiagnosticCallback | undefined
   /**
    * Milliseconds that opening, `publish`, `end` and `catchUp` wait for the backend before they reject with
-   * `code: 'backend_unavailable'`. A `publish` or `end` behind a burst keeps waiting while the backend stores this bus's events.
-   * Default: 10000. 0 means no timeout, like `Infinity`.
+   * `code: 'backend_unavailable'`. A `publish` or `end` behind a burst keeps waiting while the backend stores the events ahead of it.
+   * On PostgreSQL and Redis, those include the events of other buses with the same `timeoutMs`. Default: 10000. 0 means no timeout, like `Infinity`.
    */
   timeoutMs?: number | undefined
   /**

@@ -1,6 +1,8 @@
 /* Times how long a bus has been unable to follow its log, whether the backend is down, silent or refusing. */
 
 import type { Outage } from '../../core/bus-hooks.ts'
+import { now } from '../../util/timer.ts'
+import type { MovedAt } from './request-line.ts'
 import { afterTimeout } from './timeout.ts'
 
 /** Long enough for a restart or a failover to pass unnoticed. */
@@ -11,11 +13,17 @@ export class OutageTimer implements Outage {
   /** Created on first use: most buses of a process have no stream. */
   #listeners: Set<() => void> | undefined
   #cancel: (() => void) | undefined
+  #movedAt: MovedAt | undefined
   readonly #owner: { onProlongedOutage(): void } | undefined
 
   /** The owner is told before the listeners. */
   constructor(owner?: { onProlongedOutage(): void }) {
     this.#owner = owner
+  }
+
+  /** When the request that the bus waits for last moved up in its line, or `-Infinity`. */
+  get movedAt(): number {
+    return this.#movedAt?.() ?? -Infinity
   }
 
   onProlonged(listener: () => void): () => void {
@@ -24,9 +32,10 @@ export class OutageTimer implements Outage {
     return () => this.#listeners?.delete(listener)
   }
 
-  /** The bus waits for its backend. Does nothing if it was waiting already. */
-  start(): void {
-    this.#cancel ??= afterTimeout(PROLONGED_MS, () => this.expire())
+  /** The bus waits for its backend. The time counts from the first such call, or from `movedAt` if that is later. */
+  start(movedAt?: MovedAt): void {
+    this.#movedAt = movedAt
+    this.#cancel ??= afterTimeout(PROLONGED_MS, () => this.#onTimeout())
   }
 
   /** The bus has waited for `PROLONGED_MS`. Repeats until `stop`. */
@@ -41,7 +50,13 @@ export class OutageTimer implements Outage {
   /** The bus has made progress, or is closed. */
   stop(): void {
     this.#cancel?.()
-    this.#cancel = undefined
+    this.#cancel = this.#movedAt = undefined
     this.isProlonged = false
+  }
+
+  #onTimeout(): void {
+    const leftMs = this.movedAt + PROLONGED_MS - now()
+    if (leftMs > 0) this.#cancel = afterTimeout(Math.ceil(leftMs), () => this.#onTimeout())
+    else this.expire()
   }
 }

@@ -4,9 +4,15 @@
  * A publish is *overdue* after `timeoutMs`. It fails then only if the backend has made no progress for as long, since it may just be
  * waiting behind a burst. But an overdue backlog may not keep growing: above its limit, the oldest publishes fail, so that memory
  * stays bounded and readers get recent events.
+ *
+ * The burst may be that of other buses, so their batches count as progress too while they are ahead of this bus's batch, or of the read
+ * that must deliver it. They do not if its batch has failed, or if the common backlog has grown by more than a batch since the first bus
+ * became overdue.
  */
 
 import { now } from '../../util/timer.ts'
+import { CommonBacklog } from './common-backlog.ts'
+import type { MovedAt } from './request-line.ts'
 import { afterTimeout } from './timeout.ts'
 
 /** A publish's place in the backlog. */
@@ -14,9 +20,14 @@ export interface Ticket {
   readonly overdueAt: number
   /** The size of all publishes before it. */
   readonly offset: number
+  readonly size: number
 }
 
 interface Backlog {
+  /** The same object for all buses that share connections. Undefined if that is not known. */
+  server(): object | undefined
+  /** When the bus's pending read last moved up in its line, or `-Infinity`. */
+  readMovedAt(): number
   /** The oldest publish that has not settled. */
   oldest(): Ticket | undefined
   /** Settles the publishes that are overdue at this time. */
@@ -36,6 +47,12 @@ export class PublishDeadlines {
   #hasOverdue = false
   /** The time of the last progress, or when the backlog began. */
   #progressAt = 0
+  /** Set while publishes are pending. */
+  #common: CommonBacklog | undefined
+  /** Set while a batch is in flight. */
+  #movedAt: MovedAt | undefined
+  /** A batch has failed, and none was stored since. */
+  #hasFailed = false
   #timerDueAt = Infinity
   #cancelTimer: (() => void) | undefined
 
@@ -48,19 +65,41 @@ export class PublishDeadlines {
   /** Starts the timeout of a new publish. */
   add(size: number): Ticket {
     const time = now()
-    const ticket = { overdueAt: time + this.#timeoutMs, offset: this.#total }
+    const ticket = { overdueAt: time + this.#timeoutMs, offset: this.#total, size }
     this.#total += size
     if (!this.#cancelTimer) {
+      const server = this.#backlog.server()
+      this.#common = server && CommonBacklog.of(server, this.#timeoutMs)
       this.#progressAt = time
       this.#startTimer(ticket, time)
     }
+    this.#common?.add(size)
     return ticket
   }
 
-  /** The backend has stored a batch of this bus or returned its duplicates, or the bus has delivered one of its events. */
+  /** The publish has settled. */
+  remove({ size }: Ticket): void {
+    this.#common?.remove(size)
+  }
+
+  /** A batch was sent. */
+  onRequest(request: Promise<unknown>): void {
+    this.#movedAt = this.#common?.batches.add(request)
+  }
+
+  /** The batch was not stored. Its retries start at the end of the line, and so could wait forever. */
+  onFailure(): void {
+    if (!this.#cancelTimer) return
+    this.#countOtherBuses()
+    this.#hasFailed = true
+  }
+
+  /** The backend has stored a batch of this bus or returned its duplicates, or the bus has delivered one of its events or its end. */
   onProgress(): void {
     if (!this.#cancelTimer) return
     this.#progressAt = now()
+    if (this.#common) this.#common.progressAt = this.#progressAt
+    this.#stopWaitingInLine()
     // The timer is in its extra wait for a blocked event loop, which the next batch may need again.
     if (this.#progressAt >= this.#timerDueAt) this.#startTimer(this.#backlog.oldest(), this.#progressAt)
   }
@@ -86,6 +125,21 @@ export class PublishDeadlines {
   reset(): void {
     this.#stopTimer()
     this.#onCaughtUp()
+    this.#stopWaitingInLine()
+    this.#common = undefined
+  }
+
+  #stopWaitingInLine(): void {
+    this.#common?.setOverdue(this, false)
+    this.#movedAt = undefined
+    this.#hasFailed = false
+  }
+
+  #countOtherBuses(): void {
+    const common = this.#common
+    if (!common || this.#hasFailed || common.growth > this.#batchSize) return
+    const movedAt = this.#movedAt?.() ?? Math.min(common.progressAt, this.#backlog.readMovedAt())
+    this.#progressAt = Math.max(this.#progressAt, movedAt)
   }
 
   #onCaughtUp(): void {
@@ -110,7 +164,12 @@ export class PublishDeadlines {
 
   #onTimeout(): void {
     const time = now()
-    if (this.#progressAt + this.#timeoutMs <= time) this.#backlog.expire(time)
+    const isStalled = (): boolean => this.#progressAt + this.#timeoutMs <= time
+    if (isStalled()) {
+      this.#countOtherBuses()
+      this.#common?.setOverdue(this, !isStalled())
+    }
+    if (isStalled()) this.#backlog.expire(time)
     this.#startTimer(this.#backlog.oldest(), now())
   }
 }

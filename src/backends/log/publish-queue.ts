@@ -87,6 +87,8 @@ export class PublishQueue {
     this.#tail = tail
     this.#options = options
     this.#deadlines = new PublishDeadlines(options.timeoutMs, MAX_BATCH_LENGTH, {
+      server: () => tail.backend.log.failureDomain,
+      readMovedAt: () => tail.outage.movedAt,
       oldest: () => this.#pending.values().next().value?.ticket,
       expire: (time) => this.#expire(time),
     })
@@ -150,8 +152,8 @@ export class PublishQueue {
     const place = Number(dedupKey.slice(batch.dedupKey.length + 1))
     if (!(place >= 1 && place <= batch.publishes.length)) return
     batch.firstId = event.id + 1 - place
-    this.#confirm(batch, place, event)
     this.#deadlines.onProgress()
+    this.#confirm(batch, place, event)
   }
 
   /** The bus continues elsewhere in the log, or in another epoch. */
@@ -169,6 +171,7 @@ export class PublishQueue {
   onEnd(): void {
     this.#batch = undefined
     this.#unsent = []
+    this.#deadlines.onProgress()
     for (const publish of this.#pending) this.#settle(publish, undefined)
   }
 
@@ -260,7 +263,9 @@ export class PublishQueue {
     // A repeat that is rejected says nothing about the first attempt.
     let isUnknown = batch.isRepeat
     try {
-      const result = await this.#append(batch)
+      const request = backend.inLine(this.#append(batch))
+      this.#deadlines.onRequest(request)
+      const result = await request
       this.#lastError = undefined
       if (Array.isArray(result)) return await this.#resolveDuplicates(batch, result)
       if (result !== 'epoch' && result !== 'ended') {
@@ -268,11 +273,15 @@ export class PublishQueue {
         return this.#stored(batch, checkId('the result of append', result as number))
       }
       // Without a pause, a driver whose `sync` contradicts this result would keep the event loop busy.
-      if (this.#failures++ > 0) await sleep(retryDelay(this.#failures - 2))
+      if (this.#failures++ > 0) {
+        this.#deadlines.onFailure()
+        await sleep(retryDelay(this.#failures - 2))
+      } else if (result === 'ended') this.#deadlines.onProgress()
     } catch (error) {
       const kind = backend.classify(error)
       if (kind === 'fatal') return this.#refuse(batch, error)
       this.#lastError = error
+      if (this.#batch === batch) this.#deadlines.onFailure()
       isUnknown ||= kind === 'unknown'
       if (backend.isAvailable) {
         backend.health.onRetry('store', error, () => this.#checkWritable())
@@ -414,6 +423,7 @@ export class PublishQueue {
   #settle(publish: PendingPublish, event: BusEvent | undefined): void {
     if (!this.#pending.delete(publish)) return
     this.#outcomes?.delete(publish.key)
+    this.#deadlines.remove(publish.ticket)
     publish.resolve(event)
     this.#checkIdle()
   }
@@ -421,6 +431,7 @@ export class PublishQueue {
   #fail(publish: PendingPublish, error?: unknown): void {
     if (!this.#pending.delete(publish)) return
     this.#outcomes?.delete(publish.key)
+    this.#deadlines.remove(publish.ticket)
     publish.reject(error ?? this.#timeoutOf(publish.json))
     this.#checkIdle(error === undefined)
   }

@@ -36,7 +36,7 @@ export async function readEntries(
 ): Promise<readonly LogEntry[]> {
   if (!backend.isAvailable) throw backend.lastError
   const { health, log } = backend
-  const read = async () => checkPage(await log.read(afterId, toId), afterId, toId)
+  const read = async () => checkPage(await backend.inLine(log.read(afterId, toId)), afterId, toId)
   try {
     const entries = await read()
     health.onSuccess('read')

@@ -41,7 +41,8 @@ export class StateStore implements StateLog {
 
   async load(name: string): Promise<PlacedSnapshot | null> {
     const log = this.#log()
-    const state = await this.#track(this.#tail.backend.confirm('loadState', () => log.loadState(name)))
+    const { backend } = this.#tail
+    const state = await this.#track(backend.confirm('loadState', () => backend.inLine(log.loadState(name))))
     return state ? { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch } : null
   }
 
@@ -121,7 +122,7 @@ export class StateStore implements StateLog {
     const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
     const { backend, window } = this.#tail
     const { position } = window
-    await backend.confirm('saveState', () => log.saveState(name, state, position))
+    await backend.confirm('saveState', () => backend.inLine(log.saveState(name, state, position)))
     return state.json.length
   }
 

@@ -274,7 +274,8 @@ export class LogTail implements LogFollower {
       // Only a sync ends the outage.
       this.#isCheckDue = true
     }
-    return this.backend.log.checkQueue?.run(check, onStall, !this.isHealthy) ?? check()
+    const { log, line } = this.backend
+    return log.checkQueue?.run(check, onStall, !this.isHealthy, line?.movedAt) ?? check()
   }
 
   #wait(needsRead: boolean, signal: AbortSignal | undefined): Promise<void> {
@@ -470,7 +471,12 @@ export class LogTail implements LogFollower {
   #request<T>(send: () => Promise<T>): Promise<T> {
     this.#checkAvailable()
     this.outage.start()
-    return send()
+    const sentAt = now()
+    const request = send()
+    const movedAt = this.backend.line?.add(request)
+    // A bus that has lost its connection or failed is out of date, whatever it waits for now.
+    if (movedAt && this.isHealthy) this.outage.start(() => Math.max(sentAt, movedAt()))
+    return request
   }
 
   #checkAvailable(): void {

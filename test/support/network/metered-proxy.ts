@@ -1,0 +1,51 @@
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { onTestFinished } from 'vitest'
+
+/** A TCP proxy to a port on loopback: a slow uplink whose progress the test decides. Closed after the test. */
+export async function meteredProxy(target: number) {
+  const sockets = new Set<Socket>()
+  const held: [to: Socket, data: Buffer][] = []
+  let allowance = Infinity
+  function forward(): void {
+    while (allowance > 0 && held.length > 0) {
+      const [to, data] = held.shift() as [Socket, Buffer]
+      allowance -= data.length
+      to.write(data)
+    }
+  }
+
+  const server = createServer({ noDelay: true }, (client) => {
+    const upstream = connect({ port: target, host: '127.0.0.1', noDelay: true })
+    for (const socket of [client, upstream]) {
+      sockets.add(socket)
+      socket.on('error', () => {})
+      socket.once('close', () => {
+        client.destroy()
+        upstream.destroy()
+      })
+    }
+    client.on('data', (data: Buffer) => {
+      for (let at = 0; at < data.length; at += 1000) held.push([upstream, data.subarray(at, at + 1000)])
+      forward()
+    })
+    upstream.pipe(client)
+  })
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  onTestFinished(() => {
+    server.close()
+    for (const socket of sockets) socket.destroy()
+  })
+
+  return {
+    port: (server.address() as AddressInfo).port,
+    /** Holds back all requests from now on. */
+    hold(): void {
+      allowance = 0
+    },
+    /** Lets this many more bytes of requests through, in the order of their arrival. */
+    allow(bytes: number): void {
+      allowance += bytes
+      forward()
+    },
+  }
+}
