@@ -13,6 +13,12 @@ const buffers = { join: (parts: readonly Uint8Array[], size: number) => Buffer.c
 /** Separate from the joiner of the streams: each response would displace the burst that the next one's stream asks for. */
 const joined = /* @__PURE__ */ createJoiner()
 
+/** A response, the stream of an HTTP/2 response, or the compressor of a middleware. */
+interface Drainable {
+  readonly writableNeedDrain?: boolean
+  readonly stream?: Drainable
+}
+
 /** Writes the body of a response with backpressure. A client that has gone calls nothing back: see `onDisconnect`. */
 export class ResponseWriter {
   /** Called after a `blocked` write, when the response has room again and the event loop has time. */
@@ -23,6 +29,8 @@ export class ResponseWriter {
   readonly #server: Server | undefined
   readonly #flush: (() => void) | undefined
   readonly #onDrain: () => void
+  /** What emits the `drain` that this writer hears. A test's stub may return nothing from `on`. */
+  readonly #drainable: Drainable | undefined
   #onFinish: (() => void) | undefined
 
   /** Unless `body.isLive`, the response shares the event loop with other backlogs. */
@@ -33,15 +41,23 @@ export class ResponseWriter {
     this.#onDrain = () => eventLoop.enter(() => this.onReady?.(), body)
     this.#flush = addedFlush(res)
     // One listener for all writes: compression middleware moves it to its own stream, from which it cannot be removed.
-    res.on('drain', this.#onDrain)
+    this.#drainable = res.on('drain', this.#onDrain)
   }
 
   write(chunk: Chunk): 'ready' | 'blocked' {
     // The application may have ended the response. Node would emit an error.
     if (this.res.writableEnded) return 'blocked'
-    const isReady = this.res.write('parts' in chunk ? joined(buffers, chunk.parts, chunk.length) : chunk)
+    const result: unknown = this.res.write(
+      'parts' in chunk ? joined(buffers, chunk.parts, chunk.length) : chunk,
+    )
     this.#flush?.()
+    // Many loggers wrap `write`, and drop its result.
+    const isReady = typeof result === 'boolean' ? result : !this.#needsDrain
     return isReady ? 'ready' : 'blocked'
+  }
+
+  get #needsDrain(): boolean {
+    return (this.#drainable?.writableNeedDrain ?? this.#drainable?.stream?.writableNeedDrain) === true
   }
 
   /** Ends the response, and calls back when all of it has left. */
