@@ -15,6 +15,7 @@ export { blockTooLarge, SseHttpError } from './http/errors.ts'
 export { Exchange } from './http/exchange.ts'
 export { HeartbeatMonitor } from './http/heartbeat.ts'
 export { readRefusal, retryAfterMsOf } from './http/refusal.ts'
+export { extraUploadMs } from './http/upload-timeout.ts'
 export { backoff } from './retry/backoff.ts'
 export {
   type FailedAttempt,

@@ -38,6 +38,8 @@ interface ConnectionPlan extends RequestParams {
   readonly expectsOpening: boolean
   /** How much longer than usual a poll may take to arrive, since a proxy may hold it while the server loads a snapshot. */
   readonly patienceMs: number
+  /** How much longer than usual the response may take to begin, since the request has a body to upload. */
+  readonly uploadMs: number
   /** It continues a connection that had worked, and so inherits that. */
   readonly followsHandover: boolean
 }
@@ -187,7 +189,8 @@ export class SseConnection {
       throw platformError
     }
     const exchange = this.#exchange
-    exchange.limitTo(this.#options.connectTimeoutMs + this.#holdMs, 'no response within connectTimeoutMs')
+    const timeoutMs = this.#options.connectTimeoutMs + this.#holdMs + this.#plan.uploadMs
+    exchange.limitTo(timeoutMs, 'no response within connectTimeoutMs')
     const response = await exchange.open((signal) => this.#requests.send(cursor, signal, this.#plan))
     this.status = response.status
     this.url = response.url || this.url

@@ -90,6 +90,9 @@ export interface SseOptions {
    * How many milliseconds to wait for response headers before retrying with `connection_timeout`; 0 disables the
    * timeout. Default: 10,000.
    *
+   * After a request with a body times out, the next gets twice the time, so that a slow upload can finish. The extra time is limited to
+   * one second per 8 kB and to five minutes. There is none if you set `maxRetries`.
+   *
    * After a poll times out, the next poll gets up to 70 seconds more, because a proxy may hold the response until a
    * slow snapshot has loaded.
    */

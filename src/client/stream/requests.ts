@@ -21,6 +21,8 @@ export class StreamRequests {
   readonly url: string
   /** The cursor from which the caller wants to start. */
   readonly startCursor: string | undefined
+  /** The body of the last request. */
+  lastBody: unknown
   readonly #fetch: SseOptions['fetch']
   readonly #headers: Headers | (() => Promise<Headers>)
   readonly #cursorParam: string | undefined
@@ -100,6 +102,7 @@ export class StreamRequests {
 
   /** Sends a request. Subclasses may change it first. */
   protected dispatch(url: string, init: RequestInit): Promise<Response> {
+    this.lastBody = init.body
     return fetchFromPage(this.#fetch ?? globalThis.fetch, url, init)
   }
 }

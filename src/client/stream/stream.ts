@@ -20,6 +20,7 @@ import type { EndDetails } from '../frames/last-frame.ts'
 import { SseHttpError } from '../http/errors.ts'
 import { headProbe, onPathAlive } from '../http/path-probe.ts'
 import { UnreadableResponse } from '../http/response-body.ts'
+import { extraUploadMs } from '../http/upload-timeout.ts'
 import { RetryPolicy } from '../retry/retry-policy.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
 import { SseConnection } from './connection.ts'
@@ -128,7 +129,9 @@ export class ResumingStream<T> extends BaseStream<T> {
 
   /** Connects, reads and waits, until the stream is over. */
   async #run(): Promise<void> {
+    const { connectTimeoutMs, maxRetries } = this.options
     let followsHandover = false
+    let timeouts = 0
     while (!this.isOver) {
       const { allowance } = this.#share
       if (allowance === 'none') {
@@ -142,6 +145,7 @@ export class ResumingStream<T> extends BaseStream<T> {
         pollMs,
         expectsOpening: this.#kind.polling?.isAutomatic === true,
         patienceMs: Math.max(this.#kind.polling?.patienceMs ?? 0, this.reader.patienceMs ?? 0),
+        uploadMs: extraUploadMs(this.#requests.lastBody, timeouts, connectTimeoutMs, maxRetries),
         followsHandover,
         wantsEphemeral: this.onEphemeral !== undefined,
       })
@@ -151,6 +155,9 @@ export class ResumingStream<T> extends BaseStream<T> {
       if (connection.outcome.kind === 'final' || error instanceof UnreadableResponse) return this.end(error)
       this.#kind.polling?.learnFrom(connection)
       const isHandover = connection.outcome.kind === 'handover'
+      // Each poll uploads the body again, and so keeps the time that the last one needed.
+      if (connection.wasOpen && !isHandover) timeouts = 0
+      else if (!connection.wasOpen && connection.hasTimedOut) timeouts++
       followsHandover = isHandover && (connection.result !== undefined || connection.hasWorked)
       if (isHandover) {
         if (connection.result === 'done') this.onUpToDate()

@@ -3,6 +3,7 @@
 import {
   abortReason,
   Exchange,
+  extraUploadMs,
   type FailedAttempt,
   fetchFromPage,
   plainHeaders,
@@ -26,7 +27,7 @@ interface Accepted {
 export interface RequestRules {
   /** Whether a request that failed like this may be sent again. */
   readonly mayRetry: (error: unknown) => boolean
-  /** How long each attempt may take: until the response headers, or with `wantsText` until the end of the body. */
+  /** How long the first attempt may take: until the response headers, or with `wantsText` until the end of the body. */
   readonly timeoutMs: number
   readonly signal: AbortSignal
   readonly wantsText?: boolean
@@ -74,24 +75,26 @@ export async function sendUntilAccepted(
   const policy = new RetryPolicy(settings)
   if (hasNotFoundGrace) policy.onConnected()
   throwIfAborted(signal)
-  for (;;) {
-    const outcome = await sendOnce(message, settings, rules)
+  for (let timeouts = 0; ; ) {
+    const outcome = await sendOnce(message, settings, rules, timeouts)
     if ('text' in outcome) return outcome
     throwIfAborted(signal)
     const { error } = outcome
     if ((isHttpError(error) && policy.isFinal(error.status)) || !mayRetry(error)) throw error
+    if (hasCode(error, 'connection_timeout')) timeouts++
     await waitToRetry(policy, outcome, settings.url, signal)
   }
 }
 
 async function sendOnce(
   { method, headers: own, body }: OutgoingRequest,
-  { url, fetch = globalThis.fetch, credentials, headersWith, storeCookies }: ClientSettings,
+  { url, fetch = globalThis.fetch, credentials, maxRetries, headersWith, storeCookies }: ClientSettings,
   { timeoutMs, signal, wantsText }: RequestRules,
+  timeouts: number,
 ): Promise<Accepted | FailedAttempt> {
   const exchange = new Exchange()
   const removeAbortListener = onAbort(signal, () => exchange.cut(abortReason(signal)))
-  exchange.limitTo(timeoutMs, 'the request timed out')
+  exchange.limitTo(timeoutMs + extraUploadMs(body, timeouts, timeoutMs, maxRetries), 'the request timed out')
   try {
     const response = await exchange.open(async (attemptSignal) => {
       const headers = await headersWith({ ...own, ...(body !== undefined && { 'Content-Type': JSON_TYPE }) })

@@ -5,6 +5,7 @@
  * So the request stays open, and the watchdog asks for its run over another connection.
  */
 
+import { MIN_UPLOAD_BYTES_PER_MS } from '../../../client/http/upload-timeout.ts'
 import { RetryPolicy } from '../../../client/retry/retry-policy.ts'
 import { createError } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
@@ -14,8 +15,6 @@ import type { Reply } from './reply.ts'
 import type { RunRequests } from './requests.ts'
 import { sendProbed } from './send-probed.ts'
 
-/** 64 kbit/s. A slower upload is restarted, with twice the time for each retry. */
-const MIN_UPLOAD_BYTES_PER_MS = 8
 /** The original response gets this head start, because only it can carry the handler's cookies or error. */
 const HEAD_START_MS = 1000
 
@@ -29,6 +28,7 @@ export async function sendWatched(
 ): Promise<Reply> {
   const race = new AbortController()
   const forgetSignal = onAbort(signal, () => race.abort())
+  // A slower upload is restarted, with twice the time for each retry.
   const uploadMs =
     verb === 'start' ? (requests.bodyBytes / MIN_UPLOAD_BYTES_PER_MS) * 2 ** Math.min(retryCount, 4) : 0
   const original = requests.send({ verb, signal: race.signal, timeoutMs: Infinity })
