@@ -16,7 +16,7 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   /**
    * Names a run for `replay` and `stop`, for example by its chat. It gets a copy of the request and may read the body.
    * A `SyntaxError` or `TypeError`, as from parsing a malformed body, becomes a 400 with the code `invalid_request`.
-   * Default: runs have no name.
+   * A `TypeError` is also printed, without any part of the body. Default: runs have no name.
    */
   nameOf?: ((request: Req) => string | undefined | Promise<string | undefined>) | undefined
   /**

@@ -3,6 +3,7 @@
 import { isGatewayStatus } from '../../client/http/refusal.ts'
 import { withSetback } from '../../server/stream/body-marks.ts'
 import { streamOf } from '../../server/stream/chunk-source.ts'
+import { printIfOutage } from '../../server/stream/print-outage.ts'
 import { hasCode } from '../../util/errors.ts'
 import type { Command } from './command.ts'
 import type { Run } from './run.ts'
@@ -76,6 +77,7 @@ export function fromHandler(response: Response): Response {
 /** Turns an outage of the shared log into a 503. Other errors, such as a wrong option in `open`, are for the host to report. */
 export function unavailableOrThrow(error: unknown): Response {
   if (!hasCode(error, 'backend_unavailable')) throw error
+  printIfOutage(error)
   return withSetback(errorResponse('unavailable', 'the shared log is unavailable'), 'unavailable')
 }
 

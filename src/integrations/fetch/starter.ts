@@ -79,6 +79,9 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       if (!caller.isAnonymous) start.name = name
     } catch (error) {
       if (!/^(Syntax|Type)Error$/.test((error as Error)?.name)) throw error
+      // Usually the server's mistake, unlike malformed JSON.
+      if ((error as Error).name === 'TypeError')
+        printUnhandled('nameOf failed', withoutValues(error as Error))
       return errorResponse('invalid_request', 'nameOf could not read a name from the request')
     }
     try {
@@ -221,4 +224,13 @@ function abortWith({ signal }: Request, controller: AbortController): void {
 /** False for an error status, and if the handler returned nothing, or a body that was read before. */
 function isReadable(response: Response | undefined): boolean {
   return !!response?.ok && !response.bodyUsed && !response.body?.locked
+}
+
+/** The messages that name only properties and types. Others may quote a value from the request's body. */
+const SAFE_MESSAGE =
+  /^(Cannot read properties of \w+ \(reading '[\w$]{1,40}'\)|[\w$.()]+ is not a function|the result of nameOf must be .*)$/
+
+function withoutValues({ name, message, stack }: Error): object {
+  const shown = SAFE_MESSAGE.test(message) ? message : 'the message may quote the request, and is not shown'
+  return { name, message: shown, stack: stack?.replace(message, '') }
 }

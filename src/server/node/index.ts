@@ -151,12 +151,12 @@ export function serveChannels(
   res: NodeResponse,
   options: ServeChannelsOptions = {},
 ): Promise<void> {
-  const openBody = () => requestOf(req)?.body
+  const withBody = () => requestOf(req)
   return serve(
     req,
     res,
     () => check('resolve', resolve, 'function'),
-    (request) => answerChannels(resolve, request, openBody, options, nodeBytes),
+    (request) => answerChannels(resolve, request, withBody, options, nodeBytes),
   )
 }
 

@@ -3,6 +3,7 @@
 import { Buffer } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
 import { createError } from '../../util/errors.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
 import { isDiscarded, type NodeRequest } from './exchange.ts'
 
 /** Anything that would end the authority of a URL, or hide part of it. */
@@ -39,6 +40,15 @@ export function requestOf(req: NodeRequest, signal?: AbortSignal): Request | und
   } catch {
     return undefined
   }
+}
+
+/** `req.headers` is no substitute: middleware may have removed the credentials that tell one user from another. */
+export function warnOfLostHeaders({ rawHeaders, headers }: NodeRequest): void {
+  if (rawHeaders?.length > 0 || Object.keys(headers).length === 0) return
+  printUnhandled(
+    'a request has no rawHeaders, so its handler sees no headers. Under an adapter such as serverless-http, ' +
+      'set req.rawHeaders = Object.entries(req.headers).flat() before any middleware runs',
+  )
 }
 
 interface ParsedBody {

@@ -13,6 +13,7 @@ import { after } from '../../util/timer.ts'
 import { ENDED_BY_SHUTDOWN, initialSetback, onSentAway, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
+import { printIfOutage } from '../stream/print-outage.ts'
 import type { Setback } from '../stream/setback.ts'
 import { atEndOfTick } from './end-of-tick.ts'
 import {
@@ -29,7 +30,7 @@ import {
   untilItsTurn,
   writeHead,
 } from './exchange.ts'
-import { requestOf } from './request.ts'
+import { requestOf, warnOfLostHeaders } from './request.ts'
 import { ResponseWriter } from './response-writer.ts'
 import { earlierSetback, sendAway } from './send-away.ts'
 
@@ -45,8 +46,8 @@ export type FetchHandler = (request: Request) => Response | Promise<Response>
  * has the headers that the client sent, whatever middleware has changed in `req.headers`.
  *
  * If the handler throws, rejects or returns no `Response`, the client gets a 500. If the body fails midway, the client
- * receives the bytes written so far and sees an incomplete response. Either error is printed, unless the client has
- * disconnected. The promise resolves when the response ends, and never rejects.
+ * receives the bytes written so far and sees an incomplete response. Either error is printed. After a disconnect,
+ * only `backend_unavailable` is. The promise resolves when the response ends, and never rejects.
  *
  * @example
  * ```ts
@@ -78,6 +79,7 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
     const hasClientLeft = () => gone.signal.aborted || isGone(req, res)
     let forgetRequest: (() => void) | undefined
     try {
+      warnOfLostHeaders(req)
       const request = requestOf(req, gone.signal)
       // Keeps the request, of which a handler may keep only the signal: that no longer aborts once the request was collected.
       forgetRequest = onAbort(gone.signal, () => request)
@@ -85,7 +87,8 @@ export function toNodeHandler(handler: FetchHandler): (req: NodeRequest, res: No
       if (gone.signal.aborted) await response.body?.cancel()
       else await sendResponse(response, req, res as ServerResponse, gone.signal)
     } catch (error) {
-      if (!hasClientLeft() && !isOwnEnd(error)) printUnhandled('a response of toNodeHandler failed', error)
+      if (hasClientLeft()) printIfOutage(error)
+      else if (!isOwnEnd(error)) printUnhandled('a response of toNodeHandler failed', error)
       await fail(res as ServerResponse, gone.signal)
     } finally {
       forgetClient()
@@ -130,7 +133,8 @@ async function responseTo(
     throw invalidArgument('the handler must return a Response whose body is unread')
   } catch (error) {
     // A disconnect aborts the request's signal and body, which makes many handlers fail.
-    if (!hasClientLeft()) printUnhandled('the handler of toNodeHandler failed', error)
+    if (hasClientLeft()) printIfOutage(error)
+    else printUnhandled('the handler of toNodeHandler failed', error)
   }
   return new Response(null, { status: 500 })
 }
@@ -273,9 +277,9 @@ function untilDoneOrGone(gone: AbortSignal, begin: (done: () => void) => void): 
 async function untilSent(res: ServerResponse, gone: AbortSignal): Promise<void> {
   let cancelTimeout: (() => void) | undefined
   await untilDoneOrGone(gone, (done) => {
-    // Middleware that compresses calls nobody back.
-    if (addedFlush(res)) cancelTimeout = after(CLOSE_TIMEOUT_MS, done)
-    res.write('', done)
+    const result: unknown = res.write('', done)
+    // Middleware that compresses calls nobody back, and one that drops the result may drop the callback too.
+    if (addedFlush(res) || typeof result !== 'boolean') cancelTimeout = after(CLOSE_TIMEOUT_MS, done)
   })
   cancelTimeout?.()
 }

@@ -6,6 +6,7 @@ import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
 import { forwardable } from '../stream/forwarding.ts'
+import { printIfOutage } from '../stream/print-outage.ts'
 import { writeHead } from './exchange.ts'
 import { requestOf } from './request.ts'
 
@@ -110,7 +111,8 @@ async function decide<Socket>(
     if (status === 0) throw invalidArgument('no response')
     return { status, headers, text: await response.text() }
   } catch (error) {
-    if (!request.signal.aborted) printUnhandled('the handler of toNodeUpgradeHandler failed', error)
+    if (request.signal.aborted) printIfOutage(error)
+    else printUnhandled('the handler of toNodeUpgradeHandler failed', error)
     return { status: 500, headers: new Headers(), text: '' }
   }
 }

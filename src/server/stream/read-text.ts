@@ -1,11 +1,21 @@
-/** Reads a request body. Resolves with undefined once it exceeds `maxBytes`. Rejects if it fails, is locked or cannot be decoded. */
+import { printUnhandled } from '../../util/print-unhandled.ts'
+
+/**
+ * Reads the body of a request. Resolves with undefined once it exceeds `maxBytes`. Rejects if it fails, is locked or cannot be decoded.
+ * A body that was already read is the server's mistake, which is printed.
+ */
 export async function readText(
-  body: ReadableStream<Uint8Array> | null | undefined,
+  request: Pick<Request, 'body' | 'bodyUsed'> | undefined,
   maxBytes: number,
   decoder = new TextDecoder(),
 ): Promise<string | undefined> {
-  if (!body) return ''
-  const reader = body.getReader()
+  if (!request?.body) return ''
+  if (request.bodyUsed || request.body.locked) {
+    printUnhandled(
+      'a request was refused because its body had already been read. Mount the route before the middleware that reads it, or read a clone of the request',
+    )
+  }
+  const reader = request.body.getReader()
   let text = ''
   try {
     for (let size = 0; ; ) {

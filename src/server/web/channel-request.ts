@@ -26,12 +26,12 @@ class BadRequest extends Error implements CodedError {
 
 /**
  * Returns a promise only if the list of channels is in the body. Throws `TypeError` or `RangeError` for an invalid argument.
- * `openBody` returns undefined if the body cannot be read.
+ * `withBody` returns undefined if the body cannot be read.
  */
 export function answerChannels(
   resolve: ChannelResolver,
   request: SseRequest,
-  openBody: () => ReadableStream<Uint8Array> | null | undefined,
+  withBody: () => Request | undefined,
   options: ServeChannelsOptions,
   bytes: Bytes,
 ): SseAnswer | Promise<SseAnswer> {
@@ -55,15 +55,12 @@ export function answerChannels(
     }
   }
   if (request.method !== 'POST') return respond(request.query.get(CHANNELS_PARAM))
-  return readBody(openBody(), Math.max(endpoint.maxChannels * BODY_BYTES_PER_CHANNEL, 2 ** 20)).then(respond)
+  return readBody(withBody(), Math.max(endpoint.maxChannels * BODY_BYTES_PER_CHANNEL, 2 ** 20)).then(respond)
 }
 
-async function readBody(
-  body: ReadableStream<Uint8Array> | null | undefined,
-  maxBytes: number,
-): Promise<string | BadRequest> {
+async function readBody(request: Request | undefined, maxBytes: number): Promise<string | BadRequest> {
   // The client may have gone, or the body was read before.
-  const text = await readText(body, maxBytes).catch(() => '')
+  const text = await readText(request, maxBytes).catch(() => '')
   if (text === undefined)
     return new BadRequest(`the list of channels exceeds ${maxBytes} bytes`, 'request_too_large', 413)
   return text || new BadRequest('the body must list the channels, but it is empty or was already consumed')

@@ -81,8 +81,7 @@ export async function channelsResponse(
   request: Request,
   options: ServeChannelsOptions = {},
 ): Promise<Response> {
-  const openBody = () => request.body
-  const answer = answerChannels(resolve, sseRequestOf(request), openBody, options, webBytes)
+  const answer = answerChannels(resolve, sseRequestOf(request), () => request, options, webBytes)
   return responseOf('then' in answer ? await answer : answer, request)
 }
 

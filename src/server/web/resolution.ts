@@ -8,11 +8,15 @@ import { createError, invalidArgument } from '../../util/errors.ts'
 import { onSettled } from '../../util/on-settled.ts'
 import { after } from '../../util/timer.ts'
 import type { EndReason } from '../stream/byte-pump.ts'
+import { printIfOutage } from '../stream/print-outage.ts'
 import type { ChannelEndpoint, ChannelResolver, ChannelSource } from './channel-options.ts'
 
 const RESOLVE_TIMEOUT_MS = 10_000
 
 type ResolverResult = Awaited<ReturnType<ChannelResolver>>
+
+/** Promises of buses whose failure needs no further report. Many channels may have waited for the same one. */
+const watchedBuses = /* @__PURE__ */ new WeakSet<object>()
 
 /** Gets one of these calls, unless the resolution is canceled first. */
 export interface ResolutionHandler {
@@ -85,6 +89,7 @@ export class Resolution {
         (error) => {
           // A query builder would run again if it were awaited again.
           if (this.#result === value) this.#result = undefined
+          else watchedBuses.add(value)
           this.#handler.fail(error)
         },
       )
@@ -106,12 +111,14 @@ function timeoutError(): Error {
 
 /** Closes a source that will not be opened, as soon as the resolver has returned it. */
 function discard(result: ReturnType<ChannelResolver>, reason: EndReason, context: AsyncContext): void {
-  if (isThenable(result)) onSettled(result, (source) => discard(source, reason, context), ignore)
+  if (isThenable(result)) onSettled(result, (source) => discard(source, reason, context), printIfOutage)
   else if (result) {
     const closed = { reason, frames: 0, bytes: 0, lastId: undefined }
     callSafely(() => context(() => result.onClose?.(closed)), 'onClose')
     // Nobody waits for the bus, so its failure would be an unhandled rejection.
-    if (isThenable(result.bus)) onSettled(result.bus, ignore, ignore)()
+    if (!isThenable(result.bus) || watchedBuses.has(result.bus)) return
+    watchedBuses.add(result.bus)
+    onSettled(result.bus, ignore, printIfOutage)
   }
 }
 

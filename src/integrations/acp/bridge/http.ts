@@ -35,7 +35,7 @@ export async function readJson(request: Request, maxBytes: number): Promise<{ va
   if (Number(request.headers.get('content-length')) > maxBytes) return tooLarge()
   try {
     // JSON must be valid UTF-8 (RFC 8259, § 8.1). This also rejects if `authorize` has read the body.
-    const text = await readText(request.body, maxBytes, new TextDecoder('utf-8', { fatal: true }))
+    const text = await readText(request, maxBytes, new TextDecoder('utf-8', { fatal: true }))
     if (text === undefined) return tooLarge()
     return isTooDeep(text) ? jsonResponse(400, tooDeepResponse(null)) : { value: JSON.parse(text) }
   } catch {
