@@ -42,6 +42,8 @@ export class EventRing {
   trimmedId = 0
   /** Set if storage has the events too. Those that a budget drops from memory then stay retained. */
   archive: RingArchive | undefined
+  /** While set, the event that is appended does not count toward the byte limit until the next one is. */
+  sparesNewest = false
   readonly #ages: EventAges | undefined
   /** Created with the first idempotency key. */
   #keys: KeyIndex | undefined
@@ -127,7 +129,8 @@ export class EventRing {
     this.bytes += bytes
     const { archive } = this
     if (archive && this.size + archive.size > this.#ringSize) archive.dropOldest()
-    while (this.bytes + (archive?.bytes ?? 0) > this.#maxBytes) this.#deleteOldest()
+    const maxBytes = this.sparesNewest ? this.#maxBytes + bytes : this.#maxBytes
+    while (this.bytes + (archive?.bytes ?? 0) > maxBytes) this.#deleteOldest()
     this.#ages?.note(storedAt)
     const { earliestId } = this
     if (key !== undefined) {

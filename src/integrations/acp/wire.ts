@@ -17,6 +17,17 @@ export const NOT_INITIALIZED = 'Initialize failed'
 /** The body of a 503, or the reason of a WebSocket's close: the limits leave no room for the client's agent. */
 export const TOO_MANY_AGENTS = 'Too many agents'
 
+/**
+ * Sent like `TOO_MANY_AGENTS`, for a reconnect at `maxConnections` if a request of the user would make room for it. The client's agent
+ * may still run. Earlier clients take it for any other refusal.
+ */
+export const NEEDS_REQUEST = 'Too many connections to reconnect without a request'
+
+/** After these, a client lets a request of the user pass the writes that wait for the reconnect. */
+export const LIMIT_REFUSALS = [TOO_MANY_AGENTS, NEEDS_REQUEST] as const
+
+export type LimitRefusal = (typeof LIMIT_REFUSALS)[number]
+
 /** The code with which every stream of a bridge ends when the bridge is closed. */
 export const BRIDGE_CLOSED = 'bridge_closed'
 

@@ -4,7 +4,7 @@ import { Agents } from '../agent/agents.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { Message } from '../messages.ts'
 import { termsIn } from '../terms.ts'
-import { BRIDGE_CLOSED, TOO_MANY_AGENTS } from '../wire.ts'
+import { BRIDGE_CLOSED, NEEDS_REQUEST, TOO_MANY_AGENTS } from '../wire.ts'
 import type { Caller } from './authorize.ts'
 import type { BridgeContext, Connection, ConnectionOptions } from './connection.ts'
 import { checkHostAndOrigin } from './host-checks.ts'
@@ -76,7 +76,8 @@ export class Connections implements BridgeContext {
     initialize: Message,
   ): Opened | string {
     const isReconnect = termsIn(initialize.params)?.reconnect === true
-    if (!this.#hasRoomFor(owner, isReconnect)) return TOO_MANY_CONNECTIONS
+    if (!this.#hasRoomFor(owner, isReconnect))
+      return this.#hasRoomFor(owner) ? NEEDS_REQUEST : TOO_MANY_CONNECTIONS
     const findAgent = () => this.#agents.agentFor(initialize, { connectionId: id, request, owner })
     let agent = findAgent()
     if (agent && this.#isFull) this.#displaceableBy(owner)?.expire()

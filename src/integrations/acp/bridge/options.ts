@@ -60,7 +60,8 @@ export interface AcpLimits {
    */
   maxTotalTranscriptBytes?: number | undefined
   /**
-   * Maximum bytes of JSON that each stream retains for replay. The oldest messages are dropped first. Default: 4 MiB.
+   * Maximum bytes of JSON that each stream retains for replay. The oldest messages are dropped first. While its client keeps up, a
+   * stream may exceed the limit by its newest message. Default: 4 MiB.
    */
   maxRingBytes?: number | undefined
   /** Maximum unacknowledged responses per stream. A stream that exceeds it is closed. Default: 256. */

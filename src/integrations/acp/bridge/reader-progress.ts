@@ -42,6 +42,11 @@ export class ReaderProgress {
     this.#isAttached = isAttached
   }
 
+  /** Whether the client reads, and the agent has not gone on without it. */
+  get isKeepingUp(): boolean {
+    return !this.#isStalled && this.#isAttached() && !this.#isBehind(HIGH_WATER_MARK)
+  }
+
   /** Returns the total bytes up to and including this message, to be passed to `sent`. */
   published(id: number, bytes: number): number {
     this.#publishedId = id

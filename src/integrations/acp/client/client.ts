@@ -83,6 +83,7 @@ export class AcpClient {
       onMessage: (message, session) => this.#receive(message, session),
       onSessionEnd: (session, error) => this.#sessionEnded(session, error),
       onLost: (unacknowledged) => this.#connectionLost(unacknowledged),
+      isOpeningSession: () => this.#requests.isOpeningSession,
       isUserWaiting: () => this.#requests.hasUnsent,
       onAgentLimit: () => cancellations.confirm(this.#connector.version),
       onNewAgent: () => this.#agentRequests.cancelAll(),

@@ -6,16 +6,18 @@ import { now } from '../../../util/timer.ts'
 import { type Fields, fieldsOf, isRequest, type Message } from '../messages.ts'
 import { termsIn, withTerms } from '../terms.ts'
 import { negotiatedVersion, type ProtocolVersion, versionNumberIn } from '../versions.ts'
+import { TOO_MANY_AGENTS } from '../wire.ts'
 import type { ClientContext } from './context.ts'
 import { explainHttpError, repeatedlyLost, versionChanged } from './errors.ts'
 import type { SavedState } from './saved-state.ts'
-import type { Connected, Connection, ConnectionListener, Transport } from './transport.ts'
+import type { Connected, Connection, ConnectionListener, OnLimit, Transport } from './transport.ts'
 
 /** A connection that is lost sooner counts as failed. After `MAX_FAILED_CONNECTIONS` in a row, the next would fail too. */
 const STABLE_CONNECTION_MS = 10_000
 const MAX_FAILED_CONNECTIONS = 4
 
-interface ConnectorListener extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd'> {
+interface ConnectorListener
+  extends Pick<ConnectionListener, 'onMessage' | 'onSessionEnd' | 'isOpeningSession'> {
   onLost(unacknowledged: readonly Message[]): void
   isUserWaiting(): boolean
   /** The bridge has refused a reconnect, since it has no room for the agent. */
@@ -42,8 +44,10 @@ export class Connector {
   #connectedAt = 0
   /** Resolves when there is a connection again, or the client has ended. */
   #reconnection: Promise<void> | undefined
-  /** Set during a reconnect. Resolves with true if the bridge refuses it at its agent limit, and otherwise with false at its end. */
-  #meetsAgentLimit: Promise<boolean> | undefined
+  /** Set during a reconnect. Resolves with true if the bridge sends a `LimitRefusal`, and otherwise with false at its end. */
+  #meetsLimit: Promise<boolean> | undefined
+  /** The last `LimitRefusal` said that the agent is gone. */
+  #isAtAgentLimit = false
 
   constructor(context: ClientContext, transport: Transport, saved: SavedState, listener: ConnectorListener) {
     this.#context = context
@@ -58,8 +62,12 @@ export class Connector {
     return this.#connection
   }
 
-  get meetsAgentLimit(): Promise<boolean> | undefined {
-    return this.#meetsAgentLimit
+  get meetsLimit(): Promise<boolean> | undefined {
+    return this.#meetsLimit
+  }
+
+  get isAtAgentLimit(): boolean {
+    return this.#isAtAgentLimit
   }
 
   get version(): ProtocolVersion {
@@ -121,16 +129,17 @@ export class Connector {
     this.#saved.connection = connection.id
     this.#connectedAt = now()
     this.#connection = connection
-    this.#meetsAgentLimit = undefined
+    this.#meetsLimit = undefined
     connection.listen({
       ...this.#listener,
       onLost: (cause, unacknowledged) => {
-        this.#meetsAgentLimit = new Promise((resolve) => {
-          const onAgentLimit = (): void => {
+        this.#meetsLimit = new Promise((resolve) => {
+          const onLimit: OnLimit = (refusal) => {
+            this.#isAtAgentLimit = refusal === TOO_MANY_AGENTS
             resolve(true)
-            this.#listener.onAgentLimit()
+            if (this.#isAtAgentLimit) this.#listener.onAgentLimit()
           }
-          this.#reconnection = this.#reconnect(cause, onAgentLimit).catch((error) => this.#fail(error))
+          this.#reconnection = this.#reconnect(cause, onLimit).catch((error) => this.#fail(error))
           void this.#reconnection.then(() => resolve(false))
         })
         this.#listener.onLost(unacknowledged)
@@ -143,13 +152,13 @@ export class Connector {
     this.#context.end(explainHttpError(error))
   }
 
-  async #reconnect(cause: unknown, onAgentLimit: () => void): Promise<void> {
+  async #reconnect(cause: unknown, onLimit: OnLimit): Promise<void> {
     const { signal } = this.#context
     const hasWorked = now() - this.#connectedAt >= STABLE_CONNECTION_MS
     // Without a cause the bridge was closed, and its successor needs a moment to start.
     const failure = { error: cause, hasWorked, isUrgent: hasWorked && cause !== undefined }
     if (!(await this.#retries.wait(failure, signal))) throw repeatedlyLost(cause)
-    const connected = await this.#transport.reconnect(() => this.#nextInitialize(), signal, onAgentLimit)
+    const connected = await this.#transport.reconnect(() => this.#nextInitialize(), signal, onLimit)
     const error = this.#whyUnusable(connected.response)
     if (error) {
       void connected.connection.close()

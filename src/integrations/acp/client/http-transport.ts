@@ -12,7 +12,7 @@
 import { isCrossOrigin, type SseStream } from '../../../client/internal.ts'
 import { createError } from '../../../util/errors.ts'
 import { fieldsOf, isMessage, keyOf, type Message, OWN_METHODS } from '../messages.ts'
-import { BRIDGE_CLOSED, CONNECTION_HEADER, IN_A_HEADER, SESSION_HEADER, TOO_MANY_AGENTS } from '../wire.ts'
+import { BRIDGE_CLOSED, CONNECTION_HEADER, IN_A_HEADER, LIMIT_REFUSALS, SESSION_HEADER } from '../wire.ts'
 import { connectionIdHidden, explainConnectError } from './errors.ts'
 import { type EventStreamOptions, openEventStream } from './event-stream.ts'
 import {
@@ -43,9 +43,11 @@ export function httpTransport(settings: ClientSettings): Transport {
         throw explainConnectError(error, isCrossOrigin(settings.url))
       }
     },
-    reconnect(initialize, signal, onAgentLimit) {
+    reconnect(initialize, signal, onLimit) {
       const mayRetry = (error: unknown): boolean => {
-        if (isHttpError(error) && error.status === 503 && error.body === TOO_MANY_AGENTS) onAgentLimit()
+        const body = isHttpError(error) && error.status === 503 && error.body
+        const refusal = LIMIT_REFUSALS.find((text) => text === body)
+        if (refusal) onLimit(refusal)
         return true
       }
       return postInitialize(settings, initialize, signal, { mayRetry, hasNotFoundGrace: true })

@@ -52,7 +52,7 @@ export class Outbox {
   readonly #queues = new Map<string | undefined, Promise<void>>()
   /** How to resend each notification, for as long as a connection retains it. */
   readonly #resends = new WeakMap<Message, Resend>()
-  /** The calls that were written at the agent limit. Each resolves once it is sent or in its session's queue. */
+  /** The calls that were written while a limit refused the reconnect. Each resolves once it is sent or in its session's queue. */
   readonly #held: Promise<void>[] = []
   #ownRequestCount = 0
   /** Defined while the writes that waited behind a delayed one arrive: when the view was updated that the user acted on. */
@@ -108,9 +108,8 @@ export class Outbox {
     }
     cancellations.observeWrite(message)
     const dispatched = dispatch()
-    if (!connector.meetsAgentLimit || !(await Promise.race([connector.meetsAgentLimit, dispatched])))
-      return dispatched
-    cancellations.confirm(connector.version)
+    if (!connector.meetsLimit || !(await Promise.race([connector.meetsLimit, dispatched]))) return dispatched
+    if (connector.isAtAgentLimit) cancellations.confirm(connector.version)
     if (this.#held.length >= MAX_HELD_CALLS) return dispatched
     // The bridge makes room only for a request of the user, which must not wait behind this write.
     this.#held.push(dispatched.catch(this.#context.end).then(() => void this.#held.shift()))

@@ -64,6 +64,10 @@ export class PendingRequests {
     return this.all.some(({ state, onResponse }) => state === 'sending' && !onResponse)
   }
 
+  get isOpeningSession(): boolean {
+    return this.all.some((request) => ruleOf(request).effect === 'open')
+  }
+
   of(session: string): PendingRequest[] {
     return this.all.filter((request) => request.session === session)
   }

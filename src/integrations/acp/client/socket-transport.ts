@@ -23,7 +23,7 @@ import { createError } from '../../../util/errors.ts'
 import { fieldsOf, type Message, sessionOf } from '../messages.ts'
 import { type BridgeFrame, HEARTBEAT_METHOD, LAST_METHOD, RESUME_METHOD } from '../socket-wire.ts'
 import { termsIn, withTerms } from '../terms.ts'
-import { NOT_INITIALIZED, TOO_MANY_AGENTS } from '../wire.ts'
+import { LIMIT_REFUSALS, NOT_INITIALIZED } from '../wire.ts'
 import { waitToRetry } from './http-request.ts'
 import type { ClientSettings } from './options.ts'
 import { ClientSocket, type WebSocketConstructor } from './socket.ts'
@@ -33,6 +33,7 @@ import {
   type ConnectionListener,
   type Delivery,
   INITIALIZE_TIMEOUT_MS,
+  type OnLimit,
   type Transport,
 } from './transport.ts'
 import { UnacknowledgedFrames } from './unacknowledged-frames.ts'
@@ -60,16 +61,13 @@ export class ClientSocketTransport implements Transport {
     return this.#connected(outcome, signal)
   }
 
-  async reconnect(
-    initialize: () => Message,
-    signal: AbortSignal,
-    onAgentLimit: () => void,
-  ): Promise<Connected> {
+  async reconnect(initialize: () => Message, signal: AbortSignal, onLimit: OnLimit): Promise<Connected> {
     for (;;) {
       const outcome = await this.#attempt(withResumeOffer(initialize()), INITIALIZE_TIMEOUT_MS, signal)
       if ('error' in outcome) {
         // The message ends with the reason of the close.
-        if (String(fieldsOf(outcome.error).message).endsWith(TOO_MANY_AGENTS)) onAgentLimit()
+        const refusal = LIMIT_REFUSALS.find((text) => String(fieldsOf(outcome.error).message).endsWith(text))
+        if (refusal) onLimit(refusal)
         await this.#waitToRetry(outcome, signal)
       } else if (fieldsOf(outcome.response.error).message === NOT_INITIALIZED) {
         void outcome.socket.close()
@@ -158,7 +156,7 @@ class ClientSocketConnection implements Connection {
   /** Settles when there is a socket again, or never will be. Never rejects. */
   #resumption: Promise<void> | undefined
   #removeWakeListener = () => {}
-  /** Consecutive sockets that went silent before they delivered a message. */
+  /** Consecutive sockets that went silent before they delivered a message, or while a session was opening. */
   #silentSockets = 0
 
   constructor(transport: ClientSocketTransport, { socket, response }: OpenedSocket, signal: AbortSignal) {
@@ -241,15 +239,19 @@ class ClientSocketConnection implements Connection {
     for (const { frame, lateMessage } of this.#unacknowledged.all()) {
       socket.send(lateMessage ? JSON.stringify(lateMessage()) : frame)
     }
+    const silentBefore = this.#silentSockets
     if (this.id !== undefined) {
       // One large message may block the heartbeats behind it, so each attempt gets twice the time.
-      const timeoutFactor = 2 ** this.#silentSockets
+      const timeoutFactor = 2 ** silentBefore
       socket.expectHeartbeats(this.#heartbeatMs, this.#transport.settings.idleTimeoutMs, timeoutFactor)
     }
     socket.listen((frame) => this.#receive(frame))
     void socket.ended.then(({ isClean, isTooLarge, error }) => {
       if (this.#state !== 'open') return
-      if (socket.wentSilent) this.#silentSockets++
+      if (socket.wentSilent) {
+        // What arrived before is no progress then: after a resync, the same history is sent again.
+        this.#silentSockets = (this.#listener.isOpeningSession() ? silentBefore : this.#silentSockets) + 1
+      }
       if (this.id === undefined || isTooLarge) this.#end(isClean ? undefined : error)
       else this.#resumption = this.#resume(socket)
     })

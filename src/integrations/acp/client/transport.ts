@@ -1,18 +1,21 @@
 /* What a client needs from a transport: HTTP (http-transport.ts) or WebSocket (socket-transport.ts). */
 
 import type { Message } from '../messages.ts'
+import type { LimitRefusal } from '../wire.ts'
 
 /** An agent may be a program that is downloaded before it starts. */
 export const INITIALIZE_TIMEOUT_MS = 120_000
+
+export type OnLimit = (refusal: LimitRefusal) => void
 
 export interface Transport {
   /** Opens a connection with the user's `initialize`. It arrives at most once, since each one may start an agent. */
   connect(initialize: Message, signal: AbortSignal): Promise<Connected>
   /**
-   * Replaces a lost connection, retrying as the options allow. `initialize` is called for each attempt, and `onAgentLimit` for each
-   * that the bridge refuses with `TOO_MANY_AGENTS`.
+   * Replaces a lost connection, retrying as the options allow. `initialize` is called for each attempt, and `onLimit` for each
+   * that the bridge refuses with a `LimitRefusal`.
    */
-  reconnect(initialize: () => Message, signal: AbortSignal, onAgentLimit: () => void): Promise<Connected>
+  reconnect(initialize: () => Message, signal: AbortSignal, onLimit: OnLimit): Promise<Connected>
 }
 
 export interface Connected {
@@ -61,6 +64,8 @@ export interface ConnectionListener {
   onSessionEnd(session: string, error: unknown): void
   /** `unacknowledged`: messages that `send` has accepted and that may not have arrived. */
   onLost(cause: unknown, unacknowledged: readonly Message[]): void
+  /** Whether a request to load or resume a session awaits its response. */
+  isOpeningSession(): boolean
   /** The connection has ended for good, normally if there is no error. */
   onEnd(error?: unknown): void
 }
