@@ -33,7 +33,7 @@ async function respond(request: Request) {
 }
 
 const nameOf = (request: Request) => `${userOf(request)} ${new URL(request.url).pathname}`
-const chat = resumable(respond, { ownerOf: userOf, nameOf, maxDurationMs: 60_000 })
+const chat = resumable(respond, { ownerOf: userOf, nameOf })
 
 const app = new Hono()
 app.get('/', (c) => c.html('Your page'))

@@ -34,8 +34,8 @@ export interface WatchBusOptions<Event = BusEvent> extends ConnectBusOptions<Eve
    * open, and after each gap. It is not called when a reconnect or `lastEventId` resumes without a gap.
    *
    * If it returns a promise, events wait until that settles, so a slow load cannot overwrite a newer event. If the
-   * promise rejects, events continue, and `onReset` is called again after 1 to 30 seconds. The status is not `'live'`
-   * until a call has succeeded. A synchronous exception is reported, but causes no retry.
+   * promise rejects, events continue, and `onReset` is called again after 1 to 30 seconds. The status is then not `'live'`
+   * until a call has succeeded. A synchronous exception is only reported: there is no retry, and the status becomes `'live'`.
    *
    * The loaded data may already include the first events that follow. After a gap, `onEvent` receives every event that
    * the bus still retains.

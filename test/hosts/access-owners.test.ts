@@ -114,10 +114,10 @@ describeOnNode24('owners', () => {
   })
 
   test.each([
-    ['resumingFetch', '60_000', resumingFetch()],
-    ['a plain fetch', '300_000', fetch],
-  ])('a response to %s outlasts its session by at most %s ms', async (_name, limit, send) => {
-    const { run, sessions, url, ann } = await startApp({ [limit]: 2000 })
+    ['resumingFetch', resumingFetch()],
+    ['a plain fetch', fetch],
+  ])('a response to %s outlasts its session by at most five minutes', async (_name, send) => {
+    const { run, sessions, url, ann } = await startApp({ '300_000': 2000 })
     const endless = new ReadableStream({ start: (body) => body.enqueue(Buffer.from('data: ann#1\n\n')) })
     const respond = () => new Response(endless, { headers: { 'content-type': 'text/event-stream' } })
     run(printedCode(SECURITY, 'chat.ts'), { respond })

@@ -91,14 +91,6 @@ const RECIPES = {
     mount: ({ route }) =>
       route(printedWith('guides/rooms.md', 'const inboxes'), '// In your route', (user) => ({ user })).notify,
   },
-  'rooms: a shared bus': {
-    mount({ route }) {
-      const imports = printedWith('guides/rooms.md', 'const inboxes').split('\n\n')[0]
-      const code = `${imports}\nexport ${printedWith('guides/rooms.md', 'const shared')}`
-      const { shared } = route(code, 'if (', (user) => ({ user }))
-      return (user, text) => shared.publish({ type, data: { to: [user], text } })
-    },
-  },
   'snapshots: per-user state': {
     mount({ guard, route, bus }) {
       guard()

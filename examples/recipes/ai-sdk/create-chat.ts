@@ -43,6 +43,5 @@ export const createChat = (options?: ResumableOptions) =>
   resumable(respond, {
     ownerOf,
     nameOf: async (request) => runName(ownerOf(request), (await request.json()).id),
-    maxDurationMs: 60_000,
     ...options,
   })

@@ -5,5 +5,5 @@ import { createChat } from './create-chat'
 declare global {
   var appChat: ReturnType<typeof createChat> | undefined
 }
-globalThis.appChat ??= createChat({ waitUntil: after, maxDurationMs: 60_000 })
+globalThis.appChat ??= createChat({ waitUntil: after })
 export const chat = globalThis.appChat

@@ -108,9 +108,8 @@ export interface HandlerSubscription {
   /**
    * Every event up to this ID was handled, failed or did not match. Pass it as `lastEventId`, with `epoch`, to resume.
    *
-   * It stays below the ID of an event whose handler was interrupted by `close()` or an abort, so that event and all later ones are handled
-   * when you resume. A handler call that is still running at the time of the close or abort counts as interrupted if it later rejects, or
-   * if it has accessed the `signal` property of its second argument.
+   * An event whose handler was interrupted by `close()` or an abort is handled again when you resume, as are all later ones. A running call
+   * counts as interrupted if it then rejects, or if it has read the `signal` of its second argument.
    */
   readonly position: number
   /** The epoch of `position`. The bus may already be in a later one. */

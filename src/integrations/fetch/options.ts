@@ -44,7 +44,8 @@ export interface ResumableOptions<Req extends Request = Request, Rest extends un
   /**
    * Maximum duration of each connection to a `resumingFetch` client, in milliseconds; 0 disables the limit. The
    * connection ends at a random point from 75% to 90% of this time. The client resumes immediately, and the run
-   * continues. Responses to other clients are not limited. Default: none.
+   * continues. Responses to other clients are not limited. Set it only if your host limits the duration of requests: the resume fails
+   * if its token has expired, or if it cannot reach the run, as during a shutdown without a shared backend. Default: none.
    */
   maxDurationMs?: number | undefined
   /**

@@ -57,9 +57,9 @@ export interface WebSocketServerLike<Socket> {
  * }
  * const upgrade = toNodeUpgradeHandler(handler, new WebSocketServer({ noServer: true }))
  * server.on('upgrade', (req, socket, head) => {
+ *   socket.on('error', () => {}) // otherwise, a disconnect on a path that nobody serves crashes the process
  *   if (req.url?.split('?')[0] === '/socket') void upgrade(req, socket, head)
- *   else if (server.listenerCount('upgrade') === 1) socket.destroy()
- *   else socket.on('error', () => {}) // left to another listener, but a reset must not crash the process
+ *   else if (server.listenerCount('upgrade') === 1) socket.destroy() // other paths belong to other listeners, if any
  * })
  * ```
  */

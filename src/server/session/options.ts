@@ -31,8 +31,8 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
    */
   graceMs?: number | undefined
   /**
-   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. Unlike in
-   * `graceMs`, 0 disables the timeout. Default: 30,000.
+   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. It must cover your
+   * largest message on the slowest link: 6 MB take 48 s at 1 Mbit/s. Unlike in `graceMs`, 0 disables the timeout. Default: 30,000.
    */
   stallTimeoutMs?: number | undefined
   /** Limits the number and size of this session's unacknowledged replies. */

@@ -41,8 +41,9 @@ export interface StreamClosed {
 }
 
 /**
- * Options for `sseResponse` and `serveSse`. They include the options of `subscribe`, with two exceptions. The cursor
- * comes from the client, and `onEvicted` is not needed because a full queue does not evict a client that keeps reading.
+ * Options for `sseResponse` and `serveSse`. They include the options of `subscribe`, with three exceptions. The cursor
+ * comes from the client, which also decides whether it gets ephemeral events, so there is no `onEphemeral`. `onEvicted` is not needed
+ * because a full queue does not evict a client that keeps reading.
  *
  * Callbacks run in the async context of the call that received these options.
  */
@@ -100,7 +101,8 @@ export interface SseStreamOptions<Events = AnyEvents>
   data?: 'envelope' | 'payload' | 'text' | undefined
   /**
    * Whether events have an `event:` line with their type. With `false`, an `EventSource` passes every event to
-   * `onmessage`. The types `error` and `open` never have that line, because they would reach an `EventSource`'s
+   * `onmessage`. Control frames keep their names, so `state_resync_required` still needs a listener of its own. The
+   * types `error` and `open` never have that line, because they would reach an `EventSource`'s
    * connection handlers. Default: true for envelopes, otherwise false.
    */
   event?: boolean | undefined
