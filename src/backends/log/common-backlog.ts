@@ -3,40 +3,42 @@
  * for the batches of the others. A bus with another timeout has another backlog, so a short timeout stays a deadline beside a burst.
  */
 
-import { RequestLine } from './request-line.ts'
+import { type MovedAt, RequestLine } from './request-line.ts'
 
 const backlogsByServer = /* @__PURE__ */ new WeakMap<object, Map<number, CommonBacklog>>()
 
 export class CommonBacklog {
-  readonly batches: RequestLine = new RequestLine()
   /** The last progress of any of its buses. */
   progressAt = -Infinity
+  readonly #batches = new RequestLine()
+  readonly #timeoutMs: number
   readonly #onEmpty: () => void
   #size = 0
-  /** The largest size since no bus was overdue, up to the moment when one became overdue again. */
+  /** The largest size that it has had with no batch overdue. */
   #peak = 0
-  readonly #overdueBuses = new Set<object>()
+  #hasOverdue = false
 
   /** The caller must `add` a publish at once. The backlog ends when it is empty again. */
   static of(server: object, timeoutMs: number): CommonBacklog {
     const backlogs = backlogsByServer.get(server) ?? new Map<number, CommonBacklog>()
-    const backlog = backlogs.get(timeoutMs) ?? new CommonBacklog(() => backlogs.delete(timeoutMs))
+    const backlog = backlogs.get(timeoutMs) ?? new CommonBacklog(timeoutMs, () => backlogs.delete(timeoutMs))
     backlogsByServer.set(server, backlogs.set(timeoutMs, backlog))
     return backlog
   }
 
-  private constructor(onEmpty: () => void) {
+  private constructor(timeoutMs: number, onEmpty: () => void) {
+    this.#timeoutMs = timeoutMs
     this.#onEmpty = onEmpty
   }
 
-  /** By how much it has outgrown the size that it had reached before any bus was overdue. */
+  /** By how much it has outgrown the size that it had reached before a batch was overdue. */
   get growth(): number {
     return this.#size - this.#peak
   }
 
   add(size: number): void {
     this.#size += size
-    if (this.#overdueBuses.size === 0) this.#peak = Math.max(this.#peak, this.#size)
+    if (!this.#hasOverdue) this.#peak = Math.max(this.#peak, this.#size)
   }
 
   remove(size: number): void {
@@ -44,9 +46,15 @@ export class CommonBacklog {
     if (this.#size === 0) this.#onEmpty()
   }
 
-  /** A bus is overdue while it waits for other buses past its timeout. */
-  setOverdue(bus: object, isOverdue: boolean): void {
-    if (isOverdue) this.#overdueBuses.add(bus)
-    else if (this.#overdueBuses.delete(bus) && this.#overdueBuses.size === 0) this.#peak = this.#size
+  /** A bus has sent a batch. */
+  addBatch(request: Promise<unknown>): MovedAt {
+    return this.#batches.add(request)
+  }
+
+  /** To be called when a batch has settled, and when a bus times out. */
+  checkOverdue(): void {
+    const hadOverdue = this.#hasOverdue
+    this.#hasOverdue = this.#batches.longestWaitMs >= this.#timeoutMs
+    if (hadOverdue && !this.#hasOverdue) this.#peak = this.#size
   }
 }

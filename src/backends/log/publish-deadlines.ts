@@ -6,8 +6,8 @@
  * stays bounded and readers get recent events.
  *
  * The burst may be that of other buses, so their batches count as progress too while they are ahead of this bus's batch, or of the read
- * that must deliver it. They do not if its batch has failed, or if the common backlog has grown by more than a batch since the first bus
- * became overdue.
+ * that must deliver it. They do not if its batch has failed, or if the common backlog has grown by more than a batch since one of its
+ * batches became overdue.
  */
 
 import { now } from '../../util/timer.ts'
@@ -51,6 +51,8 @@ export class PublishDeadlines {
   #common: CommonBacklog | undefined
   /** Set while a batch is in flight. */
   #movedAt: MovedAt | undefined
+  /** The size of the publishes that have timed out while the batch is in flight. It still delays the other buses. */
+  #abandoned: { size: number } | undefined
   /** A batch has failed, and none was stored since. */
   #hasFailed = false
   #timerDueAt = Infinity
@@ -79,12 +81,23 @@ export class PublishDeadlines {
 
   /** The publish has settled. */
   remove({ size }: Ticket): void {
-    this.#common?.remove(size)
+    if (this.#abandoned) this.#abandoned.size += size
+    else this.#common?.remove(size)
   }
 
   /** A batch was sent. */
   onRequest(request: Promise<unknown>): void {
-    this.#movedAt = this.#common?.batches.add(request)
+    const common = this.#common
+    if (!common) return
+    const abandoned = { size: 0 }
+    this.#abandoned = abandoned
+    this.#movedAt = common.addBatch(request)
+    const onSettled = (): void => {
+      if (this.#abandoned === abandoned) this.#abandoned = undefined
+      if (abandoned.size > 0) common.remove(abandoned.size)
+      common.checkOverdue()
+    }
+    request.then(onSettled, onSettled)
   }
 
   /** The batch was not stored. Its retries start at the end of the line, and so could wait forever. */
@@ -130,7 +143,7 @@ export class PublishDeadlines {
   }
 
   #stopWaitingInLine(): void {
-    this.#common?.setOverdue(this, false)
+    this.#abandoned = undefined
     this.#movedAt = undefined
     this.#hasFailed = false
   }
@@ -165,10 +178,8 @@ export class PublishDeadlines {
   #onTimeout(): void {
     const time = now()
     const isStalled = (): boolean => this.#progressAt + this.#timeoutMs <= time
-    if (isStalled()) {
-      this.#countOtherBuses()
-      this.#common?.setOverdue(this, !isStalled())
-    }
+    this.#common?.checkOverdue()
+    if (isStalled()) this.#countOtherBuses()
     if (isStalled()) this.#backlog.expire(time)
     this.#startTimer(this.#backlog.oldest(), now())
   }

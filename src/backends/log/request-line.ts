@@ -11,17 +11,24 @@ export type MovedAt = () => number
 /** The pending requests of several buses to one server, in the order in which they were sent. */
 export class RequestLine {
   #count = 0
-  readonly #pendingPlaces = new Set<number>()
+  /** When each was sent, by its place. */
+  readonly #pending = new Map<number, number>()
   /** Successes, sorted by both place and time. One supersedes the earlier ones that were behind it. */
   readonly #moves: { readonly place: number; readonly at: number }[] = []
 
   /** For a caller that waits behind all requests. */
   readonly movedAt: MovedAt = () => this.#movedAheadOf(Infinity)
 
+  /** How long the first request has been pending, or 0. */
+  get longestWaitMs(): number {
+    const [sentAt] = this.#pending.values()
+    return sentAt === undefined ? 0 : now() - sentAt
+  }
+
   /** Puts a request at the end of the line until it settles. */
   add(request: Promise<unknown>): MovedAt {
     const place = ++this.#count
-    this.#pendingPlaces.add(place)
+    this.#pending.set(place, now())
     request.then(
       () => this.#remove(place, true),
       () => this.#remove(place, false),
@@ -32,14 +39,14 @@ export class RequestLine {
   #remove(place: number, hasSucceeded: boolean): void {
     const moves = this.#moves
     if (hasSucceeded) {
-      const [firstPlace] = this.#pendingPlaces
+      const [firstPlace] = this.#pending.keys()
       if (place === firstPlace) moves.length = 0
       while ((moves.at(-1)?.place ?? 0) > place) moves.pop()
       moves.push({ place, at: now() })
     }
-    this.#pendingPlaces.delete(place)
+    this.#pending.delete(place)
     // A test may install a fake clock before the next request.
-    if (this.#pendingPlaces.size === 0) moves.length = 0
+    if (this.#pending.size === 0) moves.length = 0
   }
 
   #movedAheadOf(place: number): number {

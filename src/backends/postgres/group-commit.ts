@@ -67,15 +67,18 @@ export class GroupCommit {
   /** Resolves with the result as JSON, and rejects like a request. `query` sends a call that is not part of a group. */
   async run(call: Call<CallName>, query?: Query): Promise<string> {
     const { request, limits } = this.#database
-    const joins = this.#publishingCount > 0 && lengthOf(call) <= MAX_MEMBER_LENGTH
+    const length = lengthOf(call)
+    const joins = this.#publishingCount > 0 && length <= MAX_MEMBER_LENGTH
     const isPublishing = PUBLISHING.includes(call[0])
     if (isPublishing) this.#publishingCount++
+    limits.pendingLength += length
     try {
       // A call that was skipped waits for a lock, during which it must not take the place of a group.
       if (joins) return (await this.#writes.join(call)) ?? (await sendAlone(call, query ?? request))
       return await (query ? sendAlone(call, query) : limits.writes.run(() => sendAlone(call, request)))
     } finally {
       if (isPublishing) this.#publishingCount--
+      limits.pendingLength -= length
     }
   }
 

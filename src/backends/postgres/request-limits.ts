@@ -15,13 +15,20 @@ import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
 export const MAX_CONNECTIONS = 4
 
+const BULK_LENGTH = 250_000
+
 export class RequestLimits {
   /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */
   readonly connections: ConcurrencyLimit
   /** Publishes, opens, saves, trims and the cleanup. Leaves a connection free, since commits may wait for a standby. */
   readonly writes = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
-  /** Syncs and loads of states. They get most turns when many clients resume, and delay a publish by four round trips. */
-  readonly reads = new ConcurrencyLimit(4 * MAX_CONNECTIONS)
+  /** In characters, of the writes that wait or run. */
+  pendingLength = 0
+  /**
+   * Syncs and loads of states. When many clients resume, 16 delay a publish by four round trips. Bulk writes keep their connections for much
+   * longer than that, so beside those, more enter at a time.
+   */
+  readonly reads = new ConcurrencyLimit(16, () => (this.pendingLength > BULK_LENGTH ? 128 : 0))
   /** Pages of events. Leaves a connection free, since they can be large. */
   readonly pageReads = new ConcurrencyLimit(MAX_CONNECTIONS - 1)
   /** Bounds the renewals that are already on their way when the first one fails. */

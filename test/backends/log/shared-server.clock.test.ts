@@ -111,6 +111,19 @@ describe('a publish behind the batches of other buses', () => {
     expect(lettersOf(sent)).toBe(letters)
   })
 
+  test('is not extended again because others have timed out, while their batches are still in line', async () => {
+    const rooms = await openRooms(7, options)
+    const sent = await publishInEach(rooms.slice(0, 4))
+    await replyEvery(900, sent.slice(0, 2))
+    const large = await publishInEach(rooms.slice(4, 6), 'x'.repeat(900_000))
+    await replyEvery(900, sent.slice(2, 3))
+    await passWithTurns(100)
+    const late = await publishInEach(rooms.slice(6))
+    await replyEvery(900, sent.slice(3))
+    await passWithTurns(100)
+    expect(lettersOf([...large, ...late])).toBe('fff')
+  })
+
   test('does not keep the limit of a burst that is over', async () => {
     const rooms = await openRooms(8, options)
     const sent = await publishInEach(rooms.slice(0, 2))

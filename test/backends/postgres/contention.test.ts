@@ -3,19 +3,9 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { range } from '../../support/bus/frames.ts'
-import { replayedIds } from '../../support/log/shared-bus.ts'
-import {
-  clientOf,
-  HOUR,
-  node,
-  pagedIds,
-  poolOf,
-  recordingPool,
-  roleOn,
-  sql,
-} from '../../support/postgres/bus.ts'
+import { clientOf, HOUR, node, pagedIds, poolOf, roleOn, sql } from '../../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
-import { hops, settle, until, untilAsync } from '../../support/until.ts'
+import { settle, until, untilAsync } from '../../support/until.ts'
 
 async function expectRoomsToWork(url: string, pool: pg.Pool) {
   await node(url, { pool })
@@ -132,20 +122,47 @@ describeOnPostgres('buses that share connections', () => {
     },
   )
 
-  it('publish ahead of most syncs of resuming clients', async () => {
+  it.each([
+    ['16 at a time', false],
+    ['all at once beside a bulk write', true],
+  ])('let the syncs of resuming clients in %s', async (_, hasBulk) => {
     const { url } = await PostgresServer.start()
-    const { pool, traffic } = recordingPool(url)
-    const open = (key: number) => node(url, { pool, key: `${key}`, checkIntervalMs: Infinity })
-    const rooms = await Promise.all(range(1, 100).map(open))
-    const { bus } = await open(0)
-    await Promise.all(rooms.map((room) => room.bus.catchUp()))
-    traffic.statements.length = 0
-    const replays = rooms.map((room) => replayedIds(room.bus, { lastEventId: 0 }))
-    await hops(100)
-    await Promise.all([bus.publish({ type: 'said' }), ...replays])
-    const requests = traffic.statements.filter((text) => /\.(sync|append)\(/.test(text))
-    expect(requests.findIndex((text) => text.includes('append'))).toBeLessThan(50)
-    expect(requests.length).toBe(101)
+    const held: (() => void)[] = []
+    const bulk: (() => void)[] = []
+    let isHolding = false
+    let isSent = false
+    class Client extends pg.Client {
+      override query(config: unknown): never {
+        const { text, values } = config as pg.QueryConfig
+        const send = () => super.query(config as pg.QueryConfig)
+        const queue = text.includes('.sync(') ? held : values?.[0] === 'bulk' && bulk
+        isSent ||= `${values}`.includes('"said"')
+        if (!isHolding || !queue) return send() as never
+        return new Promise<void>((resolve) => queue.push(resolve)).then(send) as never
+      }
+    }
+    const pool = poolOf(url, { Client: Client as never })
+    const open = async (key: unknown) =>
+      (await node(url, { pool, key: `${key}`, checkIntervalMs: Infinity, timeoutMs: 0 })).bus
+    const [importer, writer, ...rooms] = await Promise.all(['bulk', 'writer', ...range(1, 60)].map(open))
+    isHolding = true
+    if (hasBulk) void importer?.publish({ type: 'imported', data: 'x'.repeat(300_000) })
+    await until(() => bulk.length === Number(hasBulk))
+    for (const room of rooms) room.subscribe({ lastEventId: 0 })
+    async function passOne() {
+      await until(() => held.length + bulk.length === 4 || isSent)
+      held.shift()?.()
+      await until(() => held.length + bulk.length === 4 || isSent)
+    }
+    await passOne()
+    const published = writer?.publish({ type: 'said' })
+    let passed = 0
+    for (; !isSent && passed < 50; passed++) await passOne()
+    isHolding = false
+    for (const release of [...held, ...bulk]) release()
+    await published
+    // A check of the schema may take another turn.
+    expect(passed > 2 * 16).toBe(hasBulk)
   })
 
   it('release a log although a renewal was still on its way at the close', async () => {
