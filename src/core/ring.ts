@@ -129,8 +129,7 @@ export class EventRing {
     this.bytes += bytes
     const { archive } = this
     if (archive && this.size + archive.size > this.#ringSize) archive.dropOldest()
-    const maxBytes = this.sparesNewest ? this.#maxBytes + bytes : this.#maxBytes
-    while (this.bytes + (archive?.bytes ?? 0) > maxBytes) this.#deleteOldest()
+    this.fit(this.sparesNewest ? bytes : 0)
     this.#ages?.note(storedAt)
     const { earliestId } = this
     if (key !== undefined) {
@@ -140,6 +139,11 @@ export class EventRing {
     this.#keys?.deleteBefore(earliestId)
     watcher?.(bytes)
     return earliestId
+  }
+
+  /** Deletes the oldest events until the rest exceed the byte limit by at most `extraBytes`. */
+  fit(extraBytes: number): void {
+    while (this.bytes + (this.archive?.bytes ?? 0) > this.#maxBytes + extraBytes) this.#deleteOldest()
   }
 
   /** The ID of the retained event that has this idempotency key. */

@@ -103,12 +103,16 @@ describe('resumable', () => {
   // biome-ignore lint/suspicious/noExplicitAny: these are mistakes.
   test.each<[string, string, (body: any) => string, string | undefined]>([
     ['a missing property', '{}', (body) => body.chat.id, "reading 'id'"],
+    ['a property from the body', '{"id":"secret"}', (body) => body.chats[body.id], 'properties of undefined'],
     ['a wrong result', '{"id":["secret"]}', (body) => body.id, 'the result of nameOf'],
     ['a message that quotes the body', '"secret"', (body) => `${'id' in body}`, 'printed-causes'],
     ['a body that looks like a stack', '"\\nat secret:1:1\\n"', (body) => (body.id = 'a'), 'printed-causes'],
     ['malformed JSON', '{secret', (body) => body, undefined],
   ])('prints only the mistakes of nameOf, without the body: %s', async (_, body, nameIn, shown) => {
-    const route = resumable(respond, { nameOf: async (request) => nameIn(await request.json()) })
+    const nameOf = Object.assign(async (request: Request) => nameIn(await request.json()), {
+      toString: () => `${nameIn}`,
+    })
+    const route = resumable(respond, { nameOf })
     const response = await route(new Request(keyed(), { method: 'POST', body }))
     expect([response.status, printed]).toEqual([400, shown ? [expect.stringContaining(shown)] : []])
     expect(printed.join()).not.toContain('secret')
@@ -142,12 +146,15 @@ describe('a body that was already read', () => {
   })
 })
 
-test('a request without rawHeaders is printed, and its handler does not get `req.headers`', async () => {
+test.each([
+  ['1.1', [expect.stringContaining('rawHeaders')]],
+  ['1.0', []],
+])('a handler never gets `req.headers` in place of rawHeaders, in HTTP/%s', async (httpVersion, expected) => {
   const { req, res } = fakeExchange({ headers: { authorization: 'ada' } })
   let seen: unknown
   await toNodeHandler(({ headers }) => {
     seen = [...headers]
     return new Response(null)
-  })(req, res)
-  expect([seen, printed]).toEqual([[], [expect.stringContaining('rawHeaders')]])
+  })(Object.assign(req, { httpVersion }), res)
+  expect([seen, printed]).toEqual([[], expected])
 })

@@ -91,7 +91,8 @@ export interface SseOptions {
    * timeout. Default: 10,000.
    *
    * After a request with a body times out, the next gets twice the time, so that a slow upload can finish. The extra time is limited to
-   * one second per 8 kB and to five minutes. There is none if you set `maxRetries`.
+   * one second per 8 kB and to five minutes. A dead connection is then noticed that much later. There is no extra time if you set
+   * `maxRetries`.
    *
    * After a poll times out, the next poll gets up to 70 seconds more, because a proxy may hold the response until a
    * slow snapshot has loaded.

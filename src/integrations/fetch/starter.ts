@@ -81,7 +81,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       if (!/^(Syntax|Type)Error$/.test((error as Error)?.name)) throw error
       // Usually the server's mistake, unlike malformed JSON.
       if ((error as Error).name === 'TypeError')
-        printUnhandled('nameOf failed', withoutValues(error as Error))
+        printUnhandled('nameOf failed', withoutValues(error as Error, `${this.#options.nameOf}`))
       return errorResponse('invalid_request', 'nameOf could not read a name from the request')
     }
     try {
@@ -226,11 +226,16 @@ function isReadable(response: Response | undefined): boolean {
   return !!response?.ok && !response.bodyUsed && !response.body?.locked
 }
 
-/** The messages that name only properties and types. Others may quote a value from the request's body. */
+/** The messages that name only code and types. Others may quote a value from the request's body. */
 const SAFE_MESSAGE =
-  /^(Cannot read properties of \w+ \(reading '[\w$]{1,40}'\)|[\w$.()]+ is not a function|the result of nameOf must be .*)$/
+  /^(Cannot read properties of \w+|Cannot destructure property '\w+' of .*|Body is unusable.*|[\w$.()]+ is not a function|the result of nameOf must be .*)$/
 
-function withoutValues({ name, message, stack }: Error): object {
-  const shown = SAFE_MESSAGE.test(message) ? message : 'the message may quote the request, and is not shown'
+/** A property that is missing from the function's `source` may have been computed from the body. */
+function withoutValues({ name, message, stack }: Error, source: string): object {
+  const [reading = '', property = ''] = / \(reading '(.*)'\)$/s.exec(message) ?? []
+  const text = message.replace(reading, '')
+  const shown = SAFE_MESSAGE.test(text)
+    ? text + (source.includes(`.${property}`) ? reading : '')
+    : 'the message may quote the request, and is not shown'
   return { name, message: shown, stack: stack?.replace(message, '') }
 }

@@ -43,8 +43,9 @@ export function requestOf(req: NodeRequest, signal?: AbortSignal): Request | und
 }
 
 /** `req.headers` is no substitute: middleware may have removed the credentials that tell one user from another. */
-export function warnOfLostHeaders({ rawHeaders, headers }: NodeRequest): void {
-  if (rawHeaders?.length > 0 || Object.keys(headers).length === 0) return
+export function warnOfLostHeaders({ rawHeaders, headers, httpVersion }: NodeRequest): void {
+  // In HTTP/1.0, a request such as a health check may really have none.
+  if (rawHeaders?.length > 0 || httpVersion === '1.0' || Object.keys(headers).length === 0) return
   printUnhandled(
     'a request has no rawHeaders, so its handler sees no headers. Under an adapter such as serverless-http, ' +
       'set req.rawHeaders = Object.entries(req.headers).flat() before any middleware runs',

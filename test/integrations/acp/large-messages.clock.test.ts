@@ -33,6 +33,18 @@ describe.each(SETUPS)('a large message in version $version over $transport', (se
     expect([page.resyncReasons, page.text === `[go]${texts.join('')}`]).toEqual([[], true])
   })
 
+  test('that exceeds the ring is not sent again after a disconnect, which may recur', async () => {
+    const { agent, page } = await working()
+    page.network.throttle(0)
+    agent.say('x'.repeat(2 * RING_BYTES))
+    await flush()
+    page.network.goOffline()
+    page.network.throttle(Infinity)
+    page.network.goOnline()
+    await passSeconds(2)
+    expect(page.resyncReasons).toEqual(['ring_evicted'])
+  })
+
   test('is not retained beyond the ring for a client that is offline', async () => {
     const { agent, page } = await working()
     page.network.goOffline()

@@ -168,6 +168,8 @@ export class AcpStream {
   /** Switches to this transport. Without a cursor, it starts after the last message that the previous one accepted. */
   attach(transport: TransportStream, cursor: Cursor | undefined): void {
     this.#stopWaiting()
+    // A message that outlasts every connection would otherwise be sent forever.
+    this.#ring.fit(0)
     if (cursor) this.#position = (cursor.epoch ?? this.epoch) === this.epoch ? cursor.id : 0
     // A connection has one client, and the newer request may be a delayed one. Without a reason, that client reconnects.
     if (cursor && this.#resumed?.isClosed === false) this.#resumed.close()

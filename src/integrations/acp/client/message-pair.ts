@@ -7,6 +7,8 @@ import { isMessage, type Message, type MessageStream } from '../messages.ts'
 interface PairListener {
   /** The user writes a message. Rejects if it cannot be sent, which fails `writable`. */
   write(message: Message): Promise<void>
+  /** Closing `writable` waits for this. Never rejects. */
+  flush(): Promise<void> | undefined
   /** The user has closed, cancelled or aborted either end. */
   close(): Promise<void>
 }
@@ -32,7 +34,7 @@ export class MessagePair {
           if (!isMessage(message)) throw wrongType('message', 'a JSON-RPC message', message)
           await listener.write(message)
         },
-        close,
+        close: () => listener.flush()?.then(close) ?? close(),
         abort: close,
       }),
     }
