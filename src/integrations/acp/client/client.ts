@@ -70,11 +70,7 @@ export class AcpClient {
     }
     const saved = new SavedState(settings.state, settings.url)
     this.#settings = settings
-    this.#user = new MessagePair({
-      write: (message) => this.#write(message),
-      flush: () => this.#outbox.heldCancel,
-      close,
-    })
+    this.#user = new MessagePair({ write: (message) => this.#write(message), close })
     this.#requests = new PendingRequests(context.deliver)
     this.#agentRequests = new IncomingRequests(context.deliver, (response) => this.#respond(response))
     this.#sessions = new OpenSessions(saved)

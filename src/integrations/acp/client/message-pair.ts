@@ -7,8 +7,6 @@ import { isMessage, type Message, type MessageStream } from '../messages.ts'
 interface PairListener {
   /** The user writes a message. Rejects if it cannot be sent, which fails `writable`. */
   write(message: Message): Promise<void>
-  /** Closing `writable` waits for this. Never rejects. */
-  flush(): Promise<void> | undefined
   /** The user has closed, cancelled or aborted either end. */
   close(): Promise<void>
 }
@@ -34,7 +32,7 @@ export class MessagePair {
           if (!isMessage(message)) throw wrongType('message', 'a JSON-RPC message', message)
           await listener.write(message)
         },
-        close: () => listener.flush()?.then(close) ?? close(),
+        close,
         abort: close,
       }),
     }

@@ -26,7 +26,6 @@ import type { Delivery } from './transport.ts'
 
 /** Further writes wait for the reconnect. */
 const MAX_HELD_CALLS = 1000
-const CANCELS: readonly unknown[] = ['session/cancel', '$/cancel_request']
 
 interface OutboxParts {
   readonly cancellations: Cancellations
@@ -47,8 +46,6 @@ type Attempt = (isLate: boolean) => Promise<boolean>
 type Resend = (followers: readonly Message[]) => Attempt
 
 export class Outbox {
-  /** Resolves once the last cancellation that was held for an agent that may still be working is sent. Never rejects. */
-  heldCancel: Promise<void> | undefined
   readonly #context: ClientContext
   readonly #parts: OutboxParts
   /** The end of each session's queue. A cancellation must not overtake its prompt. */
@@ -115,10 +112,7 @@ export class Outbox {
     if (connector.isAtAgentLimit) cancellations.confirm(connector.version)
     if (this.#held.length >= MAX_HELD_CALLS) return dispatched
     // The bridge makes room only for a request of the user, which must not wait behind this write.
-    const held = dispatched.catch(this.#context.end).then(() => void this.#held.shift())
-    this.#held.push(held)
-    if (connector.isAtAgentLimit || !CANCELS.includes(message.method)) return
-    this.heldCancel = held.then(() => this.#queues.get(queue))
+    this.#held.push(dispatched.catch(this.#context.end).then(() => void this.#held.shift()))
   }
 
   /** Responds to an agent request. Never waits for a session, since the agent may need the response to open it. */

@@ -133,49 +133,45 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
 })
 
 describe.each(SETUPS)('at maxConnections, in version $version over $transport', (setup) => {
-  test.each([false, true])(
-    'a Stop is not reported while the turn runs on, nor lost by closing: %s',
-    async (closes) => {
-      const agent = new ModelAgent(setup.version)
-      // Only in version 1 does an agent depend on its client's terminal, and so lose its work with the connection.
-      const editorAgents = new StoringAgents(1)
-      const { site } = deploy(setup, {
-        connectAgent: (context) =>
-          (context.request.url.endsWith('?editor') ? editorAgents : agent).connect(context),
-        sessionGraceMs: HOUR,
-        connectionGraceMs: HOUR,
-        limits: { maxConnections: 1, maxAgents: 2 },
-      })
-      const laptop = await site.create()
-      void laptop.prompt('go')
-      await flush()
-      laptop.network.goOffline()
-      await flush()
-      const editor = await site.create({
-        query: '?editor',
-        version: 1,
-        offers: 1,
-        clientCapabilities: { terminal: true },
-      })
-      void prompt(editor, 's0', 'ask')
-      await flush()
-      editorAgents.ask('s0')
-      await flush()
-      editor.network.goOffline()
+  test('a Stop is not reported while the turn runs on', async () => {
+    const agent = new ModelAgent(setup.version)
+    // Only in version 1 does an agent depend on its client's terminal, and so lose its work with the connection.
+    const editorAgents = new StoringAgents(1)
+    const { site } = deploy(setup, {
+      connectAgent: (context) =>
+        (context.request.url.endsWith('?editor') ? editorAgents : agent).connect(context),
+      sessionGraceMs: HOUR,
+      connectionGraceMs: HOUR,
+      limits: { maxConnections: 1, maxAgents: 2 },
+    })
+    const laptop = await site.create()
+    void laptop.prompt('go')
+    await flush()
+    laptop.network.goOffline()
+    await flush()
+    const editor = await site.create({
+      query: '?editor',
+      version: 1,
+      offers: 1,
+      clientCapabilities: { terminal: true },
+    })
+    void prompt(editor, 's0', 'ask')
+    await flush()
+    editorAgents.ask('s0')
+    await flush()
+    editor.network.goOffline()
 
-      laptop.network.goOnline()
-      await passSeconds(3)
-      laptop.send({ method: 'session/cancel', params: { sessionId: SESSION } })
-      await passSeconds(3)
-      expect([stopReasonsOf(laptop), agent.isWorking]).toEqual([[], true])
-      expect(editorAgents.holdersOf('s0')).toEqual(['?editor'])
-      if (closes) void laptop.close()
+    laptop.network.goOnline()
+    await passSeconds(3)
+    laptop.send({ method: 'session/cancel', params: { sessionId: SESSION } })
+    await passSeconds(3)
+    expect([stopReasonsOf(laptop), agent.isWorking]).toEqual([[], true])
+    expect(editorAgents.holdersOf('s0')).toEqual(['?editor'])
 
-      editor.network.goOnline()
-      await passSeconds(3)
-      await editor.close()
-      await passSeconds(20)
-      expect([stopReasonsOf(laptop).at(-1), agent.isWorking]).toEqual(['cancelled', false])
-    },
-  )
+    editor.network.goOnline()
+    await passSeconds(3)
+    await editor.close()
+    await passSeconds(20)
+    expect([stopReasonsOf(laptop).at(-1), agent.isWorking]).toEqual(['cancelled', false])
+  })
 })

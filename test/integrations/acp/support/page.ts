@@ -43,7 +43,6 @@ export class Page {
   readonly #onResponse = new Map<string, (response: Message) => void>()
   #opening: Promise<unknown> = Promise.resolve()
   #isTurnRunning = false
-  #isClosing = false
 
   constructor(network: Network, options: PageOptions) {
     const { clients, transport, retryMs, storage = new Map<string, string>() } = options
@@ -99,7 +98,6 @@ export class Page {
   }
 
   send(message: Message): void {
-    if (this.#isClosing) return
     // The reader reports what ended the stream.
     this.#writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
   }
@@ -140,7 +138,6 @@ export class Page {
 
   /** Ends the connection properly, as the SDK's `close()` does. */
   close(): Promise<void> {
-    this.#isClosing = true
     return this.#writer.close()
   }
 
