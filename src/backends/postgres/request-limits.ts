@@ -15,7 +15,8 @@ import { ConcurrencyLimit } from '../log/concurrency-limit.ts'
 /** More would not speed up publishing, since PostgreSQL commits transactions that notify one at a time. */
 export const MAX_CONNECTIONS = 4
 
-const BULK_LENGTH = 250_000
+/** On a slow link, pending writes of a few times this length already make reads that enter 16 at a time miss their deadline. */
+const BULK_LENGTH = 32_768
 
 export class RequestLimits {
   /** Queries wait here, since `pg` has no way to withdraw them from its own queue. */

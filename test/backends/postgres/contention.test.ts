@@ -146,7 +146,7 @@ describeOnPostgres('buses that share connections', () => {
       (await node(url, { pool, key: `${key}`, checkIntervalMs: Infinity, timeoutMs: 0 })).bus
     const [importer, writer, ...rooms] = await Promise.all(['bulk', 'writer', ...range(1, 60)].map(open))
     isHolding = true
-    if (hasBulk) void importer?.publish({ type: 'imported', data: 'x'.repeat(300_000) })
+    if (hasBulk) void importer?.publish({ type: 'imported', data: 'x'.repeat(40_000) })
     await until(() => bulk.length === Number(hasBulk))
     for (const room of rooms) room.subscribe({ lastEventId: 0 })
     async function passOne() {
