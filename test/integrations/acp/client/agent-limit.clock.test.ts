@@ -133,7 +133,10 @@ describe.each(SETUPS)('at the agent limit, in version $version over $transport',
 })
 
 describe.each(SETUPS)('at maxConnections, in version $version over $transport', (setup) => {
-  test('a Stop is not reported while the turn runs on', async () => {
+  const stop = { method: 'session/cancel', params: { sessionId: SESSION } }
+
+  /** The laptop's turn runs on, and an offline editor with a permission pending has the only connection. */
+  async function refused() {
     const agent = new ModelAgent(setup.version)
     // Only in version 1 does an agent depend on its client's terminal, and so lose its work with the connection.
     const editorAgents = new StoringAgents(1)
@@ -163,15 +166,42 @@ describe.each(SETUPS)('at maxConnections, in version $version over $transport', 
 
     laptop.network.goOnline()
     await passSeconds(3)
-    laptop.send({ method: 'session/cancel', params: { sessionId: SESSION } })
-    await passSeconds(3)
+    async function makeRoom() {
+      editor.network.goOnline()
+      await passSeconds(3)
+      await editor.close()
+      await passSeconds(20)
+    }
+    return { agent, editorAgents, laptop, makeRoom }
+  }
+
+  test('a Stop is not reported while the turn runs on', async () => {
+    const { agent, editorAgents, laptop, makeRoom } = await refused()
+    laptop.send(stop)
+    await passSeconds(25)
     expect([stopReasonsOf(laptop), agent.isWorking]).toEqual([[], true])
     expect(editorAgents.holdersOf('s0')).toEqual(['?editor'])
 
-    editor.network.goOnline()
-    await passSeconds(3)
-    await editor.close()
-    await passSeconds(20)
+    await makeRoom()
     expect([stopReasonsOf(laptop).at(-1), agent.isWorking]).toEqual(['cancelled', false])
+  })
+
+  test('a program that awaits its Stop and then exits cancels the turn if there is room soon', async () => {
+    const { agent, laptop, makeRoom } = await refused()
+    laptop.send({ method: '_editor/changed', params: {} })
+    void laptop.write(stop).then(() => setTimeout(() => laptop.unload(), 1500))
+    await makeRoom()
+    expect(agent.isWorking).toBe(false)
+  })
+
+  test('only the first Stop of running work delays later writes', async () => {
+    const { laptop } = await refused()
+    let written = 0
+    for (const message of [{ ...stop, params: { sessionId: 'idle' } }, stop, stop])
+      void laptop.write(message).then(() => written++)
+    await passSeconds(1)
+    expect(written).toBe(1)
+    await passSeconds(20)
+    expect(written).toBe(3)
   })
 })

@@ -99,7 +99,11 @@ export class Page {
 
   send(message: Message): void {
     // The reader reports what ended the stream.
-    this.#writer.write({ jsonrpc: '2.0', ...message }).catch(() => {})
+    this.write(message).catch(() => {})
+  }
+
+  write(message: Message): Promise<void> {
+    return this.#writer.write({ jsonrpc: '2.0', ...message })
   }
 
   initialize(): Promise<Message> {
