@@ -8,45 +8,59 @@ import { now } from '../../util/timer.ts'
 /** Returns when the wait last got shorter, by `now()`, or `-Infinity`. */
 export type MovedAt = () => number
 
+interface Entry {
+  readonly place: number
+  readonly sentAt: number
+  ahead: Entry | undefined
+  behind: Entry | undefined
+}
+
 /** The pending requests of several buses to one server, in the order in which they were sent. */
 export class RequestLine {
   #count = 0
-  /** When each was sent, by its place. */
-  readonly #pending = new Map<number, number>()
+  /** A linked list, since a Map would reallocate its table whenever an awaited publish leaves it empty. */
+  #first: Entry | undefined
+  #last: Entry | undefined
   /** Successes, sorted by both place and time. One supersedes the earlier ones that were behind it. */
-  readonly #moves: { readonly place: number; readonly at: number }[] = []
+  #moves: { readonly place: number; readonly at: number }[] = []
 
   /** For a caller that waits behind all requests. */
   readonly movedAt: MovedAt = () => this.#movedAheadOf(Infinity)
 
   /** How long the first request has been pending, or 0. */
   get longestWaitMs(): number {
-    const [sentAt] = this.#pending.values()
-    return sentAt === undefined ? 0 : now() - sentAt
+    return this.#first ? now() - this.#first.sentAt : 0
   }
 
   /** Puts a request at the end of the line until it settles. */
-  add(request: Promise<unknown>): MovedAt {
-    const place = ++this.#count
-    this.#pending.set(place, now())
-    request.then(
-      () => this.#remove(place, true),
-      () => this.#remove(place, false),
+  add(response: Promise<unknown>): MovedAt {
+    const request: Entry = { place: ++this.#count, sentAt: now(), ahead: this.#last, behind: undefined }
+    if (this.#last) this.#last.behind = request
+    else this.#first = request
+    this.#last = request
+    response.then(
+      () => this.#remove(request, true),
+      () => this.#remove(request, false),
     )
-    return () => this.#movedAheadOf(place)
+    return () => this.#movedAheadOf(request.place)
   }
 
-  #remove(place: number, hasSucceeded: boolean): void {
-    const moves = this.#moves
-    if (hasSucceeded) {
-      const [firstPlace] = this.#pending.keys()
-      if (place === firstPlace) moves.length = 0
-      while ((moves.at(-1)?.place ?? 0) > place) moves.pop()
-      moves.push({ place, at: now() })
-    }
-    this.#pending.delete(place)
+  #remove(request: Entry, hasSucceeded: boolean): void {
+    const { place, ahead, behind } = request
+    if (ahead) ahead.behind = behind
+    else this.#first = behind
+    if (behind) behind.ahead = ahead
+    else this.#last = ahead
+    // A caller may keep its `MovedAt`.
+    request.ahead = request.behind = undefined
+
     // A test may install a fake clock before the next request.
-    if (this.#pending.size === 0) moves.length = 0
+    if (!this.#first) this.#moves = []
+    else if (hasSucceeded) {
+      if (!ahead) this.#moves = []
+      while ((this.#moves.at(-1)?.place ?? 0) > place) this.#moves.pop()
+      this.#moves.push({ place, at: now() })
+    }
   }
 
   #movedAheadOf(place: number): number {
