@@ -4,7 +4,7 @@ import { outcomeOf } from '../backends/log/scripted-log.ts'
 import { range } from '../support/bus/frames.ts'
 import type { Node } from '../support/log/shared-bus.ts'
 import { meteredProxy } from '../support/network/metered-proxy.ts'
-import { until } from '../support/until.ts'
+import { settle, until } from '../support/until.ts'
 import { fakeClock } from './bursts.ts'
 
 interface Site {
@@ -80,11 +80,11 @@ export function describeRoomBursts(name: string, site: Site): void {
     })
 
     it('fails once the backend stops storing its batches', async () => {
-      const { outcomes, carry } = await scene()
+      const { proxy, outcomes, carry } = await scene()
       await carry(10)
       expect(outcomes.filter(({ error }) => error)).toEqual([])
-      // Replies that were on their way count from the first of these steps.
-      await vi.advanceTimersByTimeAsync(10_000)
+      proxy.stall()
+      await settle()
       await vi.advanceTimersByTimeAsync(10_000)
       expect(outcomes.at(-1)?.error).toMatchObject({ code: 'backend_unavailable' })
     })

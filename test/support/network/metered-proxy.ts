@@ -42,8 +42,14 @@ export async function meteredProxy(target: number) {
     hold(): void {
       allowance = 0
     },
+    /** Holds back requests and replies until the next `allow`. */
+    stall(): void {
+      for (const socket of sockets) socket.cork()
+      allowance = 0
+    },
     /** Lets this many more bytes of requests through, in the order of their arrival. */
     allow(bytes: number): void {
+      for (const socket of sockets) socket.uncork()
       allowance += bytes
       forward()
     },
