@@ -35,14 +35,15 @@ export function describeRoomBursts(name: string, site: Site): void {
     proxy.hold()
     const outcomes = rooms.map(({ bus }) => outcomeOf(bus.publish(EVENT)))
 
-    /** Lets the link carry one event in every `ROOM_MS`, until the first `count` of `awaited` have settled. */
-    async function carry(count: number, awaited = outcomes): Promise<void> {
+    /** Lets the link carry one event in every `ROOM_MS`, until this many have settled. */
+    async function carry(count: number): Promise<void> {
       // Requests on several connections are interleaved.
       proxy.allow(2 * REQUEST_BYTES)
       for (const n of range(1, count)) {
         proxy.allow(REQUEST_BYTES)
-        // In order, or the fake clock would run away from a server process that is descheduled for a moment.
-        await until(() => awaited.slice(0, n).every(({ value, error }) => value ?? error))
+        await until(() => outcomes.filter(({ value, error }) => value ?? error).length >= n)
+        // The fake clock must not run away from one server process that is descheduled for a moment.
+        await until(() => !proxy.isServerBusy)
         await vi.advanceTimersByTimeAsync(ROOM_MS)
       }
     }
@@ -61,12 +62,11 @@ export function describeRoomBursts(name: string, site: Site): void {
     })
 
     it('is no outage for a bus whose sync waits behind it', async () => {
-      const { proxy, rooms, outcomes, carry } = await scene()
+      const { proxy, rooms, carry } = await scene()
       await vi.advanceTimersByTimeAsync(0)
       const { bus, reports } = rooms[0] as Node
       const replay = bus.subscribe({ lastEventId: 0 }).next()
-      // This room delivers its own event only after the sync.
-      await carry(ROOMS - 4, outcomes.slice(1))
+      await carry(ROOMS - 4)
       proxy.allow(Infinity)
       expect([await replay, reports]).toMatchObject([{ done: false }, []])
     })

@@ -5,12 +5,14 @@ import { onTestFinished } from 'vitest'
 export async function meteredProxy(target: number) {
   const sockets = new Set<Socket>()
   const held: [to: Socket, data: Buffer][] = []
+  const awaitingReply = new Set<Socket>()
   let allowance = Infinity
   function forward(): void {
     while (allowance > 0 && held.length > 0) {
       const [to, data] = held.shift() as [Socket, Buffer]
       allowance -= data.length
       to.write(data)
+      awaitingReply.add(to)
     }
   }
 
@@ -28,7 +30,7 @@ export async function meteredProxy(target: number) {
       for (let at = 0; at < data.length; at += 1000) held.push([upstream, data.subarray(at, at + 1000)])
       forward()
     })
-    upstream.pipe(client)
+    upstream.on('data', () => awaitingReply.delete(upstream)).pipe(client)
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   onTestFinished(() => {
@@ -38,6 +40,10 @@ export async function meteredProxy(target: number) {
 
   return {
     port: (server.address() as AddressInfo).port,
+    /** Whether the server has all of a connection's requests, and has yet to reply. */
+    get isServerBusy(): boolean {
+      return [...awaitingReply].some((socket) => !socket.destroyed && !held.some(([to]) => to === socket))
+    },
     /** Holds back all requests from now on. */
     hold(): void {
       allowance = 0
