@@ -72,6 +72,13 @@ export class Agents {
     return running.agent
   }
 
+  /** Whether such a connection would join an agent that has work in progress. */
+  hasWorkFor({ params }: Message, context: Omit<AgentContext, 'signal'>): boolean {
+    const offer = offerIn(params, context)
+    const found = this.#find(offer, (running) => wouldNegotiateSame(running, offer.version))
+    return found?.agent.sessions.all.some(({ hasWork }) => hasWork) ?? false
+  }
+
   closeAll(): void {
     for (const { agent } of [...this.#running]) agent.close()
   }

@@ -76,9 +76,13 @@ export class Connections implements BridgeContext {
     initialize: Message,
   ): Opened | string {
     const isReconnect = termsIn(initialize.params)?.reconnect === true
-    if (!this.#hasRoomFor(owner, isReconnect))
-      return this.#hasRoomFor(owner) ? NEEDS_REQUEST : TOO_MANY_CONNECTIONS
-    const findAgent = () => this.#agents.agentFor(initialize, { connectionId: id, request, owner })
+    const context = { connectionId: id, request, owner }
+    if (!this.#hasRoomFor(owner, isReconnect)) {
+      // A program may quit once its cancel is written, so that write must keep waiting while there is work to cancel.
+      const mayHoldWrites = this.#hasRoomFor(owner) && !this.#agents.hasWorkFor(initialize, context)
+      return mayHoldWrites ? NEEDS_REQUEST : TOO_MANY_CONNECTIONS
+    }
+    const findAgent = () => this.#agents.agentFor(initialize, context)
     let agent = findAgent()
     if (agent && this.#isFull) this.#displaceableBy(owner)?.expire()
     // That was its last connection.

@@ -45,17 +45,14 @@ export class Cancellations {
     else if (!this.#turns.has(session)) this.#turns.set(session, 'running')
   }
 
-  /** Returns whether the message cancels work that is in progress. */
-  observeWrite(message: Message): boolean {
+  observeWrite(message: Message): void {
     const { requests } = this.#parts
     const request = message.method === '$/cancel_request' && requests.cancelledBy(message)
     if (request) this.#canceledRequests.add(request)
     const session = sessionOf(message)
-    if (message.method !== 'session/cancel' || session === undefined) return Boolean(request)
-    const prompts = requests.promptsOf(session)
-    for (const prompt of prompts) this.#canceledRequests.add(prompt)
+    if (message.method !== 'session/cancel' || session === undefined) return
+    for (const prompt of requests.promptsOf(session)) this.#canceledRequests.add(prompt)
     if (this.#turns.has(session)) this.#turns.set(session, 'canceled')
-    return prompts.length > 0 || this.#turns.has(session)
   }
 
   /** Delivers what the agent would send. */

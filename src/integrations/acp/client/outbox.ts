@@ -9,7 +9,7 @@
  * - A notification is sent again. The bridge drops a `session/cancel` that would cancel newer work.
  */
 
-import { after, settlesWithin } from '../../../util/timer.ts'
+import { after } from '../../../util/timer.ts'
 import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { withTerms } from '../terms.ts'
 import { AUTOMATIC_ID } from '../wire.ts'
@@ -26,8 +26,6 @@ import type { Delivery } from './transport.ts'
 
 /** Further writes wait for the reconnect. */
 const MAX_HELD_CALLS = 1000
-/** Outlasts the `Retry-After` of a refusal. */
-const CANCEL_WAIT_MS = 20_000
 
 interface OutboxParts {
   readonly cancellations: Cancellations
@@ -56,8 +54,6 @@ export class Outbox {
   readonly #resends = new WeakMap<Message, Resend>()
   /** The calls that were written while a limit refused the reconnect. Each resolves once it is sent or in its session's queue. */
   readonly #held: Promise<void>[] = []
-  /** The reconnect for which a cancellation last waited. Only one does for each, so their delays do not add up. */
-  #awaitedReconnect: Promise<boolean> | undefined
   #ownRequestCount = 0
   /** Defined while the writes that waited behind a delayed one arrive: when the view was updated that the user acted on. */
   #backlogViewAt: number | undefined
@@ -110,16 +106,10 @@ export class Outbox {
       const mustWait = unblocked || isQueued || reopener.whenReopened(queue)
       if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, unblocked)
     }
-    const cancelsWork = cancellations.observeWrite(message)
+    cancellations.observeWrite(message)
     const dispatched = dispatch()
-    const { meetsLimit } = connector
-    if (!meetsLimit || !(await Promise.race([meetsLimit, dispatched]))) return dispatched
+    if (!connector.meetsLimit || !(await Promise.race([connector.meetsLimit, dispatched]))) return dispatched
     if (connector.isAtAgentLimit) cancellations.confirm(connector.version)
-    else if (cancelsWork && this.#awaitedReconnect !== meetsLimit) {
-      // The agent may still be working, and the program may quit once this write resolves.
-      this.#awaitedReconnect = meetsLimit
-      if (await settlesWithin(CANCEL_WAIT_MS, dispatched)) return
-    }
     if (this.#held.length >= MAX_HELD_CALLS) return dispatched
     // The bridge makes room only for a request of the user, which must not wait behind this write.
     this.#held.push(dispatched.catch(this.#context.end).then(() => void this.#held.shift()))

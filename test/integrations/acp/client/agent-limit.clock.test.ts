@@ -186,22 +186,23 @@ describe.each(SETUPS)('at maxConnections, in version $version over $transport', 
     expect([stopReasonsOf(laptop).at(-1), agent.isWorking]).toEqual(['cancelled', false])
   })
 
-  test('a program that awaits its Stop and then exits cancels the turn if there is room soon', async () => {
+  test('a program that awaits its Stop and then exits cancels the turn, however late there is room', async () => {
     const { agent, laptop, makeRoom } = await refused()
     laptop.send({ method: '_editor/changed', params: {} })
     void laptop.write(stop).then(() => setTimeout(() => laptop.unload(), 1500))
+    await passSeconds(40)
     await makeRoom()
     expect(agent.isWorking).toBe(false)
   })
 
-  test('only the first Stop of running work delays later writes', async () => {
-    const { laptop } = await refused()
-    let written = 0
-    for (const message of [{ ...stop, params: { sessionId: 'idle' } }, stop, stop])
-      void laptop.write(message).then(() => written++)
+  test('a request passes a waiting Stop once the turn has ended', async () => {
+    const { agent, laptop } = await refused()
+    let created: Message
+    laptop.send(stop)
+    void laptop.create().then((response) => (created = response))
     await passSeconds(1)
-    expect(written).toBe(1)
-    await passSeconds(20)
-    expect(written).toBe(3)
+    agent.finish()
+    await passSeconds(35)
+    expect(created).toHaveProperty('result')
   })
 })
