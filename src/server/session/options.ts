@@ -31,7 +31,7 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
    */
   graceMs?: number | undefined
   /**
-   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. It must cover your
+   * Closes the transport if one `send` is pending for this many milliseconds. The grace period then starts. This timeout must cover your
    * largest message on the slowest link: 6 MB take 48 s at 1 Mbit/s. Unlike in `graceMs`, 0 disables the timeout. Default: 30,000.
    */
   stallTimeoutMs?: number | undefined
