@@ -117,6 +117,18 @@ describeOnNode24('a shutdown', () => {
     },
   )
 
+  testOnSharedBackends('continues through a second signal', async (backend) => {
+    const routes = printedWith('reference/server.md', 'SIGUSR2')
+    const server = await start(backend, [BUS, routes, SAY_ROUTE, SHUT_DOWN])
+    const finishRequest = await startRequest(`${server.url}/say`)
+
+    await beginShutdown(server)
+    server.terminate('SIGTERM')
+    await finishRequest()
+    await expectExit(server)
+    expect(await backend.stored()).toMatchObject([{ type: 'said' }])
+  })
+
   describe.each(SUBSCRIPTION_SERVERS)('of $file', ({ file, path, socketPath, protocols, messages }) => {
     async function startWith(code: string) {
       const { directory } = project()
