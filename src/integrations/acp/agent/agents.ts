@@ -72,11 +72,11 @@ export class Agents {
     return running.agent
   }
 
-  /** Whether such a connection would join an agent that has work in progress. */
-  hasWorkFor({ params }: Message, context: Omit<AgentContext, 'signal'>): boolean {
+  /** Whether such a connection would join an agent that may have work in progress. */
+  mayHaveWorkFor({ params }: Message, context: Omit<AgentContext, 'signal'>): boolean {
     const offer = offerIn(params, context)
     const found = this.#find(offer, (running) => wouldNegotiateSame(running, offer.version))
-    return found?.agent.sessions.all.some(({ hasWork }) => hasWork) ?? false
+    return found?.agent.sessions.displacement.mayHaveWork() ?? false
   }
 
   closeAll(): void {

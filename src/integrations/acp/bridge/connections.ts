@@ -78,8 +78,8 @@ export class Connections implements BridgeContext {
     const isReconnect = termsIn(initialize.params)?.reconnect === true
     const context = { connectionId: id, request, owner }
     if (!this.#hasRoomFor(owner, isReconnect)) {
-      // A program may quit once its cancel is written, so that write must keep waiting while there is work to cancel.
-      const mayHoldWrites = this.#hasRoomFor(owner) && !this.#agents.hasWorkFor(initialize, context)
+      // A program may quit once its cancel is written, so that write must keep waiting while there may be work to cancel.
+      const mayHoldWrites = this.#hasRoomFor(owner) && !this.#agents.mayHaveWorkFor(initialize, context)
       return mayHoldWrites ? NEEDS_REQUEST : TOO_MANY_CONNECTIONS
     }
     const findAgent = () => this.#agents.agentFor(initialize, context)

@@ -195,6 +195,20 @@ describe.each(SETUPS)('at maxConnections, in version $version over $transport', 
     expect(agent.isWorking).toBe(false)
   })
 
+  // Version 2 reports its background jobs.
+  if (setup.version === 1) {
+    test('a program that awaits its Stop and then exits reaches a job that a tool may have left', async () => {
+      const { agent, laptop, makeRoom } = await refused()
+      agent.update({ sessionUpdate: 'tool_call', toolCallId: 'job', title: 'Build', status: 'completed' })
+      agent.finish()
+      await passSeconds(20)
+      void laptop.write(stop).then(() => setTimeout(() => laptop.unload(), 1500))
+      await passSeconds(20)
+      await makeRoom()
+      expect(agent.calls('session/cancel')).toHaveLength(1)
+    })
+  }
+
   test('a request passes a waiting Stop once the turn has ended', async () => {
     const { agent, laptop } = await refused()
     let created: Message
