@@ -19,6 +19,15 @@ export function checkDuplicates(
   )
 }
 
+/** The publishes that wait for their first events. The reads have no timeout of their own, since they may wait behind a burst too. */
+interface Waiter {
+  /** Aborts when all of those publishes have timed out. */
+  readonly signal: AbortSignal
+  /** A read of older events was sent. The tail reports its own reads. */
+  onRequest(request: Promise<unknown>): void
+  onProgress(): void
+}
+
 /**
  * Catches up, and returns those of these IDs that the bus still retains, each with its event, or undefined if that cannot be read.
  * Returns none if the epoch has changed.
@@ -27,9 +36,15 @@ export async function readRetained(
   tail: LogTail,
   epoch: string,
   ids: readonly number[],
+  { signal, onRequest, onProgress }: Waiter,
 ): Promise<Map<number, BusEvent | undefined>> {
-  const { backend } = tail
-  const catchUp = () => backend.confirm('publish', (timeout) => tail.catchUp(timeout))
+  async function read<T>(request: () => Promise<T>): Promise<T> {
+    const result = await tail.backend.retry(request, signal)
+    signal.throwIfAborted()
+    onProgress()
+    return result
+  }
+  const catchUp = () => read(() => tail.catchUp(signal))
   const isRetained = (id: number) => tail.epoch === epoch && id >= tail.earliestId
   await catchUp()
   const wanted = ids.filter(isRetained).sort((a, b) => a - b)
@@ -38,8 +53,11 @@ export async function readRetained(
   const events = new Map<number, BusEvent>()
   let page: readonly BusEvent[] = []
   for (const id of wanted.filter((id) => id <= window.head)) {
-    if (id <= toId && id > (page.at(-1)?.id ?? 0))
-      page = await backend.confirm('publish', () => tail.pages.load(id - 1, toId))
+    if (id <= toId && id > (page.at(-1)?.id ?? 0)) {
+      const request = read(() => tail.pages.load(id - 1, toId, signal))
+      onRequest(request)
+      page = await request
+    }
     const event = id > toId ? window.event(id) : page[id - (page[0]?.id ?? 0)]
     if (event) events.set(id, event)
   }

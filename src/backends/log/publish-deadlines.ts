@@ -85,7 +85,7 @@ export class PublishDeadlines {
     else this.#common?.remove(size)
   }
 
-  /** A batch was sent. */
+  /** A batch was sent, or a read of its duplicates. */
   onRequest(request: Promise<unknown>): void {
     const common = this.#common
     if (!common) return

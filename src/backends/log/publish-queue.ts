@@ -58,6 +58,8 @@ interface Batch {
   confirmedCount: number
   /** The log has trimmed unread events, perhaps these. */
   mayBeTrimmed: boolean
+  /** Stops the reads of the first events of its duplicates. */
+  lookup?: AbortController
 }
 
 export class PublishQueue {
@@ -267,6 +269,11 @@ export class PublishQueue {
       this.#deadlines.onRequest(request)
       const result = await request
       this.#lastError = undefined
+      // Its announcement came first, on another connection. The deadlines now belong to the next batch.
+      if (this.#batch !== batch) {
+        this.#failures = 0
+        return
+      }
       if (Array.isArray(result)) return await this.#resolveDuplicates(batch, result)
       if (result !== 'epoch' && result !== 'ended') {
         this.#failures = 0
@@ -318,7 +325,12 @@ export class PublishQueue {
 
   async #resolveDuplicates(batch: Batch, ids: readonly number[]): Promise<void> {
     this.#deadlines.onProgress()
-    const events = await readRetained(this.#tail, batch.epoch, ids)
+    batch.lookup = new AbortController()
+    const events = await readRetained(this.#tail, batch.epoch, ids, {
+      signal: batch.lookup.signal,
+      onRequest: (request) => this.#deadlines.onRequest(request),
+      onProgress: () => this.#deadlines.onProgress(),
+    })
     for (const [at, publish] of batch.publishes.entries()) {
       const id = ids[at] as number
       const first = events.get(id)
@@ -454,6 +466,9 @@ export class PublishQueue {
       // The event is in the log, though the bus could not read up to it.
       if (batch !== undefined && batch.firstId > 0 && batch.publishes.includes(publish)) this.#confirm(batch)
       else this.#fail(publish)
+    }
+    if (batch?.lookup && !batch.publishes.some((publish) => this.#pending.has(publish))) {
+      batch.lookup.abort(this.#tail.backend.unavailable('publish'))
     }
     this.#unsent = this.#unsent.filter((publish) => this.#pending.has(publish))
   }

@@ -130,3 +130,19 @@ test('a key is free if the log is replaced after the lookup, although the new lo
   await passWithTurns(1000)
   expect(outcomes).toMatchObject([stored(4)])
 })
+
+test.each([
+  ['hangs', never],
+  ['keeps failing', () => Promise.reject(failure('unknown'))],
+])('a duplicate whose read %s times out, and lets the next publish pass', async (_, read) => {
+  const { bus } = await open({ timeoutMs: 1000 }, new QuietServer(1), {
+    appendWithKeys: async () => [1],
+    read,
+  })
+  const outcomes = start(bus, 'a')
+  await passWithTurns(1000)
+  expect(outcomes).toMatchObject([failed('backend_unavailable')])
+  outcomes.push(...start(bus, undefined))
+  await passWithTurns(1000)
+  expect(outcomes[1]).toMatchObject(stored(2))
+})

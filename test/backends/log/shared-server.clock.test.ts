@@ -6,7 +6,17 @@ import type { LogBusOptions } from '../../../src/backends/log/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
 import { Watched } from '../../support/garbage.ts'
-import { failure, holdReply, never, open, outcomeOf, settle, TICK, useFakeClock } from './scripted-log.ts'
+import {
+  failure,
+  holdReply,
+  never,
+  open,
+  outcomeOf,
+  QuietServer,
+  settle,
+  TICK,
+  useFakeClock,
+} from './scripted-log.ts'
 
 useFakeClock()
 
@@ -55,6 +65,32 @@ describe('a publish behind the batches of other buses', () => {
     expect(lettersOf(sent)).toBe('fsspp')
     await replyEvery(900, sent.slice(3))
     expect(lettersOf(sent)).toBe('fssss')
+  })
+
+  test('keeps its place when the reply to the previous batch comes after its announcement', async () => {
+    const [room, ...others] = (await openRooms(3, options)) as [Room, ...Room[]]
+    const [first, ...sent] = await publishInEach([room, ...others])
+    sent.push(...(await publishInEach([room])))
+    room.follower.onEntries(room.server.data.entries)
+    await settle()
+    await first?.reply()
+    await replyEvery(900, sent)
+    expect(lettersOf(sent)).toBe('sss')
+  })
+
+  test.each(['sync', 'read'] as const)('waits for the %s that finds its duplicate', async (method) => {
+    const shared = { failureDomain: {} }
+    const sent = await publishInEach(await openRooms(2, options, shared))
+    const { bus, log } = await open(options, new QuietServer(1), {
+      ...shared,
+      appendWithKeys: async () => [1],
+    })
+    sent.push({
+      reply: holdReply(log[method]),
+      outcome: outcomeOf(bus.publish(TICK, { idempotencyKey: 'a' })),
+    })
+    await replyEvery(900, sent)
+    expect(lettersOf(sent)).toBe('sss')
   })
 
   test('is not extended by batches that fail', async () => {
