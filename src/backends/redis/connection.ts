@@ -6,6 +6,7 @@ import { after, now } from '../../util/timer.ts'
 import type { Target } from './dialer.ts'
 import { messageOf } from './errors.ts'
 import { createSocket, type LibraryEvents, type LibrarySocket } from './library.ts'
+import { redact } from './redact.ts'
 
 /** Checks are counted, not timed, so that a blocked event loop is not taken for silence. */
 const CHECK_EVERY_MS = 1000
@@ -43,7 +44,7 @@ export class Connection {
   constructor(target: Target, events: ConnectionEvents = {}) {
     this.#events = events
     this.#socket = target.context(createSocket, target, {
-      onLost: (error) => this.#lose(error),
+      onLost: (error) => this.#lose(redact(error)),
       onMessage: (channel, message) => {
         this.#onHeard()
         events.onMessage?.(channel, message)
@@ -97,7 +98,10 @@ export class Connection {
         this.#inFlight.delete(reject)
         callback(result)
       }
-      send().then(settle(resolve), settle(reject))
+      send().then(
+        settle(resolve),
+        settle((error) => reject(redact(error))),
+      )
       if (this.isStale) this.#checksUntilLost = CHECKS_UNTIL_LOST_IF_STALE
       this.#inFlight.add(reject)
       if (!this.#cancelCheck) this.#checkLater()

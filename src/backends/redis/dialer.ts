@@ -19,6 +19,7 @@ import {
   primaryOf,
   type RedisClient,
 } from './client.ts'
+import { redact } from './redact.ts'
 
 const DISCOVERY_TIMEOUT_MS = 15_000
 
@@ -129,7 +130,7 @@ async function briefly(client: RedisClient, pick: () => unknown, close: () => un
     if (await settlesWithin(DISCOVERY_TIMEOUT_MS, picked)) return (await picked) as PlainClient
     throw createError('connection_timeout', `Redis has not responded for ${DISCOVERY_TIMEOUT_MS} ms`)
   } catch (error) {
-    throw cause ?? error
+    throw redact(cause ?? error)
   } finally {
     try {
       await close()
