@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
-import { VALKEY } from './test/runtimes/installed.ts'
+import { IOREDIS, VALKEY } from './test/runtimes/installed.ts'
 
 /** Lua and SQL files are imported as their text, as in the build. */
 const scripts = {
@@ -105,6 +105,7 @@ const INTEGRATION_GROUP = { sequence: { groupOrder: 2 } }
 
 export default defineConfig({
   plugins: [scripts],
+  resolve: { alias: { ioredis: IOREDIS } },
   test: {
     exclude: ['**/node_modules/**', ...(process.env.WITHOUT_LOAD_TESTS ? LOAD_TESTS : [])],
     silent: 'passed-only',

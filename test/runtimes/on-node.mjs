@@ -1,6 +1,6 @@
 /**
- * Runs the unit and server tests on another version of Node.js, against the newest Redis and PostgreSQL. The default Node.js
- * tests the system's servers, so two runs cover both versions of each.
+ * Runs the unit and server tests on another version of Node.js, with the newest Redis, PostgreSQL and `ioredis`. The default Node.js
+ * tests the system's servers and `ioredis` 5, so two runs cover both versions of each.
  *
  *   node test/runtimes/on-node.mjs 24 [--short] [arguments of Vitest]
  *
@@ -43,6 +43,7 @@ const env = {
   PATH: dirname(node) + delimiter + process.env.PATH,
   REDIS_SERVER: install('redis-8', '.servers/redis-8/bin/redis-server'),
   POSTGRES_SERVER: install('postgres-18', '.servers/postgres-18/bin/postgres', postgresFolder()),
+  IOREDIS_LIBRARY: 'ioredis-6',
   REDIS_URL: '',
   DATABASE_URL: '',
   WITHOUT_LOAD_TESTS: args.length === 0 ? '1' : '',
