@@ -1,19 +1,13 @@
 /*
  * A state that follows a bus on the server. Each event is reduced as it is published, before any subscriber has it.
  *
- * - *Starting*: `load` is running, or the state is catching up with the events after it. On an `EventBus` without `load`,
- *   that is over when `createProjection` returns.
- * - *Following*: the state has every event that was published.
- * - *Waiting*: `load` or the replay failed, or events after the state were gone. It starts again after a delay.
- * - *Over*: closed, or failed for good. The state stays as it was.
- *
- * On Redis, a gap or another epoch leads from *following* back to *starting*. The state is saved while the projection is following, and
- * when that ends for good. With `storeAs` on a shared log, a projection outlasts `bus.close()` until the pending publishes have settled.
+ * The state is saved while the projection is following, and when that ends for good. With `storeAs` on a shared log, a projection outlasts
+ * `bus.close()` until the pending publishes have settled.
  */
 
 import { hooksOf, isDurable, reportOnce } from '../../bus-internals/hooks.ts'
 import { backoff } from '../../client/internal.ts'
-import type { BusHooks } from '../../core/bus-hooks.ts'
+import type { BusHooks, StateLog } from '../../core/bus-hooks.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { envelopeJson } from '../../core/encoding-cache.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
@@ -22,6 +16,7 @@ import type { WithJsonEvent } from '../../core/typed-bus.ts'
 import { checkBus } from '../../util/check.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
+import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
 import {
   checkSnapshot,
@@ -42,6 +37,26 @@ import { carriedOver, inheritedFrom, openStorage, type StateStorage } from './st
 /** How long it takes until `load` is called again: about a second at first, then longer. */
 const MIN_RETRY_MS = 1000
 const MAX_RETRY_MS = 30_000
+
+type Phase =
+  | Starting
+  /** The state has every event that was published. On a shared log, a gap or another epoch leads back to `starting`. */
+  | { readonly name: 'following' }
+  /** Before the first attempt, and for a delay after one that failed. */
+  | { readonly name: 'waiting'; readonly cancelRetry?: () => void }
+  /** Closed, or failed for good. The state stays as it was. */
+  | { readonly name: 'over' }
+
+/** One attempt to load a state and catch up with the events after it. On an `EventBus` without `load`, it is synchronous. */
+interface Starting {
+  readonly name: 'starting'
+  /** That of the bus when the attempt began. */
+  readonly epoch: string
+  /** Aborts when the attempt is over. */
+  readonly controller: AbortController
+  /** With `storeAs` on a shared log. An attempt that directly follows this one takes them over. */
+  readonly kept: KeptEvents | undefined
+}
 
 /** State derived from a bus, as `createProjection` returns it. `value` and `lastEventId` are always consistent with each other. */
 export interface Projection<State> extends ProjectedState<State> {
@@ -110,17 +125,9 @@ class BusProjection<State> implements Projection<State> {
   readonly #storage: StateStorage<State>
   /** Run once, when the projection ends. */
   readonly #cleanups: (() => void)[]
-  /** Withdraws the call of `load` that is under way, or the next one. */
-  #cancelLoad: (() => void) | undefined
-  /** Reads the events after the state, while the projection is starting. */
-  #catchUp: AbortController | undefined
-  /** Set while a projection with `storeAs` on a shared log is starting. */
-  #kept: KeptEvents | undefined
-  #isFollowing = false
-  /** The bus is closed, and waits for this projection. */
+  #phase: Phase = { name: 'waiting' }
+  /** The bus is closed and waits for this projection, which may go on starting or following, but not start again. */
   #isFinishing = false
-  /** The epoch of the bus when the projection was last starting. */
-  #startEpoch = ''
   #failures = 0
 
   constructor(bus: BusLike, options: ProjectionOptions<State>) {
@@ -130,16 +137,16 @@ class BusProjection<State> implements Projection<State> {
     this.#bus = bus
     this.#hooks = hooksOf(bus)
     this.#options = options
-    // Not `restored`, whose events must not stay in memory.
-    const { restored, ...storage } = openStorage(bus, options, () => this.#storable())
+    const { storage, restored } = openStorage(bus, options, () => this.#storable())
     this.#storage = storage
     this.#cleanups = [
-      () => this.#storage.close?.(),
+      () => storage.close(),
       this.#hooks.onClose(() => this.#onBusClose()),
       this.#hooks.onEvent((frame) => this.#onFrame(frame)),
     ]
     const leaveTrim =
-      storage.saveNow && (bus as BusLike & RemoteStateKeeper).beforeTrim?.(() => this.#saveNow())
+      'saveNow' in storage &&
+      (bus as BusLike & RemoteStateKeeper).beforeTrim?.(() => this.#saveOnceReady(storage.saveNow))
     if (leaveTrim) this.#cleanups.push(leaveTrim)
     this.#renewReady()
     if (bus.closed) this.#end(closedError('the bus was closed'))
@@ -162,13 +169,11 @@ class BusProjection<State> implements Projection<State> {
     this.#end(closedError('the projection was closed'))
   }
 
-  /** Events that the bus is still to store, or that this projection has missed, may push the stored state out of the log. */
   #onBusClose(): void {
     if (this.#isFinishing) return
     const error = closedError('the bus was closed')
-    const { log, flush, abandon } = this.#storage
-    const isActive = this.#isFollowing || this.#kept !== undefined
-    if (!log || !isActive || !(log.isPublishing || this.#kept?.hasSeenEvents)) {
+    const storage = this.#storage
+    if (storage.kind !== 'log' || !this.#isAtRisk(storage.log)) {
       this.#end(error)
       return
     }
@@ -176,37 +181,50 @@ class BusProjection<State> implements Projection<State> {
     this.#settleReady?.reject(error)
     const finish = (isReachable: boolean) => {
       // Another request would only add its timeout to `bus.close()`.
-      if (!isReachable) abandon?.()
+      if (!isReachable) storage.abandon()
       this.#end(error)
     }
-    this.#cleanups.push(log.beforeRelease(finish))
-    flush?.()
+    this.#cleanups.push(storage.log.beforeRelease(finish))
+    storage.flush()
+  }
+
+  /** Events that the bus is still to store, or that this projection has missed, may push the stored state out of the log. */
+  #isAtRisk(log: StateLog): boolean {
+    switch (this.#phase.name) {
+      case 'starting':
+        return log.isPublishing || this.#phase.kept?.hasSeenEvents === true
+      case 'following':
+        return log.isPublishing
+      case 'waiting':
+      case 'over':
+        return false
+    }
   }
 
   /** A projection that cannot start has nothing to store, and is not waited for. Its stored state decides whether a trim may go ahead. */
-  async #saveNow(): Promise<void> {
+  async #saveOnceReady(save: () => Promise<void>): Promise<void> {
     if (this.#failures === 0) await this.ready.catch(() => {})
-    await this.#storage.saveNow?.()
+    await save()
   }
 
   #restore({ data, lastEventId, events }: StoredState): void {
     this.#value = data === undefined ? this.#options.initial : freezeState(data as State)
     this.epoch = this.#bus.epoch
     this.#lastEventId = lastEventId
-    this.#isFollowing = true
+    this.#enter({ name: 'following' })
     try {
       for (const event of events) this.#onFrame(event)
     } catch (error) {
       this.#fail(error)
     }
     // Unless the reducer has failed, which must reject `ready`.
-    if (this.#isFollowing) this.#follow()
+    if (this.#phase.name === 'following') this.#follow()
   }
 
   /** Undefined while the state is outdated, and for `initial`, which the next version may have changed. */
   #storable(): PlacedSnapshot<State> | undefined {
     const isInitial = this.#lastEventId === 0 && this.#value === this.#options.initial
-    return this.#isFollowing && !isInitial ? this.#last() : undefined
+    return this.#phase.name === 'following' && !isInitial ? this.#last() : undefined
   }
 
   #last(): PlacedSnapshot<State> {
@@ -214,42 +232,43 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #start(): void {
-    if (this.#storage.log) this.#kept ??= new KeptEvents()
     // Otherwise `load` would see an old `lastEventId`, and `ready` would resolve with an old state.
     if (this.#hooks.isStale?.() && this.#bus.catchUp) {
-      this.#cancelLoad = whenSettled(
+      const { signal } = this.#beginAttempt().controller
+      const cancel = whenSettled(
         this.#bus.catchUp(),
         () => this.#start(),
         (error) => this.#retryAfter(error),
       )
+      onAbort(signal, cancel)
       return
     }
     this.#startFrom(this.#storage.load)
   }
 
   #startFrom(load: StateStorage<State>['load']): void {
-    const { epoch } = this.#bus
-    this.#startEpoch = epoch
+    const attempt = this.#beginAttempt()
+    const { epoch } = attempt
     if (!load) {
-      this.#goOnFrom(this.#last())
+      this.#goOnFrom(this.#last(), attempt)
       return
     }
-    this.#cancelLoad = whenSettled(
+    const cancel = whenSettled(
       new Promise<LoadedSnapshot<State>>((resolve) => resolve(load())),
       (loaded) => {
-        const stored = loaded ? undefined : this.#storage.fallback?.()
+        const stored = !loaded && this.#storage.kind === 'file' && this.#storage.fallback()
         if (stored) return this.#restore(stored)
         const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
-        this.#pause()
         const isOfLastProcess = !isDurable(this.#bus) && snapshot.epoch !== epoch
-        this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot)
+        this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot, attempt)
       },
       (error) => this.#retryAfter(error),
     )
+    onAbort(attempt.controller.signal, cancel)
   }
 
   /** Takes a state, and catches up with the events after it. */
-  #goOnFrom({ data, lastEventId, epoch }: PlacedSnapshot<State>): void {
+  #goOnFrom({ data, lastEventId, epoch }: PlacedSnapshot<State>, attempt: Starting): void {
     this.#value = data
     this.#lastEventId = lastEventId
     this.epoch = epoch
@@ -257,40 +276,40 @@ class BusProjection<State> implements Projection<State> {
       this.#follow()
       return
     }
-    this.#catchUp = new AbortController()
     const catchUp: CatchUp = {
-      signal: this.#catchUp.signal,
+      signal: attempt.controller.signal,
       lastEventId,
       epoch,
       onEvent: (event) => this.#reduce(event),
       onSkipped: (id) => this.#skip(id),
-      onGap: () => this.#onGap(),
+      onGap: () => this.#onGap(attempt),
       onError: (error) => this.#retryAfter(error),
       onCaughtUp: () => this.#follow(),
     }
-    const { log } = this.#storage
-    if (log && this.#kept) void catchUpFromLog(this.#bus, log, this.#kept, catchUp)
+    const storage = this.#storage
+    if (storage.kind === 'log' && attempt.kept)
+      void catchUpFromLog(this.#bus, storage.log, attempt.kept, catchUp)
     else catchUpFromRing(this.#bus, catchUp)
   }
 
   /** One unusable event must not cost everybody the state. Clients do not get it either. */
   #skip(id: number): void {
     this.#lastEventId = id
-    if (this.#isFollowing) this.#storage.onChange?.()
+    if (this.#phase.name === 'following') this.#storage.onChange()
     reportOnce(this.#bus, eventSkipped(id))
   }
 
   /** Events after the state are gone, or the state is of another epoch. */
-  #onGap(): void {
-    this.#pause()
+  #onGap(attempt: Starting): void {
+    attempt.controller.abort()
     const { epoch } = this.#bus
     if (this.epoch === epoch) {
       const error = snapshotTooOld(this.#lastEventId, this.#options.storeAs !== undefined)
-      const rebuild = this.#storage.takeRebuild?.()
+      const rebuild = this.#storage.kind === 'log' && this.#storage.takeRebuild()
       if (rebuild) this.#startFrom(rebuild)
       else if (this.#storage.load) this.#retryAfter(error)
       else this.#fail(error)
-    } else if (this.#startEpoch === epoch) this.#goOnFrom(this.#inherited())
+    } else if (attempt.epoch === epoch) this.#goOnFrom(this.#inherited(), this.#beginAttempt())
     // The stream was replaced meanwhile.
     else this.#restart()
   }
@@ -312,20 +331,22 @@ class BusProjection<State> implements Projection<State> {
   }
 
   #follow(): void {
-    this.#stop()
+    this.#enter({ name: 'following' })
     this.#failures = 0
-    this.#isFollowing = true
     this.#settleReady?.resolve()
-    this.#storage.onCaughtUp?.()
+    this.#storage.onCaughtUp()
   }
 
   #onFrame(frame: BusEvent | StateResyncRequired): void {
-    if (!this.#isFollowing) {
-      if (frame.id === undefined) this.#kept?.clear()
-      else this.#kept?.add(frame)
-    } else if (frame.id === undefined) this.#restart()
-    // The state may already have an event that is still being published.
-    else if (frame.id > this.#lastEventId) this.#reduce(frame)
+    const phase = this.#phase
+    if (phase.name === 'starting') {
+      if (frame.id === undefined) phase.kept?.clear()
+      else phase.kept?.add(frame)
+    } else if (phase.name === 'following') {
+      if (frame.id === undefined) this.#restart()
+      // The state may already have an event that is still being published.
+      else if (frame.id > this.#lastEventId) this.#reduce(frame)
+    }
   }
 
   #reduce(event: BusEvent): void {
@@ -338,20 +359,19 @@ class BusProjection<State> implements Projection<State> {
       const value = nextState(this.#options, this.#value, sent)
       this.#value = value
       this.#lastEventId = event.id
-      this.#storage.onEvent?.(event)
-      if (this.#isFollowing) this.#storage.onChange?.()
+      if (this.#storage.kind === 'log') this.#storage.onEvent(event)
+      if (this.#phase.name === 'following') this.#storage.onChange()
     } catch (error) {
       this.#fail(error)
     }
   }
 
-  /** On Redis: this node has missed events, or the stream was replaced. */
+  /** On a shared log: this process has missed events, or the log was replaced. */
   #restart(): void {
     if (this.#isFinishing) {
       this.close()
       return
     }
-    this.#pause()
     this.#renewReady()
     this.#start()
   }
@@ -361,12 +381,13 @@ class BusProjection<State> implements Projection<State> {
       this.close()
       return
     }
-    this.#stop()
+    const delay = backoff(MIN_RETRY_MS, MAX_RETRY_MS, this.#failures++)
+    this.#enter({ name: 'waiting', cancelRetry: after(delay, () => this.#start()) })
     reportOnce(this.#bus, error)
+    // `onDiagnostic` may have closed the projection.
+    if (this.#phase.name === 'over') return
     this.#settleReady?.reject(error)
     this.#renewReady()
-    const delay = backoff(MIN_RETRY_MS, MAX_RETRY_MS, this.#failures++)
-    this.#cancelLoad = after(delay, () => this.#start())
   }
 
   /** Ends for good. Clients that ask for the state from now on are told, too. */
@@ -380,23 +401,32 @@ class BusProjection<State> implements Projection<State> {
   #end(error: unknown): void {
     // Only once: another projection may have the name by the time of a second `close`.
     for (const cleanUp of this.#cleanups.splice(0)) cleanUp()
-    this.#stop()
+    this.#enter({ name: 'over' })
     this.#settleReady?.reject(error)
   }
 
-  /** Stops loading, reading and following. The value stays. */
-  #pause(): void {
-    this.#cancelLoad?.()
-    this.#isFollowing = false
-    this.#catchUp?.abort()
-    this.#catchUp = undefined
+  #beginAttempt(): Starting {
+    let kept = this.#phase.name === 'starting' ? this.#phase.kept : undefined
+    if (this.#storage.kind === 'log') kept ??= new KeptEvents()
+    const attempt: Starting = {
+      name: 'starting',
+      epoch: this.#bus.epoch,
+      controller: new AbortController(),
+      kept,
+    }
+    this.#enter(attempt)
+    return attempt
   }
 
-  /** Like `#pause`, and drops the kept events. */
-  #stop(): void {
-    this.#pause()
-    this.#kept?.clear()
-    this.#kept = undefined
+  /** Releases what the last phase holds. The value stays. */
+  #enter(next: Phase): void {
+    const last = this.#phase
+    this.#phase = next
+    if (last.name === 'waiting') last.cancelRetry?.()
+    else if (last.name === 'starting') {
+      last.controller.abort()
+      if (next.name !== 'starting') last.kept?.clear()
+    }
   }
 
   /** The last promise then settles with the new one. */

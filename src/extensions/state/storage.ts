@@ -24,31 +24,60 @@ import { StateSaver } from './state-saver.ts'
 type Load<State> = ProjectionOptions<State>['load']
 type Save<State> = (snapshot: PlacedSnapshot<State>) => unknown
 
-export interface StateStorage<State> {
-  /** A state to start from synchronously, with all events after it. */
-  readonly restored?: StoredState | undefined
+export type StateStorage<State> =
+  | PlainStorage<State>
+  | FileStorage<State>
+  | RemoteStorage<State>
+  | LogStorage<State>
+
+interface BaseStorage<State> {
   /** Provides the state if none was restored, and after a gap. */
   readonly load: Load<State>
-  /** What to start from if `load` has no state. Unlike a replay, it includes the expired events that were held for this projection. */
-  readonly fallback?: (() => StoredState | undefined) | undefined
-  /** Set for `storeAs` on a writable shared log. Missing on a wrapper, and on a bus of an earlier version. */
-  readonly log?: StateLog | undefined
-  /** The user's `load`, once, if the last state was the stored one. For when that turns out to be too old. */
-  takeRebuild?(): Load<State>
   /** The projection has caught up with the bus. */
-  onCaughtUp?(): void
-  /** It has applied an event, live or replayed. */
-  onEvent?(event: BusEvent): void
+  onCaughtUp(): void
   /** It has applied a live event. */
-  onChange?(): void
-  /** Stores the state now, on a shared log that is about to be trimmed. */
-  saveNow?(): Promise<void>
-  /** Starts to store unsaved changes. */
-  flush?(): void
-  /** Makes `close` store nothing. */
-  abandon?(): void
+  onChange(): void
   /** Stores the state for the last time. */
-  close?(): void
+  close(): void
+}
+
+/** The bus stores nothing: there is no `storeAs`, or the bus is closed or a read-only shared log. */
+interface PlainStorage<State> extends BaseStorage<State> {
+  readonly kind: 'plain'
+}
+
+/** `storeAs` on SQLite. */
+interface FileStorage<State> extends BaseStorage<State> {
+  readonly kind: 'file'
+  /** What to start from if `load` has no state. Unlike a replay, it includes the expired events that were held for this projection. */
+  fallback(): StoredState | undefined
+}
+
+/** `storeAs` on a shared log that has no `StateLog`: a wrapper, or a bus of an earlier version. */
+interface RemoteStorage<State> extends BaseStorage<State> {
+  readonly kind: 'remote'
+  /** Stores the state now, since the log is about to be trimmed. */
+  saveNow(): Promise<void>
+}
+
+/** `storeAs` on a writable shared log. */
+interface LogStorage<State> extends Omit<RemoteStorage<State>, 'kind'> {
+  readonly kind: 'log'
+  readonly log: StateLog
+  /** The user's `load`, once, if the last state was the stored one. For when that turns out to be too old. */
+  takeRebuild(): Load<State>
+  /** The projection has applied an event, live or replayed. */
+  onEvent(event: BusEvent): void
+  /** Starts to store unsaved changes. */
+  flush(): void
+  /** Makes `close` store nothing. */
+  abandon(): void
+}
+
+interface OpenedStorage<State> {
+  readonly storage: StateStorage<State>
+  /** A state to start from synchronously. It is no member of the storage, since its events must not stay in memory. */
+  readonly restored?: StoredState | undefined
 }
 
 /** Returns the state to be stored, or undefined if there is none. */
@@ -59,32 +88,33 @@ export function openStorage<State>(
   bus: BusLike,
   options: ProjectionOptions<State>,
   readState: ReadState<State>,
-): StateStorage<State> {
+): OpenedStorage<State> {
   const { initial, storeAs, load, save } = options
-  if (storeAs === undefined && !save) return { load }
+  if (storeAs === undefined && !save) return { storage: plainStorage(load) }
   const reportJsonLoss = jsonLossReporter(bus)
   reportJsonLoss(initial)
-  if (bus.closed) return { load }
+  if (bus.closed) return { storage: plainStorage(load) }
   const read = () => {
     const snapshot = readState()
     if (snapshot) reportJsonLoss(snapshot.data)
     return snapshot
   }
-  if (storeAs === undefined) return withSaver(bus, load, guardedSave(bus, save as Save<State>), read)
+  if (storeAs === undefined) {
+    const saver = new StateSaver(bus, { read, save: guardedSave(bus, save as Save<State>) })
+    return { storage: plainStorage(load, saver) }
+  }
 
   const releaseName = takeName(bus, storeAs)
   try {
-    const storage =
+    const { storage, restored }: OpenedStorage<State> =
       'keepState' in bus
         ? inFile(bus as BusLike & StateKeeper, storeAs, load, read)
-        : inSharedLog(bus as BusLike & RemoteStateKeeper, storeAs, load, read)
-    return {
-      ...storage,
-      close() {
-        releaseName()
-        storage.close?.()
-      },
+        : { storage: inSharedLog(bus as BusLike & RemoteStateKeeper, storeAs, load, read) }
+    const close = (): void => {
+      releaseName()
+      storage.close()
     }
+    return { storage: { ...storage, close }, restored }
   } catch (error) {
     releaseName()
     throw error
@@ -96,7 +126,7 @@ function inFile<State>(
   name: string,
   load: Load<State>,
   read: ReadState<State>,
-): StateStorage<State> {
+): OpenedStorage<State> {
   const { stored, store, forget, reread } = bus.keepState(name, () => {
     const snapshot = read()
     try {
@@ -106,14 +136,17 @@ function inFile<State>(
       return undefined
     }
   })
-  if (!load) return { restored: stored, load, close: forget }
+  const storage: FileStorage<State> = {
+    ...plainStorage(load),
+    kind: 'file',
+    fallback: () => reread?.(),
+    close: forget,
+  }
+  if (!load) return { storage, restored: stored }
   // A loaded state may hold more than the events do, so it is preferred to `initial`, and stored at once.
   return {
+    storage: { ...storage, onCaughtUp: store },
     restored: stored?.data === undefined ? undefined : stored,
-    load,
-    fallback: reread,
-    onCaughtUp: store,
-    close: forget,
   }
 }
 
@@ -133,7 +166,7 @@ function inSharedLog<State>(
     rebuild = isUsable && log ? load : undefined
     return isUsable ? stored : load?.()
   }
-  if (bus.readOnly) return { load: loadStored }
+  if (bus.readOnly) return plainStorage(loadStored)
   if (!load && Number.isFinite(hooksOf(bus).maxAgeMs)) reportOnce(bus, mayExpire())
   const save = (snapshot: PlacedSnapshot<State>) =>
     log ? log.save(name, snapshot) : bus.saveState(name, snapshot)
@@ -142,12 +175,24 @@ function inSharedLog<State>(
     const snapshot = read()
     if (snapshot) await save(snapshot)
   }
-  const takeRebuild = () => {
-    const taken = rebuild
-    rebuild = undefined
-    return taken
+  if (!log)
+    return { ...plainStorage(loadStored, new StateSaver(bus, { read, save })), kind: 'remote', saveNow }
+  const early = new EarlySaves(log)
+  const saver = new StateSaver(bus, { read, save }, early)
+  return {
+    ...plainStorage(loadStored, saver),
+    kind: 'log',
+    log,
+    saveNow,
+    takeRebuild() {
+      const taken = rebuild
+      rebuild = undefined
+      return taken
+    },
+    onEvent: (event) => early.add(event),
+    flush: () => saver.flush(),
+    abandon: () => saver.abandon(),
   }
-  return { ...withSaver(bus, loadStored, save, read, log), saveNow, takeRebuild }
 }
 
 /** During a shutdown, `load` may return a part of the state, as when a subscription ends early. That must not be stored. */
@@ -159,26 +204,9 @@ function whileOpen<State>(bus: BusLike, load: NonNullable<Load<State>>): Load<St
   }
 }
 
-function withSaver<State>(
-  bus: BusLike,
-  load: Load<State>,
-  save: Save<State>,
-  read: ReadState<State>,
-  log?: StateLog,
-): StateStorage<State> {
-  const early = log && new EarlySaves(log)
-  const saver = new StateSaver(bus, { read, save }, early)
-  const onChange = () => saver.noteChange()
-  return {
-    load,
-    log,
-    onCaughtUp: onChange,
-    onEvent: (event) => early?.add(event),
-    onChange,
-    flush: () => saver.flush(),
-    abandon: () => saver.abandon(),
-    close: () => saver.end(),
-  }
+function plainStorage<State>(load: Load<State>, saver?: StateSaver<State>): PlainStorage<State> {
+  const onChange = (): void => saver?.noteChange()
+  return { kind: 'plain', load, onCaughtUp: onChange, onChange, close: () => saver?.end() }
 }
 
 /** On a shared log, a failover may take back events that are already in the state. Such a state must not be saved. */

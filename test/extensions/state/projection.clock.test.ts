@@ -414,3 +414,13 @@ it('a projection may be made inside of a callback of its bus, and misses nothing
   expect(made.map(seen)).toEqual([5, 5, 5])
   void subscription.return()
 })
+
+it('a projection that is closed by the report of its failure does not start again', async () => {
+  fakeClock()
+  const bus = new EventBus({ onDiagnostic: () => projection.close() })
+  const load = vi.fn(() => Promise.reject(new Error('no state')))
+  const projection: Projection<number[]> = createProjection(bus, { ...ids, load })
+  await vi.advanceTimersByTimeAsync(60_000)
+  expect(load).toHaveBeenCalledOnce()
+  await expect(projection.ready).rejects.toMatchObject({ code: 'closed' })
+})
