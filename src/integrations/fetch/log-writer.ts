@@ -11,7 +11,7 @@ import { joinBytes } from '../../server/stream/join-bytes.ts'
 import { Changes } from '../../util/changes.ts'
 import { after, now, pause, settlesWithin } from '../../util/timer.ts'
 import { toBase64 } from './base64.ts'
-import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd } from './run.ts'
+import { LOG_RETRIES, LOG_RETRY_MS, LOG_STALL_MS, type Run, type RunEnd, type RunWriter } from './run.ts'
 
 /** The most bytes in one event, so that no backend is given huge values. */
 const MAX_PIECE = 65_536
@@ -27,12 +27,14 @@ function untilNextBatch(): number {
   return BATCH_MS - (Math.floor(now()) % BATCH_MS)
 }
 
-export class LogWriter {
+export class LogWriter implements RunWriter {
   readonly #run: Run
   readonly #progress = new Changes()
   #flushing: Promise<void> | undefined
   /** The event that has to precede further bytes. */
   #preamble: 'head' | 'repeat' | undefined = 'head'
+  /** `Infinity` while the log stalls or fails. */
+  #pinnedFrom = 0
   /** The next byte to store. It moves back for a repeat. */
   #offset = 0
   /** The offset after the piece in flight. */
@@ -50,33 +52,34 @@ export class LogWriter {
 
   constructor(run: Run) {
     this.#run = run
-    run.pinnedFrom = 0
-    run.onLogReset = () => {
-      if (run.end) return
-      this.#isReset = true
-      this.#flush()
-    }
-    run.flushLog = (isLast) => (isLast ? this.#flushLast() : this.#flush())
-    this.#flush()
+  }
+
+  get pinnedFrom(): number {
+    return this.#pinnedFrom
   }
 
   /** The handler should wait for `catchUp`. */
   get isBehind(): boolean {
-    return this.#run.written - this.#run.pinnedFrom >= MAX_PIECE
+    return this.#run.written - this.#pinnedFrom >= MAX_PIECE
   }
 
   /** The run has new bytes. */
   onBytes(): void {
-    if (this.#run.hasRemoteReaders) this.#flush()
-    else this.#cancelBatch ??= after(untilNextBatch(), () => this.#flush())
+    if (this.#run.hasRemoteReaders) this.flush()
+    else this.#cancelBatch ??= after(untilNextBatch(), () => this.flush())
+  }
+
+  onLogReset(): void {
+    if (this.#run.end) return
+    this.#isReset = true
+    this.flush()
   }
 
   /** Resolves when the log has every byte, or has stalled. */
   async catchUp(): Promise<void> {
-    const run = this.#run
-    this.#flush()
-    while (this.#flushing && run.pinnedFrom !== Infinity) {
-      if (!(await settlesWithin(LOG_STALL_MS, this.#progress.next()))) run.pinnedFrom = Infinity
+    this.flush()
+    while (this.#flushing && this.#pinnedFrom !== Infinity) {
+      if (!(await settlesWithin(LOG_STALL_MS, this.#progress.next()))) this.#pinnedFrom = Infinity
     }
   }
 
@@ -88,12 +91,8 @@ export class LogWriter {
     await this.#run.finish(this.#hasWork && how === 'complete' ? 'bytes_gone' : how)
   }
 
-  get #hasWork(): boolean {
-    return this.#isReset || this.#preamble !== undefined || this.#offset < this.#due
-  }
-
   /** Publishes the waiting bytes synchronously, or after the event that is in flight. */
-  #flush(): void {
+  flush(): void {
     this.#cancelBatch?.()
     this.#cancelBatch = undefined
     if (this.#run.end) return
@@ -102,11 +101,15 @@ export class LogWriter {
   }
 
   /** The end is published next, so the rest cannot wait for the event in flight. Readers skip the bytes that both have. */
-  #flushLast(): void {
-    const { pinnedFrom, written } = this.#run
-    this.#flush()
+  flushLast(): void {
+    const { written } = this.#run
+    this.flush()
     if (this.#sent >= written) return
-    for (let at = pinnedFrom; at < written; at += MAX_PIECE) this.#storePiece(at).catch(() => {})
+    for (let at = this.#pinnedFrom; at < written; at += MAX_PIECE) this.#storePiece(at).catch(() => {})
+  }
+
+  get #hasWork(): boolean {
+    return this.#isReset || this.#preamble !== undefined || this.#offset < this.#due
   }
 
   async #storeAll(): Promise<void> {
@@ -115,10 +118,10 @@ export class LogWriter {
     do {
       try {
         await this.#storeNext()
-        run.pinnedFrom = this.#offset
+        this.#pinnedFrom = this.#offset
         this.#progress.tell()
       } catch {
-        run.pinnedFrom = Infinity
+        this.#pinnedFrom = Infinity
         this.#progress.tell()
         // The backend may come back without its data.
         this.#rewind()

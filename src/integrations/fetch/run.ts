@@ -62,6 +62,18 @@ export interface RunReader {
   onNews?(): void
 }
 
+/** Copies the response into a shared log, in the process of the handler. */
+export interface RunWriter {
+  /** Bytes from this offset on must not be trimmed, since the log still needs them. */
+  readonly pinnedFrom: number
+  /** Stores the bytes that wait for a batch. */
+  flush(): void
+  /** Like `flush`, when the end is published next. */
+  flushLast(): void
+  /** The backend has lost events of the log. */
+  onLogReset(): void
+}
+
 interface RunOptions {
   /** The name of this process in the log. */
   readonly processId: string
@@ -78,8 +90,6 @@ export class Run {
   readonly log: RunLog
   claim: Claim | undefined
   head: Head | undefined
-  /** The `Set-Cookie` headers for the starter. They are never stored in the log. */
-  cookies: readonly string[] = []
   /** The senders of stops that arrived before any claim. */
   cancels: readonly Identity[] = []
   end: RunEnd | undefined
@@ -93,16 +103,10 @@ export class Run {
   readonly news = new Changes()
   /** A reader took bytes, came or left. */
   readonly moves = new Changes()
-  /** Bytes from this offset on are not trimmed, since the shared log still needs them. */
-  pinnedFrom = Infinity
-  /** Called once, with the first `end`. */
-  onEnd: (() => void) | undefined
-  /** Called when the backend has lost events of the log. */
-  onLogReset: (() => void) | undefined
-  /** Stores the bytes that wait for a batch. */
-  flushLog: ((isLast?: boolean) => void) | undefined
-  /** Requests, readers and the writer in this process, which need the run. */
-  uses = 0
+  #cookies: readonly string[] = []
+  #aborts: (() => void)[] = []
+  #writer: RunWriter | undefined
+  #uses = 0
   /** False if the log had dropped its first events, until it repeats them. */
   #isWhole: boolean | undefined
   readonly #options: RunOptions
@@ -118,7 +122,7 @@ export class Run {
   constructor(id: string, bus: BusLike, options: RunOptions) {
     this.id = id
     this.#options = options
-    const isOver = () => this.end !== undefined && this.isReady && this.uses === 0
+    const isOver = () => this.end !== undefined && this.isReady && this.#uses === 0
     this.log = new RunLog(bus, () => this.#read(), isOver)
     this.isReady = this.log.wasEmpty
     this.#read()
@@ -149,6 +153,21 @@ export class Run {
     let taken = Infinity
     for (const { offset } of this.readers) taken = Math.min(taken, offset)
     return taken
+  }
+
+  /** The `Set-Cookie` headers for the starter. They are never stored in the log. */
+  get cookies(): readonly string[] {
+    return this.#cookies
+  }
+
+  /** A request, a reader or the writer in this process needs the run. Returns true for the first one. */
+  beginUse(): boolean {
+    return this.#uses++ === 0
+  }
+
+  /** Returns true if that was the last use. */
+  endUse(): boolean {
+    return --this.#uses === 0
   }
 
   /** Settles when the condition holds; it is looked at whenever the log says something. */
@@ -203,16 +222,35 @@ export class Run {
 
   /** Ends a run whose handler is in this process. If the log is unavailable, other processes learn of it later. */
   async finish(how: RunEnd): Promise<void> {
-    this.flushLog?.(true)
+    this.#writer?.flushLast()
     const end = { how, writer: this.#options.processId, length: this.written }
     if (this.isShared) await settlesWithin(LOG_STALL_MS, this.#announce('end', end))
     this.endWith(how)
   }
 
-  setHead(head: Head | undefined): void {
-    this.head ??= head
-    this.#countCost()
-    this.#tell()
+  /** Aborts work that the run depends on, such as its handler, if the run ends first. Call the result when that work is done. */
+  abortOnEnd(abort: () => void): () => void {
+    this.#aborts.push(abort)
+    return () => {
+      this.#aborts = this.#aborts.filter((other) => other !== abort)
+    }
+  }
+
+  /** The handler in this process has returned its response. */
+  beginResponse(head: Head, cookies: readonly string[]): void {
+    this.#cookies = cookies
+    this.#setHead(head)
+  }
+
+  /** Starts to copy the response into the shared log. */
+  shareThrough(writer: RunWriter): void {
+    this.#writer = writer
+    writer.flush()
+  }
+
+  /** Stores the bytes that wait for a batch. */
+  flushLog(): void {
+    this.#writer?.flush()
   }
 
   /** Adds bytes that belong at an offset of the body, and gives them to the readers here. */
@@ -250,7 +288,7 @@ export class Run {
 
   /** Drops the oldest bytes, but keeps the last `minBytes`. */
   trim(minBytes: number): void {
-    this.recent.trim(Math.max(minBytes, this.written - this.pinnedFrom))
+    this.recent.trim(Math.max(minBytes, this.written - (this.#writer?.pinnedFrom ?? Infinity)))
     this.#countCost()
   }
 
@@ -258,9 +296,8 @@ export class Run {
   endWith(how: RunEnd): void {
     if (this.end) return
     this.end = how
-    this.onEnd?.()
-    // It holds the request and its body.
-    this.onEnd = undefined
+    // Removed, since they hold the request and its body.
+    for (const abort of this.#aborts.splice(0)) abort()
     this.log.closeIfDone()
     this.#tell()
     this.moves.tell()
@@ -305,6 +342,12 @@ export class Run {
     this.#tell()
   }
 
+  #setHead(head: Head | undefined): void {
+    this.head ??= head
+    this.#countCost()
+    this.#tell()
+  }
+
   #tell(): void {
     this.news.tell()
     for (const reader of this.readers) reader.onNews?.()
@@ -319,7 +362,7 @@ export class Run {
       frame.type === 'state_resync_required' &&
       (frame as StateResyncRequired).data.reason === 'epoch_reset'
     ) {
-      this.onLogReset?.()
+      this.#writer?.onLogReset()
     }
     if (frame.id === undefined) return
     const { id, type, data } = frame as BusEvent<string, never>
@@ -332,11 +375,11 @@ export class Run {
     if (writer && this.claim && writer !== this.claim.processId) return
     if (type === 'bytes') this.#appendStored(data)
     else if (type === 'taken') this.#moveRemoteReader(data)
-    else if (type === 'head') this.setHead(data)
+    else if (type === 'head') this.#setHead(data)
     else if (type === 'repeat') {
       const { claim, head } = data as Pick<Run, 'claim' | 'head'>
       this.claim ??= claim
-      this.setHead(head)
+      this.#setHead(head)
     } else if (type === 'released') {
       if (this.claim?.token === (data as Claim).token) this.claim = undefined
     } else if (type === 'stop') {
@@ -373,7 +416,7 @@ export class Run {
       reader.offset = at
       this.#remoteReaders.set(processId, reader)
       this.join(reader)
-      this.flushLog?.()
+      this.flushLog()
     }
   }
 

@@ -116,7 +116,7 @@ export class Runs {
 
   /** Keeps a run until the returned function is called. */
   use(run: Run): () => void {
-    if (run.uses++ === 0) {
+    if (run.beginUse()) {
       this.#leaveIdle(run)
       this.#used.add(run)
       this.#processes?.add(run)
@@ -125,7 +125,7 @@ export class Runs {
     return () => {
       if (isReleased) return
       isReleased = true
-      if (--run.uses === 0) this.#rest(run)
+      if (run.endUse()) this.#rest(run)
     }
   }
 
@@ -176,7 +176,7 @@ export class Runs {
    * closed as soon as nobody uses them, since an open one may keep the process alive.
    */
   async drain(ms: number): Promise<void> {
-    for (const run of this.#used) run.flushLog?.()
+    for (const run of this.#used) run.flushLog()
     let isLate = false
     const cancel = after(
       ms,

@@ -153,7 +153,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     const { request, rest, caller, body } = start
     const stopped = new AbortController()
     const finished = new Changes()
-    run.onEnd = bindContext(() => stopped.abort())
+    const onHandlerDone = run.abortOnEnd(bindContext(() => stopped.abort()))
     try {
       await listed
       if (run.end) return errorResponse(run.end as RunErrorCode)
@@ -167,7 +167,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
         void response?.body?.cancel().catch(() => {})
         return errorResponse(run.end as RunErrorCode)
       }
-      run.onEnd = undefined
+      onHandlerDone()
       if (!isReadable(response)) await run.release(claim)
       else if (response.headers.has('content-encoding') || !this.#runs.admits(body.bytes.length)) {
         void run.finish('bytes_gone')
@@ -181,7 +181,7 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
     } catch (error) {
       // A handler that fails because its run was stopped is no error.
       if (run.end) return errorResponse(run.end as RunErrorCode)
-      run.onEnd = undefined
+      onHandlerDone()
       await run.release(claim)
       throw error
     } finally {

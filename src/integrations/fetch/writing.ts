@@ -28,10 +28,10 @@ export async function writeResponse(
     stopped.abort()
     reader?.cancel().catch(() => {})
   })
-  run.onEnd = endSource
-  run.cookies = response.headers.getSetCookie()
-  run.setHead(headOf(response))
+  const onBodyDone = run.abortOnEnd(endSource)
+  run.beginResponse(headOf(response), response.headers.getSetCookie())
   const log = run.isShared ? new LogWriter(run) : undefined
+  if (log) run.shareThrough(log)
   let how: RunEnd = 'complete'
   try {
     for (let chunks = 1; reader && !run.end; chunks++) {
@@ -49,7 +49,7 @@ export async function writeResponse(
     how = 'run_failed'
     endSource()
   }
-  run.onEnd = undefined
+  onBodyDone()
   if (log && !run.end) await log.end(how)
   else run.endWith(how)
   release()
