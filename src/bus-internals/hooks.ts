@@ -1,11 +1,17 @@
 /* How other layers reach the hooks of a bus, which may be a wrapper or come from another copy of the package. */
 
+import type { BusCore } from '../core/bus-core.ts'
 import { type BusHooks, HOOKS } from '../core/bus-hooks.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../core/bus-like.ts'
 
 /** `subscription` is any subscription of the bus that the caller already has. */
 export function hooksOf(bus: BusLike, subscription?: Subscription): BusHooks {
   return (bus as { [HOOKS]?: BusHooks })[HOOKS] ?? subscriptionHooks(bus, subscription)
+}
+
+/** Only for a bus that the caller has constructed, which is therefore no wrapper and of this copy of the package. */
+export function coreOf(bus: BusLike): BusCore {
+  return hooksOf(bus) as BusCore
 }
 
 /** For a wrapper, or a bus of an earlier version: uses the deprecated members of a subscription. An aborted one takes no slot. */

@@ -42,8 +42,7 @@ export class EventRing {
   trimmedId = 0
   /** Set if storage has the events too. Those that a budget drops from memory then stay retained. */
   archive: RingArchive | undefined
-  /** While set, the event that is appended does not count toward the byte limit until the next one is. */
-  sparesNewest = false
+  #sparesNewest: (() => boolean) | undefined
   readonly #ages: EventAges | undefined
   /** Created with the first idempotency key. */
   #keys: KeyIndex | undefined
@@ -129,7 +128,7 @@ export class EventRing {
     this.bytes += bytes
     const { archive } = this
     if (archive && this.size + archive.size > this.#ringSize) archive.dropOldest()
-    this.fit(this.sparesNewest ? bytes : 0)
+    this.#fit(this.#sparesNewest?.() ? bytes : 0)
     this.#ages?.note(storedAt)
     const { earliestId } = this
     if (key !== undefined) {
@@ -141,8 +140,18 @@ export class EventRing {
     return earliestId
   }
 
+  /** If the condition holds when an event is appended, that event does not count toward the byte limit until the next one is. */
+  spareNewestWhile(condition: () => boolean): void {
+    this.#sparesNewest = condition
+  }
+
+  /** Counts an event that was spared toward the byte limit now. */
+  enforceByteLimit(): void {
+    this.#fit(0)
+  }
+
   /** Deletes the oldest events until the rest exceed the byte limit by at most `extraBytes`. */
-  fit(extraBytes: number): void {
+  #fit(extraBytes: number): void {
     while (this.bytes + (this.archive?.bytes ?? 0) > this.#maxBytes + extraBytes) this.#deleteOldest()
   }
 

@@ -3,7 +3,7 @@
  * event into the ring is longer: first into the file, and at the end of the turn, when it is stored, to everybody.
  */
 
-import { hooksOf } from '../../bus-internals/hooks.ts'
+import { coreOf } from '../../bus-internals/hooks.ts'
 import { forwardWrite, unlessPending } from '../../bus-internals/late-publish.ts'
 import { EventBus } from '../../core/bus.ts'
 import type { BusCore } from '../../core/bus-core.ts'
@@ -60,7 +60,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     if (maxAgeMs > 0 && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
     const { log, firstId, lastId, hasEnded, pages } = openLog(file, key, ttlMs, maxAgeMs)
     super({ ...bus, epoch: log.epoch, startAfterId: lastId } as EventBusOptions)
-    const core = hooksOf(this as BusLike) as BusCore
+    const core = coreOf(this as BusLike)
     const { ring } = core
     core.flush = () => file.queue.settle()
     this.inheritedId = lastId

@@ -13,11 +13,10 @@
  * - *Closed*: by `close`, at the end of the grace period, or because unacknowledged responses exceeded the limits.
  */
 
-import { hooksOf } from '../../../bus-internals/hooks.ts'
+import { coreOf } from '../../../bus-internals/hooks.ts'
 import { EventBus } from '../../../core/bus.ts'
 import { sizeOf } from '../../../core/encoding-cache.ts'
 import type { Frame } from '../../../core/event.ts'
-import type { EventRing } from '../../../core/ring.ts'
 import type { ResumableSession, SessionRegistry } from '../../../server/session/index.ts'
 import type { TransportStream } from '../../../server/stream/transport.ts'
 import { after } from '../../../util/timer.ts'
@@ -75,7 +74,6 @@ class PublishedMessage {
 export class AcpStream {
   readonly #options: AcpStreamOptions
   readonly #bus: EventBus
-  readonly #ring: EventRing
   /** Delivers events and replies across transports. */
   readonly #delivery: ResumableSession
   readonly #progress: ReaderProgress
@@ -97,8 +95,9 @@ export class AcpStream {
       maxRingBytes: limits.maxRingBytes,
       onDiagnostic: (diagnostic) => reportOfBus(settings, diagnostic),
     })
-    this.#ring = hooksOf(this.#bus).ring as EventRing
     this.#progress = new ReaderProgress(settings, () => this.isAttached)
+    // The agent pauses only after a message, and a large one must not evict what the client has yet to read.
+    coreOf(this.#bus).ring.spareNewestWhile(() => this.#progress.isKeepingUp)
     this.#essentials = new EssentialMessages(options.isPending)
     this.#delivery = registry.create({
       id,
@@ -144,8 +143,6 @@ export class AcpStream {
   /** Publishes a notification or an agent request. Returns false if it cannot be serialized or the stream has ended. */
   publish(message: Message): boolean {
     const data = new PublishedMessage(message)
-    // The agent pauses only after a message, and a large one must not evict what the client has yet to read.
-    this.#ring.sparesNewest = this.#progress.isKeepingUp
     const event = this.#bus.publish({ type: EVENT_TYPE, data })
     if (!event) return false
     const hasByteLimit = this.#options.settings.limits.maxRingBytes < Infinity
@@ -169,7 +166,7 @@ export class AcpStream {
   attach(transport: TransportStream, cursor: Cursor | undefined): void {
     this.#stopWaiting()
     // A message that outlasts every connection would otherwise be sent forever.
-    this.#ring.fit(0)
+    coreOf(this.#bus).ring.enforceByteLimit()
     if (cursor) this.#position = (cursor.epoch ?? this.epoch) === this.epoch ? cursor.id : 0
     // A connection has one client, and the newer request may be a delayed one. Without a reason, that client reconnects.
     if (cursor && this.#resumed?.isClosed === false) this.#resumed.close()
