@@ -1,7 +1,8 @@
 /* Who may read or stop a run, and under which id its log is stored. */
 
+import { secureRandomHex } from '../../util/random.ts'
 import type { Command } from './command.ts'
-import { digest, randomHex } from './digest.ts'
+import { digest } from './digest.ts'
 import { KEY_HEADER, VIA_HEADER } from './wire.ts'
 
 /** What a log records about a caller. All members are digests. */
@@ -32,7 +33,7 @@ export function isSameCall(starter: Identity, caller: Identity): boolean {
 
 /** A run id for clients. It contains the id of the log, so that a resume finds the run whatever has changed about the caller. */
 export function newToken(logId: string): string {
-  return `${logId}_${randomHex(12)}`
+  return `${logId}_${secureRandomHex(12)}`
 }
 
 /** Undefined for the run ids of earlier releases. */

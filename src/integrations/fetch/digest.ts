@@ -26,7 +26,7 @@
 /* Digests, so that a log holds no keys, owners or credentials. Web Crypto would cost a trip to another thread for each one. */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { bytesToHex, randomBytes, utf8ToBytes } from '@noble/hashes/utils.js'
+import { bytesToHex, utf8ToBytes } from '@noble/hashes/utils.js'
 import { toBinaryString } from './base64.ts'
 
 /** A character that no binary string contains. */
@@ -62,8 +62,4 @@ export class BodyDigest {
   finish(): string {
     return bytesToHex(this.#hash.update(utf8ToBytes(this.#tail)).digest().subarray(0, 16))
   }
-}
-
-export function randomHex(byteLength: number): string {
-  return bytesToHex(randomBytes(byteLength))
 }

@@ -1,5 +1,6 @@
 import { SessionRegistry } from '../../../server/session/index.ts'
 import { withSetback } from '../../../server/stream/body-marks.ts'
+import { secureRandomHex } from '../../../util/random.ts'
 import { Agents } from '../agent/agents.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { Message } from '../messages.ts'
@@ -123,8 +124,6 @@ export class Connections implements BridgeContext {
   }
 }
 
-/** 128 random bits in hexadecimal. Not `crypto.randomUUID`, which is missing in insecure contexts. */
 export function newConnectionId(): string {
-  const words = crypto.getRandomValues(new Uint32Array(4))
-  return Array.from(words, (word) => word.toString(16).padStart(8, '0')).join('')
+  return secureRandomHex(16)
 }
