@@ -4,7 +4,7 @@ import type { Page } from '../integrations/acp/support/page.ts'
 import { until } from '../support/until.ts'
 import { ORDERS, useVersions } from './rolling-deploy.ts'
 
-const versions = useVersions()
+const packageOf = useVersions()
 
 const shows = (page: Page, text: string) =>
   expect.poll(() => page.text, { interval: 1, timeout: 10_000 }).toBe(text)
@@ -16,8 +16,8 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
 
     async function startTurn(options?: DeploymentOptions) {
       const site = new Deployment(setup, {
-        clients: versions[clients].acp,
-        createBridge: versions[bridge].acp.createAcpBridge,
+        clients: packageOf(clients).acp,
+        createBridge: packageOf(bridge).acp.createAcpBridge,
         retryMs: 1,
         ...options,
       })
@@ -74,7 +74,7 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
 
       test('a page shares its session with a page of the other release', async () => {
         const { site, agent, page } = await startTurn()
-        const tab = await site.join({ clients: versions[bridge].acp })
+        const tab = await site.join({ clients: packageOf(bridge).acp })
         agent.finish()
         await until(() => !tab.isWorking)
         await expectNextTurn(site, tab)
@@ -109,7 +109,7 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
       const { site, agent, page } = await startTurn()
       agent.finish()
       await until(() => !page.isWorking)
-      await site.restart(versions[next].acp.createAcpBridge)
+      await site.restart(packageOf(next).acp.createAcpBridge)
       await until(() => page.resyncReasons.includes('session_reopened'))
       expect(await page.open()).toHaveProperty('result')
       await shows(page, '[go]one ')

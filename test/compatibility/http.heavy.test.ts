@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { until } from '../support/until.ts'
 import { ORDERS, useVersions } from './rolling-deploy.ts'
 
-const versions = useVersions()
+const packageOf = useVersions()
 
 describe.each(ORDERS)('a client of the %s version and a server of the %s one', (clientName, serverName) => {
   test.each([
@@ -14,7 +14,7 @@ describe.each(ORDERS)('a client of the %s version and a server of the %s one', (
     { source: 'channel', longPolling: false, method: 'POST' },
     { source: 'channel', longPolling: true, method: 'POST' },
   ] as const)('keep a store exact across disconnects: %o', async ({ source, ...options }) => {
-    const [page, app] = [versions[clientName], versions[serverName]]
+    const [page, app] = [packageOf(clientName), packageOf(serverName)]
     const counting = { initial: 0, reduce: (count: number) => count + 1 }
     const bus = new app.core.EventBus()
     const snapshot = app.state.createProjection(bus, counting)

@@ -9,20 +9,19 @@ import { EventBus, type Frame } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
 import { faultyFetch } from '../../src/testing/index.ts'
 import { until } from '../support/until.ts'
-import { RELEASES, useVersions } from './rolling-deploy.ts'
+import { RELEASES } from './fixtures.ts'
+import { useVersions } from './rolling-deploy.ts'
 
-const versions = useVersions()
+const packageOf = useVersions()
 const counting = { initial: 0, reduce: (count: number) => count + 1 }
 
 describe.each(
-  ([...RELEASES, 'current'] as const).flatMap((version) =>
-    [8000, 0].map((heartbeatMs) => ({ version, heartbeatMs })),
-  ),
+  [...RELEASES, 'current'].flatMap((version) => [8000, 0].map((heartbeatMs) => ({ version, heartbeatMs }))),
 )('on sseTransport of the $version version with heartbeatMs: $heartbeatMs', ({ version, heartbeatMs }) => {
   async function serve() {
     let connections = 0
     const server = createServer((req, res) => {
-      const transport = versions[version].node.sseTransport(req, res, {
+      const transport = packageOf(version).node.sseTransport(req, res, {
         epoch: 'e1',
         retryMs: 1,
         heartbeatMs,

@@ -17,16 +17,17 @@ import {
   uniqueName,
 } from '../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
-import { RELEASES, testSharing, useVersions } from './rolling-deploy.ts'
-import { closedAfterTest, type Open, replayOf, testBackend, VERSIONS } from './stored-data.ts'
+import { FIXTURES, fixturesOf, RELEASES } from './fixtures.ts'
+import { testSharing, useVersions } from './rolling-deploy.ts'
+import { closedAfterTest, type Open, replayOf, testBackend } from './stored-data.ts'
 
-describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
+describe.each(fixturesOf('postgres'))('data of $folder', ({ folder, stored }) => {
   describeOnPostgres('in PostgreSQL', () => {
     let server: PostgresServer
 
     beforeAll(async () => {
       server = await PostgresServer.startForFile()
-      await server.run('pg_restore', ['--no-owner', join(import.meta.dirname, 'fixtures', dump, 'bus.dump')])
+      await server.run('pg_restore', ['--no-owner', join(FIXTURES, folder, 'bus.dump')])
       // As if the tables had always been here. A restore would start new epochs.
       await sql(server.url, 'update resumable_bus.settings set origin = default')
     })
@@ -47,7 +48,7 @@ describe.each(VERSIONS)('data of $version', ({ dump, stored }) => {
       return async (key, options) => closedAfterTest(await createPostgresBus({ pool, key, ...options }))
     }
 
-    testBackend(stored, 'postgres', load)
+    testBackend(stored, load)
 
     test('opening a bus upgrades the schema', async () => {
       const url = await restore()
@@ -88,9 +89,9 @@ describeWithDatabases('processes of both versions on PostgreSQL', (databases) =>
 
 for (const release of RELEASES) {
   describeWithDatabases(`a process of ${release} on a PostgreSQL log`, (databases) => {
-    const versions = useVersions([release])
+    const packageOf = useVersions([release])
     async function openOld(url: string, options: object = {}) {
-      const bus = await versions[release].postgres.createPostgresBus({
+      const bus = await packageOf(release).postgres.createPostgresBus({
         pool: poolOf(url),
         key: KEY,
         ...options,

@@ -6,8 +6,9 @@ import { KEY, node, separateClient } from '../support/redis/bus.ts'
 import { backdate, HOUR, retainedIds } from '../support/redis/history.ts'
 import { describeOnRedis, quickClient, RedisServer } from '../support/redis/server.ts'
 import { until } from '../support/until.ts'
-import { RELEASES, testSharing, useVersions } from './rolling-deploy.ts'
-import { closedAfterTest, copyFixtures, testBackend, VERSIONS } from './stored-data.ts'
+import { fixturesOf, RELEASES } from './fixtures.ts'
+import { testSharing, useVersions } from './rolling-deploy.ts'
+import { closedAfterTest, copyFixtures, testBackend } from './stored-data.ts'
 
 /** Moves the recorded times of a stream back. Only `XINFO` also reports those that are ahead of the clock. */
 async function moveTimes(server: RedisServer, key: string, ms: number): Promise<void> {
@@ -19,9 +20,9 @@ async function moveTimes(server: RedisServer, key: string, ms: number): Promise<
   }
 }
 
-describe.each(VERSIONS)('data of $version', ({ folder, stored }) => {
+describe.each(fixturesOf('redis'))('data of $folder', ({ folder, stored }) => {
   describeOnRedis('in Redis', () => {
-    testBackend(stored, 'redis', async (backdateMs) => {
+    testBackend(stored, async (backdateMs) => {
       const server = await RedisServer.start('--dir', copyFixtures(folder))
       if (backdateMs) await moveTimes(server, 'aged', backdateMs)
       const client = quickClient({ url: server.url })
@@ -32,7 +33,7 @@ describe.each(VERSIONS)('data of $version', ({ folder, stored }) => {
       'an %s stream ages from its first opening with maxAgeMs',
       async (key) => {
         const server = await RedisServer.start('--dir', copyFixtures(folder))
-        const { epoch, events } = stored.redis[key]
+        const { epoch, events } = stored[key]
         const whole = { epoch, events: events.map((event) => ({ ...event, data: event.data ?? null })) }
         const open = async (options: object) => (await node(server.url, { key, ...options })).bus
         const dump = () => server.call('XINFO', 'STREAM', key, 'FULL')
@@ -66,13 +67,13 @@ describeOnRedis('processes of both versions on Redis', () => {
 
 for (const release of RELEASES) {
   describeOnRedis(`a process of ${release} on Redis`, () => {
-    const versions = useVersions([release])
+    const packageOf = useVersions([release])
 
     async function start(options: object = {}) {
       const server = await RedisServer.start()
       const shared = { checkIntervalMs: Infinity, ...options }
       const { bus } = await node(server.url, { maxAgeMs: HOUR, ...shared })
-      const old = await versions[release].redis.createRedisBus({
+      const old = await packageOf(release).redis.createRedisBus({
         client: separateClient(server.url),
         key: KEY,
         ...shared,

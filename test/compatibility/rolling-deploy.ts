@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { LogBus } from '../../src/backends/log/index.ts'
+import * as log from '../../src/backends/log/index.ts'
 import * as postgres from '../../src/backends/postgres/index.ts'
 import * as redis from '../../src/backends/redis/index.ts'
 import * as sqlite from '../../src/backends/sqlite/index.ts'
@@ -14,28 +14,26 @@ import * as core from '../../src/index.ts'
 import * as acp from '../../src/integrations/acp/index.ts'
 import * as runs from '../../src/integrations/fetch/index.ts'
 import * as node from '../../src/server/node/index.ts'
+import * as web from '../../src/server/web/index.ts'
 import * as sse from '../../src/wire/sse/index.ts'
 import { scripted, textReader } from '../support/fetch/answers.ts'
 import { command, keyed, MARK } from '../support/fetch/requests.ts'
 import { Follower, last, publishTogether } from '../support/log/shared-bus.ts'
 import { until } from '../support/until.ts'
+import { ARCHIVE, FIXTURES, RELEASES } from './fixtures.ts'
 
-const current = { acp, core, client, fetch: runs, node, postgres, redis, sqlite, sse, state }
+const current = { acp, core, client, fetch: runs, log, node, postgres, redis, sqlite, sse, state, web }
 type Package = typeof current
-type Open = (version: Package, key: string) => Promise<LogBus>
+type Open = (version: Package, key: string) => Promise<log.LogBus>
 
-/** The oldest release that can run beside this one, and the latest. Each has a `package.tar.gz` in `fixtures`. */
-export const RELEASES = ['e65251c', '1925ab1'] as const
-type Version = (typeof RELEASES)[number] | 'current'
-
-export const ORDERS = RELEASES.flatMap((release): [Version, Version][] => [
+export const ORDERS = RELEASES.flatMap((release): [string, string][] => [
   [release, 'current'],
   ['current', release],
 ])
 
-/** Unpacks and imports the releases before the tests. */
-export function useVersions(releases: readonly Version[] = RELEASES): Record<Version, Package> {
-  const versions = { current } as Record<Version, Package>
+/** Unpacks and imports the releases before the tests. Returns a lookup by release, or by `'current'`. */
+export function useVersions(releases: readonly string[] = RELEASES): (version: string) => Package {
+  const packages = new Map([['current', current]])
   let folder: string
   beforeAll(async () => {
     // Within `node_modules`, so that Node loads it as it is.
@@ -45,24 +43,21 @@ export function useVersions(releases: readonly Version[] = RELEASES): Record<Ver
     for (const release of releases) {
       const root = join(folder, release)
       mkdirSync(root)
-      execFileSync('tar', [
-        '-xzf',
-        join(import.meta.dirname, 'fixtures', release, 'package.tar.gz'),
-        '-C',
-        root,
-      ])
+      execFileSync('tar', ['-xzf', join(FIXTURES, release, ARCHIVE), '-C', root])
+      const entries: Record<string, unknown> = {}
       for (const entry of Object.keys(current)) {
         const file = join(root, 'dist', `${entry === 'core' ? 'index' : entry}.js`)
-        versions[release] = { ...versions[release], [entry]: await import(file) }
+        entries[entry] = await import(file)
       }
+      packages.set(release, entries as Package)
     }
   })
   afterAll(() => rmSync(folder, { recursive: true, force: true }))
-  return versions
+  return (version) => packages.get(version) ?? expect.unreachable(`${version} is not loaded`)
 }
 
 export function testSharing(start: () => Promise<Open>): void {
-  const versions = useVersions()
+  const packageOf = useVersions()
 
   async function opener(): Promise<Open> {
     const open = await start()
@@ -76,7 +71,7 @@ export function testSharing(start: () => Promise<Open>): void {
   describe.each(ORDERS)('%s, then %s', (firstName, secondName) => {
     test('they share events, ephemeral events, states and the end', async () => {
       const open = await opener()
-      const [first, second] = [versions[firstName], versions[secondName]]
+      const [first, second] = [packageOf(firstName), packageOf(secondName)]
       const a = await open(first, 'room')
       const events = await publishTogether(a, 3)
       // The third process is of the first version again, and starts after the other has touched the backend.
@@ -104,7 +99,7 @@ export function testSharing(start: () => Promise<Open>): void {
 
     test('the old one gets a keyed event once, live and replayed, and never its key', async () => {
       const open = await opener()
-      const [a, b] = [await open(versions[firstName], 'room'), await open(versions[secondName], 'room')]
+      const [a, b] = [await open(packageOf(firstName), 'room'), await open(packageOf(secondName), 'room')]
       const [old, bus, release] = firstName === 'current' ? [b, a, secondName] : [a, b, firstName]
       const live = new Follower(old)
       for (const data of ['first', 'retry']) {
@@ -118,7 +113,7 @@ export function testSharing(start: () => Promise<Open>): void {
       ]
       for (const follower of [
         live,
-        new Follower(await open(versions[release], 'room'), { lastEventId: 0 }),
+        new Follower(await open(packageOf(release), 'room'), { lastEventId: 0 }),
       ]) {
         await follower.upTo(last(events))
         expect([follower.events, follower.resyncs]).toEqual([events, []])
@@ -130,7 +125,7 @@ export function testSharing(start: () => Promise<Open>): void {
       const { calls, handler } = scripted()
       const routeOf = (version: Package) =>
         version.fetch.resumable(handler, { open: (id) => open(version, id) })
-      const [writer, reader] = [routeOf(versions[firstName]), routeOf(versions[secondName])]
+      const [writer, reader] = [routeOf(packageOf(firstName)), routeOf(packageOf(secondName))]
       const started = await writer(keyed(command('start')))
       calls[0]?.write('one ')
       const resumed = await reader(keyed(command('resume', MARK, started)))
@@ -149,7 +144,7 @@ export function testSharing(start: () => Promise<Open>): void {
           ownerOf: () => 'ann',
           nameOf: () => 'chat',
         })
-      const [writer, reader] = [routeOf(versions[firstName]), routeOf(versions[secondName])]
+      const [writer, reader] = [routeOf(packageOf(firstName)), routeOf(packageOf(secondName))]
       await writer(keyed())
       calls[0]?.write('one')
       const text = textReader(await reader.replay(keyed(), 'chat'))

@@ -6,14 +6,15 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { publishNotes, TestFile } from '../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../support/sqlite/database.ts'
-import { RELEASES, useVersions } from './rolling-deploy.ts'
-import { closedAfterTest, copyFixtures, replayOf, testBackend, VERSIONS } from './stored-data.ts'
+import { FIXTURES, fixturesOf, RELEASES } from './fixtures.ts'
+import { useVersions } from './rolling-deploy.ts'
+import { closedAfterTest, copyFixtures, replayOf, testBackend } from './stored-data.ts'
 
 const maxAgeMs = 3_600_000
 const unsupported = expect.objectContaining({ code: 'backend_unsupported' })
 
-describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
-  testBackend(stored, 'sqlite', async (backdateMs) => {
+describe.each(fixturesOf('sqlite'))('data of $folder in SQLite', ({ folder, stored }) => {
+  testBackend(stored, async (backdateMs) => {
     const database = new TestDatabase(join(copyFixtures(folder), 'bus.sqlite'))
     onTestFinished(() => database.close())
     if (backdateMs) database.database.exec(backdating(backdateMs))
@@ -23,7 +24,7 @@ describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
   test('stays whole and gets its ages, at whichever write of the migration the process is killed', async () => {
     const file = TestFile.forTest()
     for (const end of ['', '-last']) {
-      copyFileSync(join(import.meta.dirname, 'fixtures', folder, `bus.sqlite${end}`), file.path + end)
+      copyFileSync(join(FIXTURES, folder, `bus.sqlite${end}`), file.path + end)
     }
     const connection = new TestDatabase(file.path)
     const kills: TestFile[] = []
@@ -35,7 +36,7 @@ describe.each(VERSIONS)('data of $version in SQLite', ({ folder, stored }) => {
     file.close()
     connection.close()
 
-    const { epoch, events } = stored.sqlite.open
+    const { epoch, events } = stored.open
     expect(migrated.length).toBeGreaterThan(5)
     for (const killed of migrated) {
       const bus = killed.open({ maxAgeMs }, 'open')
@@ -79,10 +80,10 @@ function backdating(ms: number): string {
 }
 
 describe.each(RELEASES)('%s', (release) => {
-  const versions = useVersions([release])
+  const packageOf = useVersions([release])
   const openOld = (file: TestFile, options: object = {}) =>
     closedAfterTest(
-      versions[release].sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }),
+      packageOf(release).sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }),
     ) as SqliteBus
   const pay = (bus: SqliteBus, idempotencyKey: string) =>
     bus.publish({ type: 'paid', data: 1 }, { idempotencyKey })
@@ -121,7 +122,7 @@ describe.each(RELEASES)('%s', (release) => {
     const old = openOld(file)
     const frames = await replayOf(old, bus.epoch)
     expect(frames).toEqual(events)
-    expect(frames.map((frame) => versions[release].sse.formatSseFrame(frame)).join()).not.toContain('secret')
+    expect(frames.map((frame) => packageOf(release).sse.formatSseFrame(frame)).join()).not.toContain('secret')
     publishNotes(old, 4)
     old.close()
     const next = file.open()

@@ -7,16 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { type BusLike, type Frame, readHistory } from '../../src/index.ts'
 import { resumable } from '../../src/integrations/fetch/index.ts'
-import commit0a07283 from './fixtures/0a07283/written.json'
-import commit2ddedf8 from './fixtures/2ddedf8/written.json'
-import commit8d01851 from './fixtures/8d01851/written.json'
-import commit795e5b6 from './fixtures/795e5b6/written.json'
-import commit1925ab1 from './fixtures/1925ab1/written.json'
-import d4b5b25 from './fixtures/d4b5b25/written.json'
-import e173b88 from './fixtures/e173b88/written.json'
-import e65251c from './fixtures/e65251c/written.json'
-import writtenToPostgres from './fixtures/postgres-v1/written.json'
-import written from './fixtures/v1/written.json'
+import { FIXTURES, type Stored } from './fixtures.ts'
 
 export type Open = (key: string, options?: { ringSize?: number; maxAgeMs?: number }) => Promise<BusLike>
 
@@ -28,7 +19,7 @@ const MARK = '98765432109876543210'
 export function copyFixtures(version: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-v1-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
-  cpSync(join(import.meta.dirname, 'fixtures', version), folder, { recursive: true })
+  cpSync(join(FIXTURES, version), folder, { recursive: true })
   return folder
 }
 
@@ -46,10 +37,7 @@ export async function replayOf(bus: BusLike, epoch: string): Promise<Frame[]> {
   return frames
 }
 
-function testStoredData(
-  stored: typeof written.sqlite | typeof written.redis,
-  load: () => Promise<Open>,
-): void {
+function testStoredData(stored: Stored, load: () => Promise<Open>): void {
   test.each(['open', 'ended'] as const)('an %s stream keeps its epoch and every event', async (key) => {
     const bus = await (await load())(key)
     expect(bus.epoch).toBe(stored[key].epoch)
@@ -129,10 +117,7 @@ function testStoredData(
 }
 
 /** Its keys are scoped to the request, so a repeat must find the run without its ID. */
-function testRepeatedRequests(
-  stored: { unowned: { key: string; hex: string } },
-  load: () => Promise<Open>,
-): void {
+function testRepeatedRequests(stored: Stored, load: () => Promise<Open>): void {
   test('a repeated request gets the stored response', async () => {
     const open = await load()
     const route = resumable(() => new Response('a second run'), { open: (id) => open(`run:${id}`) })
@@ -145,7 +130,7 @@ function testRepeatedRequests(
   })
 }
 
-function testHistory(stored: typeof d4b5b25.sqlite.history, load: Load): void {
+function testHistory(stored: Required<Stored>['history'], load: Load): void {
   const { maxAgeMs, writtenAt } = stored
 
   async function expectLog(bus: BusLike, epoch: string, ids: readonly number[]): Promise<void> {
@@ -179,7 +164,7 @@ function testHistory(stored: typeof d4b5b25.sqlite.history, load: Load): void {
   })
 }
 
-function testKeys({ epoch, retained }: typeof e173b88.sqlite.keyed, load: Load): void {
+function testKeys({ epoch, retained }: Required<Stored>['keyed'], load: Load): void {
   const events = retained.map(({ event }) => event)
   const keyed = retained.filter(({ key }) => key !== undefined)
   const nextId = Math.max(...events.map(({ id }) => id)) + 1
@@ -214,35 +199,12 @@ function testKeys({ epoch, retained }: typeof e173b88.sqlite.keyed, load: Load):
   })
 }
 
-/** `folder` and `dump` are below `fixtures`. */
-export const VERSIONS = [
-  {
-    version: 'the first versions',
-    folder: 'v1',
-    dump: 'postgres-v1',
-    stored: { ...written, ...writtenToPostgres },
-  },
-  { version: 'e65251c', folder: 'e65251c', dump: 'e65251c', stored: e65251c },
-  { version: 'd4b5b25', folder: 'd4b5b25', dump: 'd4b5b25', stored: d4b5b25 },
-  { version: '2ddedf8', folder: '2ddedf8', dump: '2ddedf8', stored: commit2ddedf8 },
-  { version: 'e173b88', folder: 'e173b88', dump: 'e173b88', stored: e173b88 },
-  { version: '795e5b6', folder: '795e5b6', dump: '795e5b6', stored: commit795e5b6 },
-  { version: '0a07283', folder: '0a07283', dump: '0a07283', stored: commit0a07283 },
-  { version: '8d01851', folder: '8d01851', dump: '8d01851', stored: commit8d01851 },
-  { version: '1925ab1', folder: '1925ab1', dump: '1925ab1', stored: commit1925ab1 },
-]
+/** The first format, whose keys were not scoped to the request. */
+const UNSCOPED_RUN_ID = /^[a-z\d]+_0$/
 
-export function testBackend(
-  stored: (typeof VERSIONS)[number]['stored'],
-  backend: 'sqlite' | 'redis' | 'postgres',
-  load: Load,
-): void {
-  testStoredData(stored[backend], load)
-  const withKeys = [e173b88, commit795e5b6, commit0a07283, commit8d01851, commit1925ab1].find(
-    (version) => version === stored,
-  )
-  const withHistory = [d4b5b25, commit2ddedf8, withKeys].find((version) => version === stored)
-  if (stored === e65251c || withHistory) testRepeatedRequests(stored[backend], load)
-  if (withHistory) testHistory(withHistory[backend].history, load)
-  if (withKeys) testKeys(withKeys[backend].keyed, load)
+export function testBackend(stored: Stored, load: Load): void {
+  testStoredData(stored, load)
+  if (!UNSCOPED_RUN_ID.test(stored.unowned.runId)) testRepeatedRequests(stored, load)
+  if (stored.history) testHistory(stored.history, load)
+  if (stored.keyed) testKeys(stored.keyed, load)
 }
