@@ -25,6 +25,8 @@ export interface StateLog {
   /** How many events the log keeps, including the spare ones beyond the ring. */
   readonly maxEntries: number
   readonly maxBytes: number
+  /** The user has not chosen a `ringSize`. Missing on a bus of an earlier version. */
+  readonly hasDefaultRingSize?: boolean
   /** Whether publishes of this bus are pending. */
   readonly isPublishing: boolean
   /** Like `bus.saveState`. Resolves with the length of the JSON. */
@@ -56,6 +58,7 @@ type NativeHook =
   | 'joinBudget'
   | 'hasSmallReplay'
   | 'successor'
+  | 'logKey'
   | SharedLogHook
 type SharedLogHook = 'readRange' | 'isStale' | 'outage' | 'stateLog'
 
@@ -74,6 +77,8 @@ export abstract class ExtensionPoints {
   declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
   /** Only on a writable shared log. */
   declare stateLog: (() => StateLog) | undefined
+  /** The key of its log, for error messages. Only on a built-in backend. */
+  declare logKey: string | undefined
   /** Set by a registry that has closed the bus for idleness. */
   declare successor: Successor | undefined
   /** The diagnostic that the handlers are being called with. */

@@ -18,7 +18,13 @@ for (const hint of ['entries', 'change'] as const) {
         return bus
       }
       const close = async () => void (await Promise.all(buses.map((bus) => bus.close({ drain: false }))))
-      return { bus: await another(), another, close }
+      return {
+        bus: await another(),
+        another,
+        close,
+        overwriteState: (name, json, lastEventId) =>
+          server.stored?.states.set(name, { json, lastEventId, epoch: server.stored.epoch }),
+      }
     },
   })
 }

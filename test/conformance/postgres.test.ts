@@ -33,7 +33,18 @@ describeWithDatabases('PostgreSQL', (databases) => {
         return bus
       }
       const close = async () => void (await Promise.all(buses.map((bus) => bus.close({ drain: false }))))
-      return { bus: await another(), another, close }
+      return {
+        bus: await another(),
+        key: shared.key,
+        another,
+        close,
+        overwriteState: (name, json, lastEventId) =>
+          sql(
+            pool.options.connectionString as string,
+            'update resumable_bus.states set body = $3, last_event_id = $4 where key = $1 and name = $2',
+            [shared.key, name, json, lastEventId],
+          ),
+      }
     },
   })
 })

@@ -2,15 +2,25 @@ import { describe, expect, it } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { range } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
-import { type ConformingBus, type Opened, type OpenOptions, pagedIds, publish, type World } from './world.ts'
+import {
+  type ConformingBus,
+  type Opened,
+  type OpenOptions,
+  pagedIds,
+  publish,
+  publishMany,
+  type World,
+} from './world.ts'
 
 /** A projection whose state lists the IDs of the events in it. */
+const IDS = {
+  initial: [] as number[],
+  reduce: (state: number[], { id }: { id: number }) => [...state, id],
+  storeAs: 'ids',
+}
+
 async function idsOn(bus: ConformingBus) {
-  const projection = createProjection(bus as never, {
-    initial: [] as number[],
-    reduce: (state, { id }) => [...state, id],
-    storeAs: 'ids',
-  })
+  const projection = createProjection(bus as never, IDS)
   await projection.ready
   return projection
 }
@@ -49,6 +59,59 @@ export function projections(world: World): void {
     await until(() => bus.earliestAvailableId === 4)
     expect(projection.value).toEqual(range(1, 3))
     expect((await idsOn(await reopen())).value).toEqual(range(1, 3))
+  })
+
+  describe('whose log has outrun its stored state', () => {
+    /** The stored state has the events up to 7, and the ring those from 2908. */
+    async function outrun() {
+      const opened = await open({ ringSize: 100, onDiagnostic() {} })
+      await idsOn(opened.bus)
+      await publish(opened.bus, 7)
+      const script = await opened.reopen()
+      await publishMany(script, 3000)
+      await script.close()
+      return { ...opened, bus: await opened.reopen() }
+    }
+
+    async function failOn(bus: ConformingBus, options?: object) {
+      const projection = createProjection(bus as never, { ...IDS, ...options })
+      const error = await projection.ready.catch((error) => error)
+      projection.close()
+      expect(error).toMatchObject({ code: 'snapshot_too_old' })
+      return { message: error.message, value: projection.value, lastEventId: projection.lastEventId }
+    }
+
+    it.each([
+      ['without load', undefined],
+      ['if load has no state', () => null],
+    ])('names the log, the state and the missing events %s', async (_, load) => {
+      const { bus, key } = await outrun()
+      const log = key === undefined ? '' : ` of the log "${key}"`
+      expect((await failOn(bus, { load })).message).toContain(
+        `after 7, the last one in the state "ids"${log} (events 8 to 2907 are missing)`,
+      )
+    })
+
+    it('has that state once it has failed, and leaves it stored', async () => {
+      const { bus, reopen } = await outrun()
+      const stored = { value: range(1, 7), lastEventId: 7 }
+      expect([await failOn(bus), await failOn(await reopen())]).toMatchObject([stored, stored])
+    })
+
+    it.each([
+      ['damaged', '{', 7],
+      ['ahead of the log', '[1]', 5000],
+    ])('takes a state that is %s for absent', async (_, json, lastEventId) => {
+      const { bus, overwriteState } = await outrun()
+      await overwriteState('ids', json, lastEventId)
+      expect(await failOn(bus)).toMatchObject({ value: [], lastEventId: 0 })
+      const rebuilt = createProjection(bus as never, {
+        ...IDS,
+        load: () => ({ data: [0], lastEventId: 3006 }),
+      })
+      await rebuilt.ready
+      expect(rebuilt.value).toEqual([0, 3007])
+    })
   })
 
   describe('that is closed', () => {

@@ -48,6 +48,18 @@ describeHere('Redis', () => {
         const nodes = [...buses]
         return {
           bus: buses[0],
+          key,
+          async overwriteState(name, json, lastEventId) {
+            const admin = new Redis(server?.url ?? `${REDIS_URL}`)
+            await admin.hset(
+              `${key}:states`,
+              `cursor:${name}`,
+              `${buses[0].epoch}:${lastEventId}`,
+              `state:${name}`,
+              json,
+            )
+            admin.disconnect()
+          },
           another: async () => {
             const node = await createRedisBus(shared)
             nodes.push(node)

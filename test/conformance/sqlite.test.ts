@@ -21,7 +21,14 @@ describe(`with ${SQLITE_LIBRARY}`, () => {
         bus = file.open(options, key)
         return bus
       }
-      return { bus, reopen, close: async () => bus.close({ drain: false }) }
+      return {
+        bus,
+        key,
+        reopen,
+        overwriteState: (name, json, lastEventId) =>
+          bus.keepState(name, () => ({ json, lastEventId })).forget(),
+        close: async () => bus.close({ drain: false }),
+      }
     },
   })
 })

@@ -37,6 +37,10 @@ export type OpenOptions = Pick<
 
 export interface Opened {
   readonly bus: ConformingBus
+  /** The key of its log, if the backend has keys. */
+  readonly key?: string
+  /** Replaces a stored state without any check, as an operator could. */
+  overwriteState?(name: string, json: string, lastEventId: number): unknown
   /** A further node on the same log, with the same options. */
   another?(): Promise<ConformingBus>
   /** Closes `bus`, and opens its log again with the same options, as a new process would. Default: by way of `another`. */
@@ -53,7 +57,7 @@ export type Trait =
   | 'lasting replay'
   /** `stats()` has `ringEvents` and `ringBytes` of the log. */
   | 'ring figures'
-  /** `open` returns `reopen`, and projections may have `storeAs`. */
+  /** `open` returns `reopen` and `overwriteState`, and projections may have `storeAs`. */
   | 'storage'
   /** `open` returns `another`. */
   | 'several nodes'

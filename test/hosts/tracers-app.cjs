@@ -78,7 +78,12 @@ const open = {
 
 async function use(name) {
   const bus = await open[name](crypto.randomUUID())
-  await createProjection(bus, { initial: '', reduce: () => `private-state-${name}`, storeAs: 'room' }).ready
+  await createProjection(bus, {
+    initial: '',
+    reduce: () => `private-state-${name}`,
+    storeAs: 'room',
+    load: () => null,
+  }).ready
   bus.publishEphemeral({ type: 'typing', data: `private-ephemeral-${name}` })
   await bus.publish({ type: 'said', data: `private-event-${name}` })
   await bus.close()

@@ -34,6 +34,8 @@ function signatureOf(error: unknown): string {
 export interface Driver extends SharedLog {
   /** The product, for error messages. */
   readonly backendName?: string | undefined
+  /** The key with its prefixes, for error messages. */
+  readonly logKey?: string | undefined
   /** The same object for all logs on one database or server. */
   readonly failureDomain?: object | undefined
   /** Set if checks would compete with publishes for connections. */

@@ -152,6 +152,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     this.#queue = queue
     this.#ended = tail.hasEnded
     core.onReadersChange = () => tail.setIdle(this.#ended || !core.hasReaders)
+    core.logKey = tail.backend.log.logKey
     core.outage = tail.outage
     core.isStale = () => tail.isStale
     core.readRange = (afterId, toId) => readRange(tail, afterId, toId)

@@ -58,12 +58,20 @@ export type CheckedLogOptions = ReturnType<typeof checkLogOptions>
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkLogOptions(options: LogBusOptions) {
   const { timeoutMs, maxEventBytes, checkIntervalMs, readOnly } = readOptions(options, LOG_RULES)
-  const readsAll = readOnly && options.ringSize === undefined
+  const hasDefaultRingSize = options.ringSize === undefined
+  const readsAll = readOnly && hasDefaultRingSize
   const { epoch, startAfterId, ...shared } = checkStoredBusOptions(
     options,
     readsAll ? { ringSize: Infinity } : {},
   )
-  return { ...shared, timeoutMs: timeoutMs || Infinity, maxEventBytes, checkIntervalMs, readOnly }
+  return {
+    ...shared,
+    timeoutMs: timeoutMs || Infinity,
+    maxEventBytes,
+    checkIntervalMs,
+    readOnly,
+    hasDefaultRingSize,
+  }
 }
 
 /** Entries that the log keeps beyond the ring, for buses that lag. More than a batch, so that a bus can read back its own. */

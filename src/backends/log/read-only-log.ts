@@ -61,6 +61,7 @@ export function readOnlyLog(log: Driver): Driver {
       return log.checkQueue
     },
     backendName: log.backendName,
+    logKey: log.logKey,
     backgroundContext: log.backgroundContext,
     followSettings: (error) => log.followSettings?.(error),
     setIdle: (isIdle) => log.setIdle?.(isIdle),

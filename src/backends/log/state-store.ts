@@ -20,6 +20,7 @@ interface Owner {
 export class StateStore implements StateLog {
   readonly maxEntries: number
   readonly maxBytes: number
+  readonly hasDefaultRingSize: boolean
   readonly #tail: LogTail
   readonly #queue: PublishQueue
   readonly #bus: Owner
@@ -27,9 +28,10 @@ export class StateStore implements StateLog {
   readonly #reads = new Map<Promise<unknown>, number>()
   readonly #finishers = new Set<(isReachable: boolean) => void>()
 
-  constructor(tail: LogTail, queue: PublishQueue, { ringSize, maxRingBytes }: CheckedLogOptions, bus: Owner) {
-    this.maxEntries = maxEntriesOf(ringSize)
-    this.maxBytes = maxRingBytes
+  constructor(tail: LogTail, queue: PublishQueue, options: CheckedLogOptions, bus: Owner) {
+    this.maxEntries = maxEntriesOf(options.ringSize)
+    this.maxBytes = options.maxRingBytes
+    this.hasDefaultRingSize = options.hasDefaultRingSize
     this.#tail = tail
     this.#queue = queue
     this.#bus = bus
@@ -43,7 +45,14 @@ export class StateStore implements StateLog {
     const log = this.#log()
     const { backend } = this.#tail
     const state = await this.#track(backend.confirm('loadState', () => backend.inLine(log.loadState(name))))
-    return state ? { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch } : null
+    if (!state) return null
+    try {
+      return { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch }
+    } catch (error) {
+      // A state that is also outdated must not keep `load` from replacing it.
+      if (state.lastEventId + 1 < this.#tail.window.earliestAvailableId) return null
+      throw error
+    }
   }
 
   save(name: string, snapshot: PlacedSnapshot): Promise<number> {

@@ -53,6 +53,10 @@ export class PostgresLog implements Driver {
     this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(!isLast), this.backgroundContext)
   }
 
+  get logKey(): string {
+    return this.#options.key
+  }
+
   watch(follower: LogFollower): void {
     this.#watcher = {
       onEntries: (entries) => follower.onEntries(entries),

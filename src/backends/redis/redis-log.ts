@@ -59,6 +59,10 @@ export class RedisLog implements Driver {
     this.#renewals = new Renewals(options.ttlMs, (isLast) => this.#renew(isLast))
   }
 
+  get logKey(): string {
+    return this.#options.key
+  }
+
   watch(follower: LogFollower): void {
     const { client, key } = this.#options
     const context = captureContext()

@@ -62,6 +62,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     super({ ...bus, epoch: log.epoch, startAfterId: lastId } as EventBusOptions)
     const core = coreOf(this as BusLike)
     const { ring } = core
+    core.logKey = key
     core.flush = () => file.queue.settle()
     this.inheritedId = lastId
     this.#file = file
@@ -293,7 +294,13 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       store()
       log.states.delete(state)
     }
-    return { stored, store, forget, reread: () => this.#file.readState?.(log, name) }
+    return {
+      stored,
+      store,
+      forget,
+      reread: () => this.#file.readState?.(log, name),
+      readOutdated: () => this.#file.readOutdatedState?.(log, name),
+    }
   }
 
   /** The reader gets a gap for events that cannot be read, and the owner gets the cause. */

@@ -4,6 +4,7 @@
  */
 
 import type { BusEvent } from '../../core/event.ts'
+import type { Snapshot } from '../../extensions/snapshot/snapshot.ts'
 import type { StoredState } from '../../extensions/snapshot/state-keeper.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
@@ -339,6 +340,19 @@ export class EventFile {
       return this.#readState(log, name)
     } catch (error) {
       throw errorOf(error, this.name)
+    }
+  }
+
+  /** The stored state, if events after it are gone. Missing if an older copy of the package opened the file. */
+  readOutdatedState?(log: OpenLog, name: string): Snapshot | undefined {
+    try {
+      const row = this.#tables.readState(log.number, name)
+      if (!row || row.lastEventId === UNSAVED_ID) return undefined
+      const isOutdated = row.lastEventId + 1 < boundsOf(this.#tables, log.number).firstId
+      return isOutdated ? { data: JSON.parse(row.json), lastEventId: row.lastEventId } : undefined
+    } catch {
+      // The projection fails either way, with the more useful `snapshot_too_old`.
+      return undefined
     }
   }
 

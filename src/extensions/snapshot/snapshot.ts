@@ -1,7 +1,7 @@
 /* A state together with the last event in it: what a client needs to resume from there. */
 
 import { cursorText, readCursor } from '../../protocol/cursor.ts'
-import { createError, invalidArgument } from '../../util/errors.ts'
+import { invalidArgument } from '../../util/errors.ts'
 
 /**
  * A state with the cursor of its last event. Read both in one step, such as one transaction: otherwise events are applied twice or
@@ -27,6 +27,9 @@ export interface ProjectedState<State = unknown> {
   /**
    * The state after event `lastEventId`. Do not mutate it. Until `ready` resolves, it is `initial` or an outdated
    * state. After that, it includes each event by the time `publish` returns (or resolves, on a shared log).
+   *
+   * Once a new projection with `storeAs` and without `load` has rejected with `snapshot_too_old`, `value` and `lastEventId` are
+   * those of the stored state. They are `initial` and 0 if that state is missing, damaged or ahead of its log.
    */
   readonly value: State
   /** The ID of the last event that is in `value`, or 0 if there is none. */
@@ -50,13 +53,4 @@ export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: strin
     throw invalidArgument('a snapshot must be { data, lastEventId, epoch? }')
   }
   return { data, lastEventId: cursor.id, epoch: cursor.epoch }
-}
-
-/** The ring no longer has every event after a snapshot. */
-export function snapshotTooOld(lastEventId: number, hasStoreAs = false): Error {
-  const remedy = hasStoreAs
-    ? 'pass a load function that rebuilds the state, and make ringSize and maxRingBytes large enough for the largest burst'
-    : 'pass storeAs or load to createProjection (both, with maxAgeMs), increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
-  const message = `the bus no longer has all events after ${lastEventId}, the last one in the state: ${remedy}`
-  return createError('snapshot_too_old', message)
 }

@@ -1,5 +1,5 @@
 import type { BusEvent } from '../../core/event.ts'
-import type { PlacedSnapshot } from './snapshot.ts'
+import type { PlacedSnapshot, Snapshot } from './snapshot.ts'
 
 /** A bus that stores projection states synchronously, and decides when: the SQLite bus. */
 export interface StateKeeper {
@@ -8,7 +8,7 @@ export interface StateKeeper {
   /**
    * Returns the state stored under this name, or undefined if events after it are gone. Until `forget` is called, the bus calls
    * `read` whenever it must store the current one. `store` and `forget` store it immediately. `reread` returns `stored` as it is now, and
-   * is missing on a bus of an earlier version.
+   * `readOutdated` the state whose next events are gone. Both are missing on a bus of an earlier version.
    */
   keepState(
     name: string,
@@ -18,6 +18,7 @@ export interface StateKeeper {
     store(): void
     forget(): void
     reread?: () => StoredState | undefined
+    readOutdated?: () => Snapshot | undefined
   }
 }
 

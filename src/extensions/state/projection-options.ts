@@ -39,7 +39,10 @@ export interface ProjectionOptions<State, Event = BusEvent> {
    * Stores the state under this name in the bus's backend, so that it survives restarts. Requires a SQLite, PostgreSQL
    * or Redis bus, or a `SharedLog` that stores states. The name must be unique among the open projections of the bus.
    * Change it when the behavior of `reduce` changes. With `storeAs`, `load` is called only if the stored state is
-   * missing or too old. On a shared log with `maxAgeMs`, omitting `load` reports the warning `state_may_expire`.
+   * missing or too old.
+   *
+   * Without `load`, the ring must hold everything that can be published before the projection has applied and saved it. A writable
+   * shared log then prints a notice unless you set `ringSize`, and with `maxAgeMs` reports the warning `state_may_expire`.
    */
   storeAs?: string | undefined
 }

@@ -18,13 +18,9 @@ import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { after } from '../../util/timer.ts'
-import {
-  checkSnapshot,
-  type PlacedSnapshot,
-  type ProjectedState,
-  snapshotTooOld,
-} from '../snapshot/snapshot.ts'
+import { checkSnapshot, type PlacedSnapshot, type ProjectedState } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper, StoredState } from '../snapshot/state-keeper.ts'
+import { snapshotTooOld } from '../snapshot/too-old.ts'
 import { whenSettled } from '../snapshot/when-settled.ts'
 import { type CatchUp, catchUpFromLog, catchUpFromRing } from './catch-up.ts'
 import { eventSkipped, notStored } from './errors.ts'
@@ -231,6 +227,11 @@ class BusProjection<State> implements Projection<State> {
     return { data: this.#value, lastEventId: this.#lastEventId, epoch: this.epoch }
   }
 
+  /** What to start from if nothing was loaded. An outdated state then fails, but stays readable. */
+  #lastKnown(): PlacedSnapshot<State> {
+    return (this.#storage.kind === 'file' && this.#storage.readOutdated()) || this.#last()
+  }
+
   #start(): void {
     // Otherwise `load` would see an old `lastEventId`, and `ready` would resolve with an old state.
     if (this.#hooks.isStale?.() && this.#bus.catchUp) {
@@ -250,7 +251,7 @@ class BusProjection<State> implements Projection<State> {
     const attempt = this.#beginAttempt()
     const { epoch } = attempt
     if (!load) {
-      this.#goOnFrom(this.#last(), attempt)
+      this.#goOnFrom(this.#lastKnown(), attempt)
       return
     }
     const cancel = whenSettled(
@@ -258,7 +259,7 @@ class BusProjection<State> implements Projection<State> {
       (loaded) => {
         const stored = !loaded && this.#storage.kind === 'file' && this.#storage.fallback()
         if (stored) return this.#restore(stored)
-        const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#last()
+        const snapshot = loaded ? checkSnapshot(loaded, epoch) : this.#lastKnown()
         const isOfLastProcess = !isDurable(this.#bus) && snapshot.epoch !== epoch
         this.#goOnFrom(isOfLastProcess ? carriedOver(this.#bus, snapshot) : snapshot, attempt)
       },
@@ -303,8 +304,12 @@ class BusProjection<State> implements Projection<State> {
   #onGap(attempt: Starting): void {
     attempt.controller.abort()
     const { epoch } = this.#bus
-    if (this.epoch === epoch) {
-      const error = snapshotTooOld(this.#lastEventId, this.#options.storeAs !== undefined)
+    const { initial, load, storeAs } = this.#options
+    // A stored state that is ahead of its log counts as absent. Recovering it would apply events twice.
+    if (this.epoch === epoch && !load && this.#lastEventId > this.#bus.lastEventId) {
+      this.#goOnFrom({ data: initial, lastEventId: 0, epoch }, this.#beginAttempt())
+    } else if (this.epoch === epoch) {
+      const error = snapshotTooOld(this.#bus, this.#lastEventId, storeAs)
       const rebuild = this.#storage.kind === 'log' && this.#storage.takeRebuild()
       if (rebuild) this.#startFrom(rebuild)
       else if (this.#storage.load) this.#retryAfter(error)

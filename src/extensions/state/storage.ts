@@ -14,10 +14,10 @@ import type { BusEvent } from '../../core/event.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { findJsonLoss } from '../../util/json-loss.ts'
-import type { PlacedSnapshot } from '../snapshot/snapshot.ts'
+import type { PlacedSnapshot, Snapshot } from '../snapshot/snapshot.ts'
 import type { RemoteStateKeeper, StateKeeper, StoredState } from '../snapshot/state-keeper.ts'
 import { EarlySaves } from './early-saves.ts'
-import { mayExpire } from './errors.ts'
+import { mayExpire, printRingNotice } from './errors.ts'
 import type { ProjectionOptions } from './projection-options.ts'
 import { StateSaver } from './state-saver.ts'
 
@@ -51,6 +51,8 @@ interface FileStorage<State> extends BaseStorage<State> {
   readonly kind: 'file'
   /** What to start from if `load` has no state. Unlike a replay, it includes the expired events that were held for this projection. */
   fallback(): StoredState | undefined
+  /** The stored state, if events after it are gone. */
+  readOutdated(): PlacedSnapshot<State> | undefined
 }
 
 /** `storeAs` on a shared log that has no `StateLog`: a wrapper, or a bus of an earlier version. */
@@ -127,7 +129,7 @@ function inFile<State>(
   load: Load<State>,
   read: ReadState<State>,
 ): OpenedStorage<State> {
-  const { stored, store, forget, reread } = bus.keepState(name, () => {
+  const { stored, store, forget, reread, readOutdated } = bus.keepState(name, () => {
     const snapshot = read()
     try {
       return snapshot && { json: toJson(snapshot.data, MAX_STATE_DEPTH), lastEventId: snapshot.lastEventId }
@@ -140,6 +142,10 @@ function inFile<State>(
     ...plainStorage(load),
     kind: 'file',
     fallback: () => reread?.(),
+    readOutdated() {
+      const outdated = readOutdated?.() as Snapshot<State> | undefined
+      return outdated && { ...outdated, epoch: bus.epoch }
+    },
     close: forget,
   }
   if (!load) return { storage, restored: stored }
@@ -168,6 +174,7 @@ function inSharedLog<State>(
   }
   if (bus.readOnly) return plainStorage(loadStored)
   if (!load && Number.isFinite(hooksOf(bus).maxAgeMs)) reportOnce(bus, mayExpire())
+  if (!load && log?.hasDefaultRingSize) printRingNotice(log.maxEntries)
   const save = (snapshot: PlacedSnapshot<State>) =>
     log ? log.save(name, snapshot) : bus.saveState(name, snapshot)
   // It may overlap with a call of the saver. The log keeps the newer state.

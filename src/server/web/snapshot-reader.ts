@@ -15,7 +15,7 @@ import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
 import { lostEventData } from '../../core/lost-event.ts'
-import { snapshotTooOld } from '../../extensions/snapshot/snapshot.ts'
+import { snapshotTooOld } from '../../extensions/snapshot/too-old.ts'
 import type { AsyncContext } from '../../util/async-context.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
@@ -224,7 +224,7 @@ export class SnapshotReader {
       this.#request()
       return
     }
-    const error = tooOld.get(this.#source) ?? snapshotTooOld(lastEventId)
+    const error = tooOld.get(this.#source) ?? snapshotTooOld(this.#bus, lastEventId)
     tooOld.set(this.#source, error)
     this.fail(error)
   }
