@@ -12,10 +12,10 @@ export function projectJobs(bus: BusLike) {
     ...jobs,
     storeAs: 'jobs-2',
     async load() {
-      const old = createProjection(bus, { ...oldJobs, storeAs: 'jobs' })
-      await old.ready
+      // If the old projection had a load, pass that one.
+      const old = createProjection(bus, { ...oldJobs, storeAs: 'jobs', load: () => null })
+      await old.ready.finally(() => old.close())
       const { value, lastEventId, epoch } = old
-      old.close()
       return { data: { running: value, failed: 0 }, lastEventId, epoch }
     },
   })

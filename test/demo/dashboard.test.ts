@@ -8,13 +8,24 @@ import { build } from 'esbuild'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
-import { copyPrograms, link, ROOT, usePackedProject } from '../package/support/project.ts'
+import { copyPrograms, link, ROOT, run, usePackedProject } from '../package/support/project.ts'
 import { printedWith } from '../support/manual/printed.ts'
+import { assertNoNotice } from '../support/notices.ts'
 import { separateClient } from '../support/redis/bus.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
 import { describeInBrowser, faultsOf, launchBrowser } from './browser.ts'
 
 const PATIENCE = { timeout: 30_000 }
+
+/** Publishes 40,000 events. Every thousandth job stays, so a lost event would add or remove one. */
+const IMPORT = `
+  process.env.REDIS_URL = process.argv[2]
+  const { bus } = await import('./bus.ts')
+  for (let n = 0; n < 20_000; n++) {
+    bus.publish({ type: 'started', data: { id: 'row ' + n, title: 'server 9: row ' + n } })
+    bus.publish({ type: n % 1000 ? 'finished' : 'progress', data: { id: 'row ' + n, percent: 50 } })
+  }
+  await bus.close()`
 
 describeOnRedis('the dashboard of the manual', () => {
   describeInBrowser('in a browser', () => {
@@ -35,7 +46,8 @@ describeOnRedis('the dashboard of the manual', () => {
       await build({ ...shared, entryPoints: ['page.tsx'], outfile: 'page.js' })
       // In place of `tsx`.
       const asItIs = { packages: 'external', platform: 'node', target: 'node20' } as const
-      await build({ ...shared, ...asItIs, entryPoints: ['server.ts'], outfile: 'server.js' })
+      await writeFile(join(folder, 'import.ts'), IMPORT)
+      await build({ ...shared, ...asItIs, entryPoints: ['server.ts', 'import.ts'], outdir: '.' })
     })
 
     afterEach(() => {
@@ -49,8 +61,9 @@ describeOnRedis('the dashboard of the manual', () => {
       const child = spawn(process.execPath, ['--import', '../any-port.mjs', 'server.js'], {
         cwd: folder,
         env: { ...process.env, PORT: `${name}`, REDIS_URL: redis().url },
-        stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+        stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       })
+      child.stderr?.on('data', (text) => assertNoNotice(`${text}`)).pipe(process.stderr)
       running.add(child)
       const exited = once(child, 'exit').finally(() => running.delete(child))
       const [port] = await once(child, 'message')
@@ -84,6 +97,20 @@ describeOnRedis('the dashboard of the manual', () => {
       await hasNone(page, 2)
       await shows(page, 1)
       expect(pages.flatMap(({ faults }) => faults)).toEqual([])
+    })
+
+    it('takes an import from another process, and is exact after a restart', async () => {
+      const rows = Array.from({ length: 20 }, (_, n) => `server 9: row ${n * 1000}, 50 %`)
+      async function showsRows(url: string) {
+        const { page } = await open(url)
+        const texts = async () => (await jobsOf(page, 9).allTextContents()).map((text) => text.trim())
+        await expect.poll(texts, PATIENCE).toEqual(rows)
+      }
+      const server = await serve(1)
+      await run(project(), process.execPath, [join(folder, 'import.js'), redis().url])
+      await showsRows(server.url)
+      await server.end('SIGTERM')
+      await showsRows((await serve(1)).url)
     })
 
     it('goes on where it was after every server was killed, also if the first events are gone', async () => {

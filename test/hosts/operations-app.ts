@@ -12,6 +12,7 @@ export const APP = `
   import { createPostgresBus, type PostgresBus } from 'resumable-bus/postgres'
   import { createRedisBus } from 'resumable-bus/redis'
   import { handleEvents } from 'resumable-bus/router'
+  import { createProjection, type Projection } from 'resumable-bus/state'
   import { exportMetrics } from './metrics.ts'
   import { createStatusServer } from './status.ts'
   import { traced, traceMeta } from './tracing.ts'
@@ -27,6 +28,7 @@ export const APP = `
     client ? createRedisBus<Events>({ client, key, timeoutMs }) : createPostgresBus<Events>({ pool, key, timeoutMs })
 
   const rooms = new BusRegistry({ maxBuses: 2, maxTotalBytes: 2 ** 20, create: (name) => open(name, 20_000) })
+  const projections = new WeakMap<Awaited<ReturnType<typeof open>>, Projection<number>>()
   exportMetrics(rooms)
   // This connects, so the short timeout of the probe is not spent on that.
   const first = await open('health', 20_000)
@@ -72,6 +74,14 @@ export const APP = `
         })),
       )
     },
+    async project(name, data) {
+      const bus = await rooms.get(name)
+      await bus.publish({ type: 'said', data })
+      if (data === 'late') await bus.trim()
+      const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1, storeAs: 'count', load: () => null })
+      projections.set(bus, projection)
+      await projection.ready
+    },
     open: async (name) => void (await rooms.get(name)),
     delete: async (name) => rooms.delete(name),
   }
@@ -88,5 +98,5 @@ export const APP = `
     return 'http://127.0.0.1:' + (server.address() as AddressInfo).port
   }
   process.on('disconnect', () => process.exit())
-  process.send?.({ app: await listen(app), status: await listen(createStatusServer(rooms, probe)) })
+  process.send?.({ app: await listen(app), status: await listen(createStatusServer(rooms, probe, projections)) })
 `

@@ -203,6 +203,14 @@ describeOnNode24('the operations page', () => {
     itReportsOutages(() => RedisServer.start())
     itCarriesTraces(() => RedisServer.start(), 'publish')
 
+    it('reports a projection that has failed, and stays ready', async () => {
+      const app = await startApp((await RedisServer.start()).url)
+      await app.call('project/kitchen/early')
+      expect(await app.check('/projections')).toBe(200)
+      expect(await app.call('project/hall/late')).toEqual({ code: 'snapshot_too_old' })
+      expect([await app.check('/projections'), await app.check('/ready')]).toEqual([503, 200])
+    })
+
     it('is unready while the server accepts connections but does not reply', async () => {
       const server = await RedisServer.start()
       const app = await startApp(server.url)

@@ -78,7 +78,7 @@ const HOST_FILES = [
   'docs-production-security-md/logout.ts',
 ]
 
-const DASHBOARD = ['server.ts', 'page.tsx']
+const DASHBOARD = ['bus.ts', 'server.ts', 'recover.ts', 'page.tsx']
 
 const pages = await readPages()
 const fences = [...pages].flatMap(([page, text]) => fencesOf(page, text))

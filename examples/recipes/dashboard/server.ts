@@ -4,17 +4,14 @@ import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
-import { createClient } from 'redis'
 import { serveSse } from 'resumable-bus/node'
-import { createRedisBus } from 'resumable-bus/redis'
 import { createProjection } from 'resumable-bus/state'
-import { type JobEvents, jobs } from './jobs.ts'
+import { bus } from './bus.ts'
+import { jobs } from './jobs.ts'
 
 const port = process.env.PORT ?? '3001'
 const server = `server ${port}` // stable across restarts
 
-const client = createClient({ url: process.env.REDIS_URL ?? 'redis://127.0.0.1:6379' }) // need not be connected
-const bus = await createRedisBus<JobEvents>({ client, key: 'board', onDiagnostic: console.warn })
 const projection = createProjection(bus, { ...jobs, storeAs: 'jobs' })
 await projection.ready
 
