@@ -76,7 +76,15 @@ async function shutDown() {
   await closed
   await buses.close() // then close your database pool
 }
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, shutDown)
+
+let isClosing = false
+function onSignal() {
+  if (isClosing) setTimeout(() => process.exit(1), 8000).unref()
+  else void shutDown()
+  isClosing = true
+}
+// Not process.once: without a listener, a second signal or the signal-exit package kills running requests.
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, onSignal)
 
 // The client.
 async function show(url: string, signal?: AbortSignal) {

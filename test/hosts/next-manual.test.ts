@@ -8,7 +8,7 @@ import { usePackedProject } from '../package/support/project.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
-import { backendAt, expectGracefulExit, replaced, testOnSharedBackends } from './shutdown-scene.ts'
+import { backendAt, expectGracefulExit, replaced, SIGNALS, testOnSharedBackends } from './shutdown-scene.ts'
 import { BUILD_MS, describeOnNode24, filesIn, serve } from './support.ts'
 
 describeOnNode24("the manual's Next.js app", () => {
@@ -57,6 +57,18 @@ describeOnNode24("the manual's Next.js app", () => {
     // Next.js calls process.exit(), so the bus cannot finish closing.
     expect(server.output()).toContain('the bus is closing')
   })
+
+  describeOnRedis('on Redis', () =>
+    test.each(SIGNALS)('finishes a running request after %s', async (_, begin) => {
+      const backend = backendAt((await RedisServer.start()).url)
+      await expectGracefulExit(await backend.serve(app, NEXT_START), {
+        post: '/slow',
+        code: AFTER_SIGTERM,
+        begin,
+      })
+      expect(await backend.stored()).toMatchObject([{ type: 'like' }])
+    }),
+  )
 
   describeOnRedis('on Redis', () =>
     test('recovers from an outage at its first request', async () => {

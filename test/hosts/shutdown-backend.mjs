@@ -8,7 +8,7 @@ const packed = (entry) => import(pathToFileURL(`node_modules/resumable-bus/dist/
 async function onRedis() {
   const { createRedisBus } = await packed('redis')
   const client = (await import('redis')).createClient({ url })
-  return (key) => createRedisBus({ client, key, ttlMs: 600_000 })
+  return (key) => createRedisBus({ client, key, ringSize: 100_000, ttlMs: 600_000 })
 }
 
 async function onPostgres() {
@@ -18,7 +18,7 @@ async function onPostgres() {
   const pool = new Pool({ connectionString: url, idleTimeoutMillis: 0 })
   await pool.query('SELECT 1')
   globalThis.pool = pool
-  return (key) => createPostgresBus({ pool, key, ttlMs: 600_000 })
+  return (key) => createPostgresBus({ pool, key, ringSize: 100_000, ttlMs: 600_000 })
 }
 
 const open = await (url.startsWith('redis') ? onRedis() : onPostgres())
@@ -33,3 +33,10 @@ globalThis.openBus = async (key = 'app') => {
   }
   return bus
 }
+
+// A dependency may add its listener at any time. After those of the recipe is the worst case.
+process.once('SIGURG', async () => {
+  const { onExit } = await import('signal-exit')
+  onExit(() => {})
+  console.log('signal-exit is loaded')
+})

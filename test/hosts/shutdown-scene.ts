@@ -11,7 +11,7 @@ import { createPostgresBus } from '../../src/backends/postgres/index.ts'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { untilAsync, within } from '../support/until.ts'
+import { until, untilAsync, within } from '../support/until.ts'
 import { serve } from './support.ts'
 
 const PATIENCE_MS = 30_000
@@ -19,6 +19,28 @@ const PRELOAD = join(import.meta.dirname, 'shutdown-backend.mjs')
 
 type Server = Awaited<ReturnType<typeof serve>>
 export type Backend = ReturnType<typeof backendAt>
+
+/** Adds a route that publishes to a recipe's `server`. */
+export const SAY_ROUTE = `
+  const [printedRoute] = server.listeners('request')
+  server.off('request', printedRoute).on('request', async (req, res) => {
+    if (req.url !== '/say') return printedRoute(req, res)
+    await req.toArray()
+    await bus.publish({ type: 'said' })
+    res.end()
+  })`
+
+/** The server build of a React Router app with one resource route. */
+export const ROUTER_BUILD = `
+  const loader = ({ request }) => streamEvents(request)
+  async function action({ request }) {
+    await request.text()
+    await bus.publish({ type: 'said' })
+    return new Response()
+  }
+  export const routes = { events: { id: 'events', path: 'events', module: { loader, action } } }
+  export const entry = { module: {} }, assets = { routes: {} }, future = {}, ssr = true, prerender = []
+  export const publicPath = '/', assetsBuildDirectory = 'client', routeDiscovery = { mode: 'initial' }`
 
 /** Like `replace`, but fails if the recipe no longer has that text. */
 export function replaced(code: string, text: string | RegExp, replacement: string): string {
@@ -75,7 +97,7 @@ export async function startRequest(url: string): Promise<() => Promise<void>> {
   const responded = once(req, 'response')
   await Promise.race([once(req, 'continue'), responded])
   return async () => {
-    req.end('{}')
+    req.end('{"text":"hello"}')
     const [res] = await responded
     expect(res.resume().statusCode).toBeLessThan(300)
   }
@@ -95,16 +117,33 @@ export async function beginShutdown(server: Server): Promise<void> {
   }, 'the server to stop listening')
 }
 
-export async function expectExit(server: Server, code = 0): Promise<void> {
-  expect(await within(server.exited, 'the process to exit', PATIENCE_MS), server.output()).toBe(code)
+/** Ways to begin a shutdown. None may cost a running request. */
+export const SIGNALS = Object.entries({
+  'one signal': beginShutdown,
+  async 'two signals'(server: Server) {
+    await beginShutdown(server)
+    server.terminate()
+  },
+  async 'one signal with signal-exit loaded'(server: Server) {
+    server.terminate('SIGURG')
+    await until(() => server.output().includes('signal-exit is loaded'))
+    await beginShutdown(server)
+  },
+})
+
+export async function expectExit(server: Server, code: unknown = 0): Promise<void> {
+  expect(await within(server.exited, 'the process to exit', PATIENCE_MS), server.output()).toEqual(code)
   expect(server.output()).not.toMatch(/resumable-bus:|error/i)
 }
 
 /** The request to `post` publishes only after the shutdown has ended the stream of `/events`. */
-export async function expectGracefulExit(server: Server, { post = '/events', code = 0 } = {}): Promise<void> {
+export async function expectGracefulExit(
+  server: Server,
+  { post = '/events', code = 0, begin = beginShutdown } = {},
+): Promise<void> {
   const streamEnd = await openStream(`${server.url}/events`)
   const finishRequest = await startRequest(server.url + post)
-  await beginShutdown(server)
+  await begin(server)
   await streamEnd()
   await finishRequest()
   await expectExit(server, code)

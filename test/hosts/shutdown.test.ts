@@ -16,7 +16,9 @@ import {
   expectExit,
   expectGracefulExit,
   openStream,
+  ROUTER_BUILD,
   replaced,
+  SAY_ROUTE,
   startRequest,
   testOnSharedBackends,
 } from './shutdown-scene.ts'
@@ -28,28 +30,6 @@ const SUBSCRIPTIONS = 'integrations/subscriptions.md'
 
 const BUS = 'const bus = await openBus()'
 const SHUT_DOWN = closingPool(printedWith(DEPLOYING, 'function shutDown'))
-
-/** Adds a route that publishes to a recipe's `server`. */
-const SAY_ROUTE = `
-  const [printedRoute] = server.listeners('request')
-  server.off('request', printedRoute).on('request', async (req, res) => {
-    if (req.url !== '/say') return printedRoute(req, res)
-    await req.toArray()
-    await bus.publish({ type: 'said' })
-    res.end()
-  })`
-
-/** The server build of a React Router app with one resource route. */
-const ROUTER_BUILD = `
-  const loader = ({ request }) => streamEvents(request)
-  async function action({ request }) {
-    await request.text()
-    await bus.publish({ type: 'said' })
-    return new Response()
-  }
-  export const routes = { events: { id: 'events', path: 'events', module: { loader, action } } }
-  export const entry = { module: {} }, assets = { routes: {} }, future = {}, ssr = true, prerender = []
-  export const publicPath = '/', assetsBuildDirectory = 'client', routeDiscovery = { mode: 'initial' }`
 
 const QUERY = 'subscription { events { frame } }'
 const SUBSCRIPTION_SERVERS = [

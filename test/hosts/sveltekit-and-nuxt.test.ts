@@ -14,6 +14,7 @@ import {
   closingPool,
   expectGracefulExit,
   replaced,
+  SIGNALS,
   testOnSharedBackends,
 } from './shutdown-scene.ts'
 import { BUILD_MS, describeOnNode24, execute, fencesIn, serve } from './support.ts'
@@ -167,6 +168,15 @@ describeOnNode24('the recipe of the manual', () =>
           // Nuxt calls process.exit(), whether or not the bus has stored its pending events.
           expect(server.output()).toContain('the bus has closed')
         },
+      )
+
+      describeOnRedis('on Redis', () =>
+        test.each(SIGNALS)('finishes a running request after %s', async (_, begin) => {
+          const backend = backendAt((await RedisServer.start()).url)
+          const server = await backend.serve(project().directory, start, NO_SHUTDOWN_TIMEOUT)
+          await expectGracefulExit(server, { post: '/control', begin })
+          expect(await backend.stored()).toMatchObject([{ type: 'said' }])
+        }),
       )
 
       describeOnRedis('while Redis is down', () =>

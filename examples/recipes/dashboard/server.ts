@@ -45,12 +45,19 @@ for (const id of Object.keys(projection.value)) {
 const working = ['import', 'report', 'backup'].map(work) // a 10 s Redis outage rejects these and exits the process
 
 async function end() {
-  setTimeout(() => http.closeAllConnections(), 1000).unref() // stuck clients and unused connections
+  setTimeout(() => http.closeAllConnections(), 5000).unref() // stuck clients and unused connections
   const closed = new Promise((resolve) => http.close(resolve))
   stop.abort()
   await Promise.all([closed, ...working])
   await bus.close()
   process.exit()
 }
-process.once('SIGTERM', end)
-process.once('SIGINT', end) // Ctrl-C
+
+let isClosing = false
+function onSignal() {
+  if (isClosing) setTimeout(() => process.exit(1), 8000).unref()
+  else void end()
+  isClosing = true
+}
+// Not process.once: without a listener, a second signal or the signal-exit package kills running requests.
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, onSignal)
