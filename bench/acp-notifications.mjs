@@ -17,17 +17,14 @@ const sdk = { name: 'SDK `AcpServer` (cannot replay)', create: createSdkServer }
 
 export default ['HTTP', 'WebSocket'].flatMap((transport) =>
   [1, 2].flatMap((version) => [
-    variant(`Bridge over ${transport}, version ${version}, 1 client, CPU per notification`, {
-      transport,
-      version,
-      clients: 1,
-      count: 5000,
-    }),
-    variant('… 100 clients', { transport, version, clients: 100, count: 200 }),
+    variant({ transport, version, clients: 1, count: 5000 }),
+    variant({ transport, version, clients: 100, count: 200 }),
   ]),
 )
 
-function variant(title, options) {
+function variant(options) {
+  const clients = options.clients === 1 ? '1 client' : `${options.clients} clients`
+  const title = `Bridge over ${options.transport}, version ${options.version}, ${clients}, CPU per notification`
   return {
     section: 'ACP',
     sampling: { rounds: 2, warmups: 5, samples: options.clients === 1 ? 20 : 10 },

@@ -67,6 +67,9 @@ const SECTION_NOTES = {
   Router: 'The emitters in this section keep no history and cannot replay, so they do less work.',
 }
 
+const PEERS_AHEAD = `The rows of [all results](../../bench/results.md) in which another library or server beats the Result column by more than ${LEAD_PERCENT}%.
+Peers also beat some of our variants that appear there only under "Compared with", such as \`resumable\` on SQLite. This table omits those.`
+
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
 A "bare" baseline is minimal code without limits or error handling. Other libraries are pinned in \`bench/package.json\`.
@@ -103,11 +106,10 @@ export function toPage({ machine, rows, charts }) {
     '[All results](../../bench/results.md) also cover the core, memory, ACP, each backend and bundle sizes.',
     '## Where peers are ahead',
     ...(behind.length > 0
-      ? [
-          `Every measurement in which another library or server leads by more than ${LEAD_PERCENT}%:`,
-          table(behind),
-        ]
-      : [`No other library or server leads by more than ${LEAD_PERCENT}% in these measurements.`]),
+      ? [PEERS_AHEAD, table(behind)]
+      : [
+          `No other library or server beats the Result column by more than ${LEAD_PERCENT}% in these measurements.`,
+        ]),
     '## Method',
     `Every figure is from one run of \`npm run bench -- --write\` on ${machine}.`,
     METHOD,
