@@ -27,7 +27,6 @@ jobs:
         with:
           node-version: 20
           package-manager-cache: false
-      # Node 20 comes with npm 10, which cannot install Vite 8.
       - run: npm install --global npm@11
       - run: .ci/run quick
       - run: npm pack --ignore-scripts
