@@ -1,4 +1,4 @@
-/** `npm run bench`. CONTRIBUTING.md lists the flags. */
+/** `npm run bench`. bench/README.md lists the flags. */
 import { availableParallelism, loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
 import { benchmarkFiles, loadVariants } from './benchmark.mjs'

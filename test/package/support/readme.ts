@@ -82,10 +82,20 @@ export interface Snippet {
   readonly prints: string | undefined
 }
 
-/** All pages of the manual by their paths. */
+const PAGES_OUTSIDE_DOCS = [
+  'README.md',
+  'CONTRIBUTING.md',
+  'CHANGELOG.md',
+  '.github/RELEASING.md',
+  '.github/SECURITY.md',
+  'bench/README.md',
+  'test/README.md',
+]
+
+/** All pages for users and contributors, by their paths. */
 export async function readPages(): Promise<Map<string, string>> {
   const files = await readdir(join(ROOT, 'docs'), { recursive: true })
-  const pages = ['README.md', 'CONTRIBUTING.md', 'CHANGELOG.md', ...files.map((file) => `docs/${file}`)]
+  const pages = [...PAGES_OUTSIDE_DOCS, ...files.map((file) => `docs/${file}`)]
   const texts = pages
     .filter((page) => page.endsWith('.md'))
     .map(async (page) => [page, await readFile(join(ROOT, page), 'utf8')] as const)
@@ -209,7 +219,9 @@ export function deadLinksOf(texts: ReadonlyMap<string, string>, exists: (path: s
   }
   return [...texts].flatMap(([page, text]) => {
     const links = linksOf(text).filter((link) => isDead(page, link))
-    const files = matches(text, /`((?:src|test|examples|bench)\/[^`\s]+)`/g).filter((path) => !exists(path))
+    const files = matches(text, /`((?:src|test|examples|bench|\.github)\/[^`\s]+)`/g).filter(
+      (path) => !exists(path),
+    )
     return [...links, ...files].map((name) => `${page}: ${name}`)
   })
 }
