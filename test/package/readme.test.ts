@@ -21,6 +21,8 @@ const FRAMEWORKS = [
   '@hono/node-server',
   'koa',
   'compression',
+  'light-my-request',
+  '@microsoft/fetch-event-source',
   'redis',
   'pg',
   'drizzle-orm',
