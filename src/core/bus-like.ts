@@ -30,6 +30,7 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   epoch?: string | undefined
   /**
    * Replays all retained events with `'earliest'`, or the last n with `{ last: n }`. Default: live events only.
+   * `last` counts events before `filter` is applied, whereas the `limit` of `readHistory` counts only matches.
    * **Unlike `lastEventId`, it reports no gap** for events that are no longer retained. Cannot be combined with `lastEventId`.
    */
   from?: 'earliest' | { readonly last: number } | undefined

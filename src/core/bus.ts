@@ -166,8 +166,8 @@ export class EventBus<Events extends EventMap<Events> = AnyEvents, Inputs extend
    * Registers a subscriber synchronously. It receives the requested replay, if any, then every event after the bus's
    * current `lastEventId`, including those published before iteration starts.
    *
-   * The subscription is already closed if the bus is closed, the signal is aborted, or the bus has ended and neither
-   * `lastEventId` nor `from` is set. Throws `SubscriberLimitExceededError` (`code: 'subscriber_limit_exceeded'`) at
+   * The subscription is already closed if the bus is closed, the signal is aborted, or the bus has ended. In the last
+   * case, its replay is still readable. Throws `SubscriberLimitExceededError` (`code: 'subscriber_limit_exceeded'`) at
    * `maxSubscribers`, and a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option. Nothing is
    * registered if it throws.
    */

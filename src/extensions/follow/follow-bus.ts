@@ -29,7 +29,10 @@ export interface FollowBusOptions<Event extends BusEvent = BusEvent>
    * new reader. Any other value that is not a cursor yields `state_resync_required` with the reason `invalid_cursor`.
    */
   cursor?: string | null | undefined
-  /** Where a new reader starts: at the oldest retained event, or with the last n. Default: live events only. */
+  /**
+   * Where a new reader starts: at the oldest retained event, or with the last n, counted before `filter` is applied.
+   * Default: live events only.
+   */
   from?: SubscribeOptions['from']
   /** Aborting unsubscribes immediately, and completes the iteration without an error. */
   signal?: AbortSignal | undefined

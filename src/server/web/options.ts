@@ -50,9 +50,9 @@ export interface StreamClosed {
 export interface SseStreamOptions<Events = AnyEvents>
   extends Omit<SubscribeOptions<EventOf<Events>>, 'lastEventId' | 'epoch' | 'onEvicted' | 'onEphemeral'> {
   /**
-   * Where a client without a cursor starts: at the oldest retained event, or with the last n events. The client is not
-   * told about older events that are no longer retained, so use `snapshot` for state. Cannot be combined with
-   * `snapshot`. Default: live events only.
+   * Where a client without a cursor starts: at the oldest retained event, or with the last n events, counted before
+   * `filter` is applied. The client is not told about older events that are no longer retained, so use `snapshot` for
+   * state. Cannot be combined with `snapshot`. Default: live events only.
    */
   from?: SubscribeOptions['from']
   /**
