@@ -304,12 +304,14 @@ class BusProjection<State> implements Projection<State> {
   #onGap(attempt: Starting): void {
     attempt.controller.abort()
     const { epoch } = this.#bus
-    const { initial, load, storeAs } = this.#options
-    // A stored state that is ahead of its log counts as absent. Recovering it would apply events twice.
-    if (this.epoch === epoch && !load && this.#lastEventId > this.#bus.lastEventId) {
-      this.#goOnFrom({ data: initial, lastEventId: 0, epoch }, this.#beginAttempt())
-    } else if (this.epoch === epoch) {
+    if (this.epoch === epoch) {
+      const { initial, load, storeAs } = this.#options
       const error = snapshotTooOld(this.#bus, this.#lastEventId, storeAs)
+      // A stored state that is ahead of its log must not look recoverable, since that would apply events twice.
+      if (!load && this.#lastEventId > this.#bus.lastEventId) {
+        this.#value = initial
+        this.#lastEventId = 0
+      }
       const rebuild = this.#storage.kind === 'log' && this.#storage.takeRebuild()
       if (rebuild) this.#startFrom(rebuild)
       else if (this.#storage.load) this.#retryAfter(error)
