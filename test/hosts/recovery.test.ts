@@ -62,6 +62,8 @@ describeOnNode24('recover.ts', () => {
 
     test('refuses where no state is stored', async () => {
       const { run } = await deploy()
+      await run('publish.ts', '50')
+      expect(await run('recover.ts')).toBe('This log has dropped no events.')
       await run('publish.ts', '3000')
       await expect(run('recover.ts')).rejects.toThrow('Error: there is no stored state to recover')
       expect(await run('read.ts')).toBe('snapshot_too_old')

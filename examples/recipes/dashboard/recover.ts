@@ -7,6 +7,7 @@ import { jobs } from './jobs.ts'
 const options = { ...jobs, storeAs: 'jobs' } // as on the servers, but without load
 
 async function skipGap() {
+  if (bus.earliestAvailableId === 1) return 'This log has dropped no events.'
   const old = createProjection(bus, options)
   const error = await old.ready.catch((error) => error)
   old.close()
