@@ -1,6 +1,6 @@
 // Manual: docs/production/erasure.md
 import type { BusEvent, BusLike } from 'resumable-bus'
-import { createProjection } from 'resumable-bus/state'
+import { createProjection, type Projection } from 'resumable-bus/state'
 
 type Message = { userId: string; text: string }
 type RoomEvent = BusEvent<'said', Message> | BusEvent<'user_erased', { userId: string }>
@@ -11,13 +11,18 @@ export function reduce(messages: Message[], event: RoomEvent): Message[] {
   return messages
 }
 
+const projections = new WeakMap<BusLike, Projection<Message[]>>()
+
 /** Call it once for each bus that you open, also in scripts. */
 export function projectMessages(room: BusLike) {
-  return createProjection(room, { initial: [], reduce, storeAs: 'messages' })
+  const projection = createProjection(room, { initial: [], reduce, storeAs: 'messages' })
+  projections.set(room, projection)
+  return projection
 }
 
 /** Safe to repeat. Stop the user from publishing first. */
 export async function eraseUser(room: BusLike, userId: string) {
+  await projections.get(room)?.ready // rejects for an outdated state, which the trim would delete
   const event = await room.publish({ type: 'user_erased', data: { userId } })
   if (!event || !room.trim) throw new Error('the room has ended, or cannot be trimmed')
   await room.trim(event.id)

@@ -89,6 +89,25 @@ export function historyRecipes(create: () => Storage | Promise<Storage>): void {
     expect(await dump()).not.toContain(ada.text)
   })
 
+  test('erasing is refused while the state is outdated, and deletes nothing', async () => {
+    const { open } = await create()
+    const room = await open()
+    await projectMessages(room).ready
+    await talk(room)
+    await room.close()
+    const importer = await open()
+    await Promise.all(Array.from({ length: 12_000 }, () => importer.publish({ type: 'imported' })))
+    await importer.close()
+
+    for (let attempt = 0; attempt < 2; attempt++) {
+      const script = await open()
+      const messages = projectMessages(script)
+      await expect(eraseUser(script, ada.userId)).rejects.toMatchObject({ code: 'snapshot_too_old' })
+      expect(messages.value).toHaveLength(5)
+      await script.close()
+    }
+  })
+
   test('a projection whose events are gone starts over with the retained ones', async () => {
     const room = await (await create()).open()
     await talk(room)
