@@ -27,6 +27,7 @@ jobs:
         with:
           node-version: 20
           package-manager-cache: false
+      # The version that writes the lock files.
       - run: npm install --global npm@11
       - run: .ci/run quick
       - run: npm pack --ignore-scripts

@@ -44,3 +44,10 @@ test('a client with a cursor gets every match that it missed', async () => {
   expect(await read(warnings, 15, '?lastEventId=2')).toEqual(missed)
   expect(await read(warnings, 15, '', { 'last-event-id': '2' })).toEqual(missed)
 })
+
+test('a client is told to retry if the history cannot be read', async () => {
+  const bus = new EventBus()
+  bus.close()
+  const response = await warnings(bus, new Request('http://localhost/'))
+  expect([response.status, await response.text()]).toEqual([200, 'retry: 3000\n\n'])
+})
