@@ -35,8 +35,8 @@ export function printRingNotice(maxEntries: number): void {
   if (hasPrintedRingNotice) return
   hasPrintedRingNotice = true
   printUnhandled(
-    `with the default ringSize, a storeAs state can fall at most ${maxEntries} events behind its log, as during an import by another process. ` +
-      'Beyond that, its projection fails with snapshot_too_old. Set the same ringSize in every process, large enough for your largest import, ' +
+    `with the default ringSize, a storeAs state can fall at most ${maxEntries} events behind its log, as during an import by a script. ` +
+      'Beyond that, its projection fails with snapshot_too_old. Set the same ringSize for every writer, large enough for your largest import, ' +
       'or pass a load function that rebuilds the state',
   )
 }
