@@ -22,8 +22,8 @@ export function projectMessages(room: BusLike) {
 
 /** Safe to repeat. Stop the user from publishing first. */
 export async function eraseUser(room: BusLike, userId: string) {
-  await projections.get(room)?.ready // rejects for an outdated state, which the trim would delete
   const event = await room.publish({ type: 'user_erased', data: { userId } })
   if (!event || !room.trim) throw new Error('the room has ended, or cannot be trimmed')
+  await projections.get(room)?.ready // rejects for an outdated state, which the trim would delete
   await room.trim(event.id)
 }
