@@ -122,6 +122,21 @@ export function historyRecipes(create: () => Storage | Promise<Storage>): void {
     expect(messages.value).toEqual([ada, bob])
   })
 
+  test('a room whose first events are gone can be erased once a load has stored its first state', async () => {
+    const { open } = await create()
+    const room = await open()
+    await talk(room)
+    await room.trim?.(3)
+    const load = startOver(room, [])
+    await state.createProjection(room, { initial: [], reduce, storeAs: 'messages', load }).ready
+    await room.close()
+
+    const script = await open()
+    const messages = projectMessages(script)
+    await eraseUser(script, ada.userId)
+    expect(messages.value).toEqual([bob])
+  })
+
   test('the paging route walks back to the first retained message', async () => {
     const room = await (await create()).open()
     await Promise.all(Array.from({ length: 240 }, (_, n) => room.publish({ type: n % 2 ? 'typed' : 'said' })))
