@@ -50,7 +50,7 @@ type DiagnosticHandler = (diagnostic: Diagnostic | BackendDiagnostic) => unknown
 /** What other copies and earlier releases of the package read under `HOOKS`. These members must keep their names and signatures. */
 export type BusHooks = Pick<ExtensionPoints, BasicHook> & Partial<Pick<ExtensionPoints, NativeHook>>
 type BasicHook = 'onClose' | 'onUse' | 'onEvent' | 'report' | 'checkLimit' | 'flush' | 'cacheOf'
-/** Missing on a wrapper. */
+/** Missing on a wrapper, except for `whenPublished`. */
 type NativeHook =
   | 'register'
   | 'maxAgeMs'
@@ -59,6 +59,7 @@ type NativeHook =
   | 'hasSmallReplay'
   | 'successor'
   | 'logKey'
+  | 'whenPublished'
   | SharedLogHook
 type SharedLogHook = 'readRange' | 'isStale' | 'outage' | 'stateLog'
 
@@ -77,6 +78,8 @@ export abstract class ExtensionPoints {
   declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
   /** Only on a writable shared log. */
   declare stateLog: (() => StateLog) | undefined
+  /** Resolves when the publishes that are pending now have been delivered or have failed. Only on a bus with a backend. */
+  declare whenPublished: (() => Promise<void>) | undefined
   /** The key of its log, for error messages. Only on a built-in backend. */
   declare logKey: string | undefined
   /** Set by a registry that has closed the bus for idleness. */

@@ -20,6 +20,7 @@ import { checkVerdict } from '../util/check.ts'
 import { asyncDispose } from '../util/dispose.ts'
 import { onAbort } from '../util/on-abort.ts'
 import type { BusCore } from './bus-core.ts'
+import { type BusHooks, HOOKS } from './bus-hooks.ts'
 import type { CloseOptions, FrameBatches, Subscription } from './bus-like.ts'
 import type { Diagnostic, SubscriberStats } from './diagnostics.ts'
 import { cacheOf, type EncodingCache } from './encoding-cache.ts'
@@ -174,6 +175,11 @@ export class BusSubscription extends BoundedAsyncQueue<Frame> implements Subscri
       [asyncDispose]: () => this[asyncDispose](),
     }
     return batches
+  }
+
+  /** A wrapper hides the hooks of its bus, but returns its subscriptions. */
+  get [HOOKS](): BusHooks {
+    return this.#core
   }
 
   // Compatibility only, from here to `report`: wrappers and earlier releases reach the hooks through a subscription.

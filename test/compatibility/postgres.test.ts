@@ -18,7 +18,7 @@ import {
 } from '../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { FIXTURES, fixturesOf, RELEASES } from './fixtures.ts'
-import { testSharing, useVersions } from './rolling-deploy.ts'
+import { testSharing, testWaitingOnOldBus, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, type Open, replayOf, testBackend } from './stored-data.ts'
 
 describe.each(fixturesOf('postgres'))('data of $folder', ({ folder, stored }) => {
@@ -84,6 +84,11 @@ describeWithDatabases('processes of both versions on PostgreSQL', (databases) =>
   testSharing(async () => {
     const url = await databases.create()
     return (version, key) => version.postgres.createPostgresBus({ pool: poolOf(url), key })
+  })
+
+  testWaitingOnOldBus(['storage', 'several nodes'], async () => {
+    const pool = poolOf(await databases.create())
+    return (version, options) => version.postgres.createPostgresBus({ pool, key: KEY, ...options })
   })
 })
 

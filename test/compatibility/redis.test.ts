@@ -7,7 +7,7 @@ import { backdate, HOUR, retainedIds } from '../support/redis/history.ts'
 import { describeOnRedis, quickClient, RedisServer } from '../support/redis/server.ts'
 import { until } from '../support/until.ts'
 import { fixturesOf, RELEASES } from './fixtures.ts'
-import { testSharing, useVersions } from './rolling-deploy.ts'
+import { testSharing, testWaitingOnOldBus, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, testBackend } from './stored-data.ts'
 
 /** Moves the recorded times of a stream back. Only `XINFO` also reports those that are ahead of the clock. */
@@ -62,6 +62,12 @@ describeOnRedis('processes of both versions on Redis', () => {
   testSharing(async () => {
     const { url } = await RedisServer.start()
     return (version, key) => version.redis.createRedisBus({ client: separateClient(url), key })
+  })
+
+  testWaitingOnOldBus(['storage', 'several nodes'], async () => {
+    const { url } = await RedisServer.start()
+    return (version, options) =>
+      version.redis.createRedisBus({ client: separateClient(url), key: KEY, ...options })
   })
 })
 

@@ -7,7 +7,7 @@ import { readHistory } from '../../src/index.ts'
 import { publishNotes, TestFile } from '../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../support/sqlite/database.ts'
 import { FIXTURES, fixturesOf, RELEASES } from './fixtures.ts'
-import { useVersions } from './rolling-deploy.ts'
+import { testWaitingOnOldBus, useVersions } from './rolling-deploy.ts'
 import { closedAfterTest, copyFixtures, replayOf, testBackend } from './stored-data.ts'
 
 const maxAgeMs = 3_600_000
@@ -216,3 +216,12 @@ describe.each(RELEASES)('%s', (release) => {
     expect(file.notes()).toEqual([])
   })
 })
+
+describe('in memory', () =>
+  testWaitingOnOldBus([], async () => (version, options) => new version.core.EventBus(options)))
+
+describe('on SQLite', () =>
+  testWaitingOnOldBus(['storage'], async () => {
+    const { source } = TestFile.forTest()
+    return (version, options) => version.sqlite.createSqliteBus({ ...source, key: 'bus', ...options })
+  }))

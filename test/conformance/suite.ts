@@ -25,6 +25,7 @@ import { envelopes } from './envelopes.ts'
 import { ephemeral } from './ephemeral.ts'
 import { filters } from './filters.ts'
 import { following } from './following.ts'
+import { handlers } from './handlers.ts'
 import { idempotency } from './idempotency.ts'
 import { nodes } from './nodes.ts'
 import { options } from './options.ts'
@@ -57,6 +58,7 @@ const parts = {
   options,
   conservation,
   followBus: following,
+  waitForHandlers: handlers,
   schemas,
   trim: trimming,
   readHistory: paging,

@@ -70,6 +70,7 @@ const SURFACE: Record<string, string[]> = {
     'matchEvents',
     'startRouter',
     'subscribe',
+    'waitForHandlers',
   ],
 }
 

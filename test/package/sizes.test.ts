@@ -22,7 +22,7 @@ const BUDGETS = [
   { entry: '/client', names: '*', bytes: 20_500 },
   { entry: '/state', names: '{ createStore }', bytes: 17_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
-  { entry: '/router', names: '*', bytes: 8500 },
+  { entry: '/router', names: '*', bytes: 9500 },
   { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 29_000 },
 ]
 

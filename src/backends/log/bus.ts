@@ -155,6 +155,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     core.logKey = tail.backend.log.logKey
     core.outage = tail.outage
     core.isStale = () => tail.isStale
+    core.whenPublished = () => queue.whenSettled()
     core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
     if (!options.readOnly) core.stateLog = () => this.#stateStore()
     tail.backend.health.onChange = (diagnostic) => core.report(diagnostic)

@@ -17,6 +17,7 @@
 
 import type { BusEvent } from '../../core/event.ts'
 import { freshEpoch } from '../../core/options.ts'
+import { Changes } from '../../util/changes.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { now, sleep } from '../../util/timer.ts'
 import { retryDelay } from './backend.ts'
@@ -84,6 +85,8 @@ export class PublishQueue {
   #lastError: unknown
   #lastLossAt = -Infinity
   #onIdle: ((hasTimedOut: boolean) => void)[] = []
+  /** Tells of each publish that settles. Created on first use. */
+  #settlements: Changes | undefined
 
   constructor(tail: LogTail, options: CheckedLogOptions) {
     this.#tail = tail
@@ -135,6 +138,14 @@ export class PublishQueue {
       this.#onIdle.push(resolve)
       this.#checkIdle()
     })
+  }
+
+  /** Resolves when the publishes that are pending now have settled, however many follow them. */
+  async whenSettled(): Promise<void> {
+    this.#settlements ??= new Changes()
+    for (const publish of [...this.#pending]) {
+      while (this.#pending.has(publish)) await this.#settlements.next()
+    }
   }
 
   /** Sends what waits, together with whatever else is published before the next microtask. */
@@ -454,6 +465,7 @@ export class PublishQueue {
   }
 
   #checkIdle(hasTimedOut = false): void {
+    this.#settlements?.tell()
     if (this.#pending.size > 0) return
     this.#deadlines.reset()
     for (const resolve of this.#onIdle.splice(0)) resolve(hasTimedOut)

@@ -64,6 +64,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const { ring } = core
     core.logKey = key
     core.flush = () => file.queue.settle()
+    core.whenPublished = () => this.#whenDelivered(log.lastId)
     this.inheritedId = lastId
     this.#file = file
     this.#log = log
@@ -201,6 +202,20 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     if (!event) return undefined
     for (const reader of [...this.#log.readers]) if (reader !== this.#reader) reader.takeEphemeral?.(event)
     return event
+  }
+
+  /** Events wait for longer than their turn while the file is failing, or `database` has a transaction open. */
+  async #whenDelivered(id: number): Promise<void> {
+    if (this.#ring.lastId >= id) return
+    const listeners: (() => void)[] = []
+    await new Promise<void>((resolve) => {
+      const onEvent = () => this.#ring.lastId >= id && resolve()
+      listeners.push(
+        this.#core.onEvent(onEvent, 'passive'),
+        this.#core.onClose(() => resolve()),
+      )
+    })
+    for (const remove of listeners) remove()
   }
 
   #idOfKey(key: string): number | undefined {

@@ -41,7 +41,7 @@ export interface AwaitOptions<Bus extends BusLike = BusLike, Type extends string
   readonly where?: ((event: Matched<EventIn<Bus>, Type>) => boolean) | undefined
   /**
    * Milliseconds from `prepare` until the wait rejects with `code: 'await_timeout'`. Default: 30,000. 0 or `Infinity`
-   * disables the timeout. The timer keeps the process alive.
+   * disables the timeout. The timer keeps the process alive. A timeout does not cancel the requested work.
    */
   readonly timeoutMs?: number | undefined
   /** Aborting rejects the wait with an `AbortError` (`code: 'aborted'`) whose `cause` is the signal's reason. */

@@ -25,6 +25,7 @@ import {
   type HandlerContext,
   HandlerGroup,
 } from './handler-group.ts'
+import { attachProgress } from './handler-progress.ts'
 import { type EventPattern, parseEventPattern, patternFilter } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
 import { TurnShare } from './turn-share.ts'
@@ -101,8 +102,8 @@ export type Handler<Event> = (event: Event, context: HandlerContext) => unknown
 /** Controls a handler and reports its progress. */
 export interface HandlerSubscription {
   /**
-   * Stops calling the handler and discards queued events. Resolves when running calls finish. If a handler calls
-   * `close()` before its first `await`, the promise does not wait for that handler call. Idempotent; never rejects.
+   * Stops calling the handler and discards queued events, so call `waitForHandlers` first. Resolves when running calls finish. If a handler
+   * calls `close()` before its first `await`, the promise does not wait for that handler call. Idempotent; never rejects.
    */
   readonly close: () => Promise<void>
   /**
@@ -132,8 +133,11 @@ export interface HandlerSubscription {
  * less often while many handlers are behind. A slow handler does not delay other subscribers and is never evicted. It
  * catches up from its queue and then from the ring buffer. Events that are no longer retained are reported as a gap.
  *
+ * On PostgreSQL and Redis, the handler runs in every process that starts it, so two processes handle each event twice.
+ *
  * It stops on `close()`, on abort, or after the last event of an ended bus. Until then it is a subscriber, so a
  * `BusRegistry` does not release its bus. The result is already `closed` if the signal is aborted or the bus is closed.
+ * Closing and aborting discard its queued events, so call `waitForHandlers` first.
  *
  * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid option, and
  * `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`.
@@ -142,7 +146,7 @@ export interface HandlerSubscription {
  * ```ts
  * import { handleEvents } from 'resumable-bus/router'
  *
- * handleEvents(bus, { type: 'job.*', signal, onError: console.error }, async (event) => {
+ * handleEvents(bus, { type: 'job.*', onError: console.error }, async (event) => {
  *   console.log(event.type, event.data)
  * })
  * ```
@@ -154,9 +158,10 @@ export function handleEvents<Bus extends BusLike, const Type extends string = st
 ): HandlerSubscription {
   checkBus(bus)
   const { system, type, path } = check('options', options, 'object')
-  const subscriber = new Subscriber(bus, { system, type, path }, options, handler, new HandlerGroup())
+  const group = new HandlerGroup(bus, (): boolean => subscriber.wasStopped)
+  const subscriber = new Subscriber({ system, type, path }, options, handler, group)
   const close = () => subscriber.close()
-  return {
+  const subscription: HandlerSubscription = {
     close,
     get position() {
       return subscriber.position
@@ -169,6 +174,7 @@ export function handleEvents<Bus extends BusLike, const Type extends string = st
     },
     [asyncDispose]: close,
   }
+  return attachProgress(subscription, group)
 }
 
 /** @deprecated Use {@link handleEvents}, which is the same function. */
@@ -185,6 +191,8 @@ const CALLS_BETWEEN_PAUSES = 64
 export class Subscriber implements GroupMember {
   /** Changes when the gap is reported. */
   epoch: string
+  /** It was closed or aborted, as opposed to having reached the end of its bus. */
+  wasStopped = false
   /** Calls that have not finished, oldest first. */
   readonly #calls = new Set<HandlerCall>()
   readonly #bus: BusLike
@@ -213,7 +221,6 @@ export class Subscriber implements GroupMember {
 
   /** Subscribes, and throws what that throws. The handler is not called before the caller's code is over. */
   constructor(
-    bus: BusLike,
     pattern: string | EventPattern,
     options: SubscriberOptions,
     handler: Handler<never>,
@@ -228,6 +235,7 @@ export class Subscriber implements GroupMember {
       onError,
       onGap,
     } = readOptions(options, HANDLE_RULES)
+    const { bus } = group
     this.#bus = bus
     this.#pattern = pattern
     this.#handler = check('handler', handler, 'function')
@@ -251,7 +259,7 @@ export class Subscriber implements GroupMember {
     this.#reader = new SubscriptionReader(subscription, () => this.#schedule())
     this.#share = new TurnShare(lastEventId === undefined ? 0 : this.#backlog())
     group.subscribers.add(this)
-    this.#forgetSignal = onAbort(signal, () => this.end())
+    this.#forgetSignal = onAbort(signal, () => this.#stop())
     // A bus that has ended still replays. One that was closed does not.
     if (bus.closed || (bus.ended && lastEventId === undefined)) this.end()
     else this.#schedule()
@@ -259,6 +267,14 @@ export class Subscriber implements GroupMember {
 
   get isClosed(): boolean {
     return this.#isClosed
+  }
+
+  get isScheduled(): boolean {
+    return this.#isScheduled
+  }
+
+  get isReplaying(): boolean {
+    return this.#reader.subscription.isReplaying
   }
 
   get signal(): AbortSignal {
@@ -275,7 +291,7 @@ export class Subscriber implements GroupMember {
   }
 
   close(caller?: HandlerCall): Promise<void> {
-    this.end()
+    this.#stop()
     if (!caller && this.#callingId > 0) this.#group.isCurrentWaiting = true
     return this.#group.waitFor(this.#calls, caller)
   }
@@ -289,6 +305,12 @@ export class Subscriber implements GroupMember {
     void this.#reader.subscription.return()
     this.#forgetSignal?.()
     this.#context(() => this.#controller?.abort())
+    this.#group.notifyChange()
+  }
+
+  #stop(): void {
+    this.wasStopped = true
+    this.end()
   }
 
   #schedule(): void {
@@ -320,8 +342,12 @@ export class Subscriber implements GroupMember {
       if (frame.id !== undefined) this.#call(frame)
       else if (frame.type === 'state_resync_required') this.#reportGap(frame as StateResyncRequired)
     }
+    this.#group.notifyChange()
     if (!this.#reader.hasEnded || this.#isClosed) return
-    if (this.#reader.error !== undefined) this.#reportError(this.#reader.error)
+    if (this.#reader.error !== undefined) {
+      this.#group.hasFailed = true
+      this.#reportError(this.#reader.error)
+    }
     this.end()
   }
 

@@ -1,11 +1,16 @@
 /* The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
 
+import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
+import type { HandlerProgress } from './handler-progress.ts'
 
 /** A subscriber, as far as its calls and its group need it. */
 export interface GroupMember {
   readonly signal: AbortSignal
+  /** It is about to look for events. */
+  readonly isScheduled: boolean
+  readonly isReplaying: boolean
   close(caller?: HandlerCall): Promise<void>
   end(): void
 }
@@ -62,14 +67,46 @@ export class HandlerCall implements HandlerContext {
 }
 
 /** The handlers of a router, or a single one. */
-export class HandlerGroup {
+export class HandlerGroup implements HandlerProgress {
+  readonly bus: BusLike
   /** Subscribers that have not been closed. */
   readonly subscribers = new Set<GroupMember>()
   /** Calls whose handler has returned a promise that is pending, also of subscribers that were closed. */
   readonly calls = new Set<HandlerCall>()
   /** The handler that has not returned yet waits for the other calls of its subscriber. */
   isCurrentWaiting = false
+  /** The subscription of a handler has ended with an error. */
+  hasFailed = false
+  readonly #wasStopped: () => boolean
+  #listeners: Set<() => void> | undefined
   #lastTicket = 0
+
+  constructor(bus: BusLike, wasStopped: () => boolean) {
+    this.bus = bus
+    this.#wasStopped = wasStopped
+  }
+
+  get isStopped(): boolean {
+    return this.hasFailed || this.#wasStopped()
+  }
+
+  get isBusy(): boolean {
+    return this.calls.size > 0 || [...this.subscribers].some(({ isScheduled }) => isScheduled)
+  }
+
+  get isReplaying(): boolean {
+    return [...this.subscribers].some(({ isReplaying }) => isReplaying)
+  }
+
+  onChange(listener: () => void): () => void {
+    this.#listeners ??= new Set()
+    this.#listeners.add(listener)
+    return () => void this.#listeners?.delete(listener)
+  }
+
+  notifyChange(): void {
+    if (this.#listeners) for (const listener of this.#listeners) listener()
+  }
 
   /**
    * Resolves when these calls have finished. A `caller` among them does not wait for itself, nor for a call that began to

@@ -30,4 +30,5 @@ export {
   type RouterOptions,
   startRouter,
 } from './router.ts'
+export { waitForHandlers } from './wait-for-handlers.ts'
 export type { Reply } from './waiter.ts'

@@ -9,6 +9,7 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { stoppedError } from './errors.ts'
 import { type ErrorSource, Subscriber } from './handle-events.ts'
 import { type HandlerContext, HandlerGroup } from './handler-group.ts'
+import { attachProgress } from './handler-progress.ts'
 import type { EventPattern } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
 
@@ -80,24 +81,27 @@ type SharedOptions = Omit<RouterOptions<BusLike, []>, 'handlers'>
 
 /** A set of independent handlers that can be changed while it runs and stopped together. Create one with `startRouter`. */
 export class EventRouter<Bus extends BusLike = BusLike> {
-  readonly #bus: Bus
   readonly #options: SharedOptions
   /** The last subscriber of each handler, also if it was closed: a call may still be under way. */
   readonly #subscribers = new WeakMap<object, Subscriber>()
-  readonly #group = new HandlerGroup()
+  readonly #group: HandlerGroup
   #isStopped = false
 
   /** @internal Use `startRouter`, which validates the options. */
   constructor(bus: Bus, options: SharedOptions) {
     markOpaque(this)
-    this.#bus = bus
     this.#options = options
+    this.#group = new HandlerGroup(bus, () => this.#wasStopped)
+    attachProgress(this, this.#group)
   }
 
   /** True after `stop`, or once the bus has ended and every handler has received the last event. */
   get closed(): boolean {
-    const { aborted = false } = this.#options.signal ?? {}
-    return this.#isStopped || aborted || (this.#bus.ended && this.#group.subscribers.size === 0)
+    return this.#wasStopped || (this.#group.bus.ended && this.#group.subscribers.size === 0)
+  }
+
+  get #wasStopped(): boolean {
+    return this.#isStopped || this.#options.signal?.aborted === true
   }
 
   /**
@@ -110,7 +114,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
    * at the bus's `maxSubscribers`, and `'stopped'` after `stop()`.
    */
   add<const Pattern extends RoutePattern>(handler: HandlerFor<Bus, Pattern>): void {
-    if (this.#isStopped || this.#options.signal?.aborted) throw stoppedError('the router')
+    if (this.#wasStopped) throw stoppedError('the router')
     const subscriber = this.#subscribers.get(check('handler', handler, 'object'))
     if (subscriber && this.#group.subscribers.has(subscriber)) return
     const { concurrency = this.#options.concurrency } = readOptions(handler, HANDLER_RULES)
@@ -118,7 +122,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     check('handle', handle, 'function')
     const options = { ...this.#options, concurrency }
     const call = (event: never, context: HandlerContext) => handler.handle(event, context)
-    this.#subscribers.set(handler, new Subscriber(this.#bus, pattern, options, call, this.#group))
+    this.#subscribers.set(handler, new Subscriber(pattern, options, call, this.#group))
   }
 
   /**
@@ -131,8 +135,8 @@ export class EventRouter<Bus extends BusLike = BusLike> {
   }
 
   /**
-   * Stops all handlers permanently and discards queued events. Resolves when the running handlers finish, even if the
-   * router was already stopped. A handler that awaits `stop()` after its first `await` deadlocks.
+   * Stops all handlers permanently and discards queued events, so call `waitForHandlers` first. Resolves when the running
+   * handlers finish, even if the router was already stopped. A handler that awaits `stop()` after its first `await` deadlocks.
    */
   stop(): Promise<void> {
     this.#isStopped = true
@@ -150,7 +154,10 @@ export class EventRouter<Bus extends BusLike = BusLike> {
 
 /**
  * Subscribes several handlers to live events. Each receives its events in order, as with `handleEvents`, and none waits
- * for another. With an aborted signal, the router is already stopped.
+ * for another. With an aborted signal, the router is already stopped. Stopping and aborting discard queued events, so call
+ * `waitForHandlers` first.
+ *
+ * On PostgreSQL and Redis, a handler runs in every process that starts it, so two processes handle each event twice.
  *
  * Throws with `code: 'invalid_argument'` or `'invalid_pattern'` for an invalid option or handler, and
  * `'subscriber_limit_exceeded'` at the bus's `maxSubscribers`. No handler is subscribed if it throws.
@@ -165,7 +172,6 @@ export class EventRouter<Bus extends BusLike = BusLike> {
  *     { pattern: { system: 'billing' }, handle: (event) => console.log(event.data) },
  *   ],
  *   onError: console.error,
- *   signal,
  * })
  * ```
  */

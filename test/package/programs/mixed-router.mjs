@@ -1,6 +1,5 @@
 /** A bus of one format under the router of the other: what each handler got, and what of the index is left. */
 import { createRequire } from 'node:module'
-import { setImmediate } from 'node:timers/promises'
 import * as esm from 'resumable-bus'
 import * as esmRouter from 'resumable-bus/router'
 
@@ -16,12 +15,12 @@ async function route({ EventBus }, routers) {
       got.push(`${at}:${id}`)
     }),
   )
-  const [{ AwaitService }] = routers
+  const [{ AwaitService, waitForHandlers }] = routers
   const replies = new AwaitService(bus)
   const reply = replies.await({ type: 'a.accepted', timeoutMs: 20_000 })
   for (const type of ['a.x', 'b.x', 'a.accepted']) bus.publish({ type })
   const { accepted } = await reply
-  while (got.length < 4) await setImmediate()
+  if (!(await waitForHandlers(handles))) throw new Error('the handlers did not finish')
   const timeout = await replies.await({ type: 'none', timeoutMs: 1 }).catch(({ code }) => code)
   for (const { close } of handles) await close()
   return { got: got.sort(), accepted, timeout, left: bus.subscriberCount }
