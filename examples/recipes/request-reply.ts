@@ -1,4 +1,4 @@
-// Manual: docs/reference/router.md
+// Manual: docs/guides/handlers.md
 import { EventBus } from 'resumable-bus'
 import { AwaitService, handleEvents, startRouter } from 'resumable-bus/router'
 

@@ -1,4 +1,4 @@
-// Manual: docs/guides/jobs.md
+// Manual: docs/guides/handlers.md
 import { type BusEvent, type BusLike, followBus } from 'resumable-bus'
 
 export interface Task {

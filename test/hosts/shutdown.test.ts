@@ -109,6 +109,23 @@ describeOnNode24('a shutdown', () => {
     expect(await backend.stored()).toMatchObject([{ type: 'said' }])
   })
 
+  testOnSharedBackends('lets a chain of handlers finish, also for a running request', async (backend) => {
+    const kitchen = `
+      import { startRouter } from 'resumable-bus/router'
+      const isShuttingDown = new Promise((resolve) => stop.signal.addEventListener('abort', resolve))
+      const relay = (pattern, type) => ({ pattern, handle: () => isShuttingDown.then(() => void bus.publish({ type })) })
+      routers.push(startRouter(bus, { handlers: [relay('priced', 'ticket'), relay('said', 'priced')] }))`
+    const app = "const server = (await import('node:http')).createServer(() => {}).listen(3000)"
+    const server = await start(backend, [BUS, app, SAY_ROUTE, SHUT_DOWN, kitchen])
+    for (let n = 0; n < 20; n++) await (await startRequest(`${server.url}/say`))()
+    const finishRequest = await startRequest(`${server.url}/say`)
+
+    await beginShutdown(server)
+    await finishRequest()
+    await expectExit(server)
+    expect((await backend.stored()).filter(({ type }) => type === 'ticket')).toHaveLength(21)
+  })
+
   describe.each(SUBSCRIPTION_SERVERS)('of $file', ({ file, path, socketPath, protocols, messages }) => {
     async function startWith(code: string) {
       const { directory } = project()

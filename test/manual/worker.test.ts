@@ -1,4 +1,4 @@
-/** The worker of docs/guides/jobs.md, as printed. */
+/** The worker of docs/guides/handlers.md, as printed. */
 
 import { describe, expect, test } from 'vitest'
 import * as root from '../../src/index.ts'
@@ -9,7 +9,7 @@ import { until } from '../support/until.ts'
 
 const { runWorker } = importPrinted<{
   runWorker(bus: root.BusLike, task: Task, signal: AbortSignal): Promise<void>
-}>('guides/jobs.md', 'worker.ts', { 'resumable-bus': root })
+}>('guides/handlers.md', 'worker.ts', { 'resumable-bus': root })
 
 /** Outlives each worker, as the application's database would. */
 class Task {
