@@ -286,6 +286,22 @@ function scenarios(agent: Agent, transport: Transport): void {
     },
   )
 
+  // Qwen asks for queued input after a tool call, and gives up after 2 s.
+  test('gets the refusal of an extension during the first turn after a reload', async () => {
+    const own = await deploy({})
+    const before = await start(own)
+    await before.runTurn('say early 5')
+    const after = await before.reload()
+    await after.prompt('touch say late 5')
+    await after.allow()
+    await expectFinished([after], [...turn('say early 5'), ...turn('touch say late 5')])
+    await after.roundTrip()
+    const requests = after.received.filter(({ method, id }) => method !== undefined && id !== undefined)
+    expect(requests.filter(({ id }) => !own.hasResponseTo(id))).toEqual([])
+    if (agent.name === 'qwen')
+      expect(requests.map(({ method }) => method)).toContain('craft/drainMidTurnQueue')
+  })
+
   test('moves a session away and back while another waits for a permission', async () => {
     const own = await deploy({})
     const [page, asking] = [await start(own), await start(own)]

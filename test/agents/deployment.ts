@@ -86,6 +86,11 @@ export class Deployment {
       .map(({ method }) => method)
   }
 
+  /** Whether the current bridge has sent the agent a response to this request. */
+  hasResponseTo(id: unknown): boolean {
+    return this.#sentToAgent.some((message) => message.method === undefined && message.id === id)
+  }
+
   /** Starts a new bridge on the same port. Only what the agent has written to disk survives. */
   async restart(): Promise<void> {
     await this.#stopBridge()

@@ -3,7 +3,7 @@
  *
  * A request goes to all clients in its session, or to all clients if it names none. The first result settles it. An error means only
  * that this client cannot handle it, so the agent gets the error once no other client could respond. The remaining clients receive
- * `$/cancel_request`, and their responses are dropped.
+ * `$/cancel_request`, and their responses are dropped. An error does not wait for a client that lacks the method (client-methods.ts).
  *
  * Streams omit settled requests from their replay, so that no user is asked twice.
  */
@@ -13,6 +13,10 @@ import { cancelledResponse, keyOf, type Message, notification, sessionOf } from 
 import { isExtension, ruleOf } from '../protocol.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ClientConnection } from './client-connection.ts'
+import { ClientMethods, isRefusal } from './client-methods.ts'
+
+/** How long an error waits for a connected client that lacks the method. It may be asleep, or may handle this one call. */
+const LACKING_WAIT_MS = 1000
 
 /** Every client that could respond to a request about the session, or about none. */
 type ClientsIn = (sessionId: string | undefined) => ClientConnection[]
@@ -30,13 +34,17 @@ export interface PendingRequest {
   /** Includes recipients that have left the session. Anyone else's response is for an earlier request with the same ID. */
   readonly sentTo: WeakSet<ClientConnection>
   readonly errors: Map<ClientConnection, Message>
+  /** The clients that the errors no longer wait for. */
+  skipped: ReadonlySet<ClientConnection>
   readonly stopTimer: () => void
+  stopSkipTimer?: () => void
 }
 
 export class AgentRequests {
   readonly #agent: AgentScope
   readonly #clientsIn: ClientsIn
   readonly #pending = new Map<string, PendingRequest>()
+  readonly #methods = new WeakMap<ClientConnection, ClientMethods>()
 
   constructor(agent: AgentScope, clientsIn: ClientsIn) {
     this.#agent = agent
@@ -69,11 +77,15 @@ export class AgentRequests {
     return this.about(sessionId).length > 0
   }
 
+  /** To be called with each new client, before it gets a request. */
+  clientJoined(client: ClientConnection, initializeParams: unknown): void {
+    this.#methods.set(client, new ClientMethods(initializeParams))
+  }
+
   /** Replaces a pending request with the same ID. No client receives it before `deliver`. */
   add(message: Message, sessionId: string | undefined, addressee?: ClientConnection): void {
     this.#remove(message.id)
-    const isPermission = message.method === 'session/request_permission'
-    const timeoutMs = isPermission ? this.#agent.settings.permissionTimeoutMs : Infinity
+    const timeoutMs = isPermission(message) ? this.#agent.settings.permissionTimeoutMs : Infinity
     this.#pending.set(keyOf(message.id), {
       message,
       receivedAt: now(),
@@ -83,6 +95,7 @@ export class AgentRequests {
       recipients: new Set(),
       sentTo: new WeakSet(),
       errors: new Map(),
+      skipped: new Set(),
       stopTimer: after(timeoutMs, () => {
         this.cancel(message.id)
         this.#agent.report('permission_timeout', sessionId)
@@ -115,9 +128,14 @@ export class AgentRequests {
   /** Takes a client's response. True if it settles the request, and is to be forwarded to the agent. */
   settle(client: ClientConnection, response: Message): boolean {
     const request = this.#pending.get(keyOf(response.id))
-    if (!request?.sentTo.has(client)) return false
+    if (!request?.sentTo.has(client)) {
+      this.#methodsOf(client).noteLateResponse(response)
+      return false
+    }
+    this.#methodsOf(client).noteResponse(request.message.method, response)
     if (!('result' in response) && !request.isForActiveClient) {
       request.errors.set(client, response)
+      if (!isPermission(request.message)) this.#skipLacking(request)
       if (!this.#hasFailedEverywhere(request)) return false
     }
     this.#close(request, client)
@@ -129,10 +147,7 @@ export class AgentRequests {
     for (const request of this.about(sessionId)) {
       request.recipients.delete(client)
       if (request.addressee === client) this.cancel(request.message.id)
-      const error = [...request.errors.values()].at(-1)
-      if (!error || !this.#hasFailedEverywhere(request)) continue
-      this.#close(request)
-      this.#agent.peer.send(error)
+      this.#forwardErrorIfFinal(request)
     }
   }
 
@@ -155,24 +170,70 @@ export class AgentRequests {
     return [...this.#pending.values()].filter((request) => request.sessionId === sessionId)
   }
 
-  #hasFailedEverywhere({ errors, sessionId, addressee }: PendingRequest): boolean {
+  #methodsOf(client: ClientConnection): ClientMethods {
+    return this.#methods.get(client) as ClientMethods
+  }
+
+  /** Decided at an error, and not at a disconnect: a client that loses its link meanwhile may have a dialog open. */
+  #skipLacking(request: PendingRequest): void {
+    const { method } = request.message
+    const refusers = [...request.errors].flatMap(([client, error]) =>
+      isRefusal(error) ? [this.#methodsOf(client)] : [],
+    )
+    const lacking = this.#withoutError(request).filter((client) => {
+      const methods = this.#methodsOf(client)
+      return (
+        methods.lacks(method) ||
+        (!client.isAttached && refusers.some((other) => methods.resembles(other, method)))
+      )
+    })
+    request.skipped = new Set(lacking.filter(({ isAttached }) => !isAttached))
+    request.stopSkipTimer?.()
+    if (request.skipped.size === lacking.length) return
+    request.stopSkipTimer = after(LACKING_WAIT_MS, () => {
+      request.skipped = new Set(lacking)
+      this.#forwardErrorIfFinal(request)
+    })
+  }
+
+  #forwardErrorIfFinal(request: PendingRequest): void {
+    const error = [...request.errors.values()].at(-1)
+    if (!error || !this.#hasFailedEverywhere(request)) return
+    this.#close(request)
+    this.#agent.peer.send(error)
+  }
+
+  #hasFailedEverywhere(request: PendingRequest): boolean {
+    return this.#withoutError(request).every((client) => request.skipped.has(client))
+  }
+
+  /** The clients that could still respond. */
+  #withoutError({ errors, sessionId, addressee }: PendingRequest): ClientConnection[] {
     const clients = addressee ? [addressee] : this.#clientsIn(sessionId)
-    return clients.every((client) => errors.has(client))
+    return clients.filter((client) => !errors.has(client))
   }
 
   #close({ message, sessionId, recipients, errors }: PendingRequest, responder?: ClientConnection): void {
     this.#remove(message.id)
     const cancellation = notification('$/cancel_request', { requestId: message.id })
     for (const client of recipients) {
-      if (client !== responder && !errors.has(client)) client.send(cancellation, sessionId)
+      if (client === responder || errors.has(client)) continue
+      this.#methodsOf(client).expectLateResponse(message)
+      client.send(cancellation, sessionId)
     }
   }
 
   #remove(id: unknown): void {
     const key = keyOf(id)
-    this.#pending.get(key)?.stopTimer()
+    const request = this.#pending.get(key)
+    request?.stopTimer()
+    request?.stopSkipTimer?.()
     this.#pending.delete(key)
   }
+}
+
+function isPermission({ method }: Message): boolean {
+  return method === 'session/request_permission'
 }
 
 function chooseRecipients(

@@ -146,6 +146,7 @@ export class Agent implements AgentScope {
     const { id, params } = message
     client.clientName = termsIn(params)?.client
     this.#clients.add(client)
+    this.requests.clientJoined(client, params)
     this.#router.sendCurrentValues(client)
     this.#started ??= this.#start({ ...message, params: withTerms(params, undefined) })
     const { agent, response } = await this.#started

@@ -21,6 +21,8 @@ export interface PageOptions {
   showsOwnPrompts: boolean
   retryMs: number
   clientCapabilities?: object
+  /** Further parameters of `initialize`. */
+  hello?: object
   /** Pages with different queries get different agents. */
   query?: string
   storage?: Map<string, string>
@@ -107,9 +109,9 @@ export class Page {
   }
 
   initialize(): Promise<Message> {
-    const { offers, clientCapabilities = {} } = this.options
+    const { offers, clientCapabilities = {}, hello } = this.options
     const params = offers === 2 ? { info: { name: 'page', version: '1' } } : { clientCapabilities }
-    return within(this.request('initialize', { protocolVersion: offers, ...params }), 'initialize')
+    return within(this.request('initialize', { protocolVersion: offers, ...params, ...hello }), 'initialize')
   }
 
   create(): Promise<Message> {
