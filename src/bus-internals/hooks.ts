@@ -27,7 +27,7 @@ function subscriptionHooks(
     checkLimit: (count) => subscription.checkSubscriberLimit?.(count),
     flush: () => void bus.lastEventId,
     cacheOf: (frame) => subscription.keptOf(frame),
-    whenPublished: (subscription as { [HOOKS]?: BusHooks })[HOOKS]?.whenPublished,
+    inFlight: (subscription as { [HOOKS]?: BusHooks })[HOOKS]?.inFlight,
   }
 }
 

@@ -42,6 +42,14 @@ export interface StateLog {
   beforeRelease(finish: (isReachable: boolean) => void): () => void
 }
 
+/** Waits for what is on its way between a bus and its backend. */
+export interface InFlight {
+  /** Resolves when the publishes that are pending now have been delivered or have failed. */
+  published(): Promise<void>
+  /** On a shared log. Like `bus.catchUp`, but waits for as long as an outage lasts, or until the signal aborts. */
+  catchUp?(signal: AbortSignal): Promise<void>
+}
+
 /** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
 export type Successor = () => BusLike | PromiseLike<BusLike> | undefined
 
@@ -50,7 +58,7 @@ type DiagnosticHandler = (diagnostic: Diagnostic | BackendDiagnostic) => unknown
 /** What other copies and earlier releases of the package read under `HOOKS`. These members must keep their names and signatures. */
 export type BusHooks = Pick<ExtensionPoints, BasicHook> & Partial<Pick<ExtensionPoints, NativeHook>>
 type BasicHook = 'onClose' | 'onUse' | 'onEvent' | 'report' | 'checkLimit' | 'flush' | 'cacheOf'
-/** Missing on a wrapper, except for `whenPublished`. */
+/** Missing on a wrapper, except for `inFlight`. */
 type NativeHook =
   | 'register'
   | 'maxAgeMs'
@@ -59,7 +67,7 @@ type NativeHook =
   | 'hasSmallReplay'
   | 'successor'
   | 'logKey'
-  | 'whenPublished'
+  | 'inFlight'
   | SharedLogHook
 type SharedLogHook = 'readRange' | 'isStale' | 'outage' | 'stateLog'
 
@@ -78,8 +86,8 @@ export abstract class ExtensionPoints {
   declare readRange: ((afterId: number, toId: number) => Promise<BusEvent[]>) | undefined
   /** Only on a writable shared log. */
   declare stateLog: (() => StateLog) | undefined
-  /** Resolves when the publishes that are pending now have been delivered or have failed. Only on a bus with a backend. */
-  declare whenPublished: (() => Promise<void>) | undefined
+  /** Only on a bus with a backend. */
+  declare inFlight: InFlight | undefined
   /** The key of its log, for error messages. Only on a built-in backend. */
   declare logKey: string | undefined
   /** Set by a registry that has closed the bus for idleness. */

@@ -100,6 +100,18 @@ export function waitingForHandlers({ open, has }: World): void {
     expect(await result).toBe(true)
   })
 
+  it('finishes a chain that goes through onError', async () => {
+    const { bus } = await open()
+    const { printed, printer } = printerOn(bus)
+    const onError = async (data: unknown) => {
+      for (let n = 0; n < 50; n++) await turn()
+      void bus.publish({ type: 'ticket', data })
+    }
+    const failing = handleEvents(bus, { type: 'order', onError }, ({ data }) => Promise.reject(data))
+    send(bus, 'order', 3)
+    expect([await waitForHandlers([printer, failing], NEVER), printed]).toEqual([true, range(1, 3)])
+  })
+
   it('resolves with true after the last event of a bus that has ended', async () => {
     const { bus } = await open()
     const { printed, printer } = printerOn(bus)

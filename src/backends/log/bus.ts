@@ -44,6 +44,7 @@ import { PublishQueue } from './publish-queue.ts'
 import { readOnlyLog } from './read-only-log.ts'
 import { readRange } from './read-range.ts'
 import { LogReplay } from './replay.ts'
+import { retryRead } from './retry-read.ts'
 import type { SharedLog } from './shared-log.ts'
 import { StateStore } from './state-store.ts'
 import { LogSubscription } from './subscription.ts'
@@ -155,7 +156,10 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     core.logKey = tail.backend.log.logKey
     core.outage = tail.outage
     core.isStale = () => tail.isStale
-    core.whenPublished = () => queue.whenSettled()
+    core.inFlight = {
+      published: () => queue.whenSettled(),
+      catchUp: (signal) => retryRead(tail, () => tail.catchUp(signal), signal),
+    }
     core.readRange = (afterId, toId) => readRange(tail, afterId, toId)
     if (!options.readOnly) core.stateLog = () => this.#stateStore()
     tail.backend.health.onChange = (diagnostic) => core.report(diagnostic)

@@ -64,7 +64,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const { ring } = core
     core.logKey = key
     core.flush = () => file.queue.settle()
-    core.whenPublished = () => this.#whenDelivered(log.lastId)
+    core.inFlight = { published: () => this.#whenDelivered(log.lastId) }
     this.inheritedId = lastId
     this.#file = file
     this.#log = log

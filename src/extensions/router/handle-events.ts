@@ -406,10 +406,13 @@ export class Subscriber implements GroupMember {
 
   /** Calls a user's callback. What it throws or rejects with goes to the bus's owner. */
   async #callUser(callback: () => unknown): Promise<void> {
+    this.#group.reports++
     try {
       await callback()
     } catch (error) {
       hooksOf(this.#bus).report({ type: 'callback_error', error })
     }
+    this.#group.reports--
+    this.#group.notifyChange()
   }
 }

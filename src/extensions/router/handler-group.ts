@@ -77,6 +77,8 @@ export class HandlerGroup implements HandlerProgress {
   isCurrentWaiting = false
   /** The subscription of a handler has ended with an error. */
   hasFailed = false
+  /** Calls of `onError` and `onGap` that have not finished. */
+  reports = 0
   readonly #wasStopped: () => boolean
   #listeners: Set<() => void> | undefined
   #lastTicket = 0
@@ -91,7 +93,7 @@ export class HandlerGroup implements HandlerProgress {
   }
 
   get isBusy(): boolean {
-    return this.calls.size > 0 || [...this.subscribers].some(({ isScheduled }) => isScheduled)
+    return this.calls.size + this.reports > 0 || [...this.subscribers].some(({ isScheduled }) => isScheduled)
   }
 
   get isReplaying(): boolean {

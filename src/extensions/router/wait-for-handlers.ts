@@ -21,9 +21,9 @@ const RETRY_MS = 100
  * Waits until the listed routers and results of `handleEvents` have finished their work, as before a shutdown or in a test. It stops
  * nothing, and ignores handlers that are not listed.
  *
- * Resolves with true once none of them has a running call or a queued event, and their buses have delivered the pending publishes and
- * caught up after the last call. A chain of listed handlers therefore finishes, even across buses or if a handler does not await its
- * publish.
+ * Resolves with true once none of them has a running call (also of `onError` or `onGap`) or a queued event, and their buses have delivered
+ * the pending publishes and caught up after the last call. A chain of listed handlers therefore finishes, even across buses or if a
+ * handler does not await its publish.
  *
  * Resolves with false after `timeoutMs` milliseconds (default: 10,000; `Infinity` for no limit). Also resolves with false if one of
  * them was stopped or its bus closed, once the others have finished. Rejects only with `code: 'invalid_argument'`.
@@ -127,7 +127,7 @@ async function catchUp(buses: readonly BusLike[], signal: AbortSignal): Promise<
   const published = await Promise.all(buses.map(waitForPublishes))
   if (published.includes(false) || signal.aborted) return false
   // The public method cannot be aborted, and would keep its timer during an outage.
-  await Promise.all(buses.map((bus) => hooksOf(bus).stateLog?.().catchUp(signal) ?? bus.catchUp?.()))
+  await Promise.all(buses.map((bus) => hooksOf(bus).inFlight?.catchUp?.(signal) ?? bus.catchUp?.()))
   return true
 }
 
@@ -135,7 +135,7 @@ async function catchUp(buses: readonly BusLike[], signal: AbortSignal): Promise<
 async function waitForPublishes(bus: BusLike): Promise<boolean> {
   const hooks = hooksOf(bus)
   hooks.flush()
-  if (!hooks.whenPublished) return !hooks.stateLog?.().isPublishing
-  await hooks.whenPublished()
+  if (!hooks.inFlight) return !hooks.stateLog?.().isPublishing
+  await hooks.inFlight.published()
   return true
 }

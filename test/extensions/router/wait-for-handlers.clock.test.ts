@@ -82,16 +82,19 @@ describe('on a shared log', () => {
     return { server, bus, router: startRouter(bus, { handlers: [{ pattern: '*', handle() {} }] }) }
   }
 
-  test('an outage costs one timer, which the timeout removes', async () => {
-    const { server, router } = await setUp()
-    server.kill()
-    const timers = vi.getTimerCount()
-    const result = waitForHandlers([router], 50)
-    await passWithTurns(49)
-    expect(vi.getTimerCount()).toBe(timers + 1)
-    await pass(1)
-    expect([await result, vi.getTimerCount()]).toEqual([false, timers])
-  })
+  test.each([false, true])(
+    'an outage costs one timer, which the timeout removes (readOnly: %s)',
+    async (readOnly) => {
+      const { server, router } = await setUp({}, { readOnly })
+      server.kill()
+      const timers = vi.getTimerCount()
+      const result = waitForHandlers([router], 50)
+      await passWithTurns(49)
+      expect(vi.getTimerCount()).toBe(timers + 1)
+      await pass(1)
+      expect([await result, vi.getTimerCount()]).toEqual([false, timers])
+    },
+  )
 
   test.each([false, true])('a refused request is repeated after a pause (readOnly: %s)', async (readOnly) => {
     const request = vi.fn<Required<LogFaults>['request']>(() => 'delivered')
