@@ -122,12 +122,13 @@ export class AwaitService<Bus extends BusLike = BusLike> {
   ): ReplyWaiter<Matched<EventIn<Bus>, Type>> {
     const checked = readOptions(options as AwaitOptions<Bus>, AWAIT_RULES)
     const { system, type, since } = checked
-    const pattern = parseEventPattern({ system, type })
+    const key = JSON.stringify([system, type])
+    const pattern = this.#groups.get(key)?.pattern ?? parseEventPattern({ system, type })
     if (this.#isStopped) throw stoppedError('the service')
     const waiter = new Waiter(this.#bus, checked)
     // Its signal had aborted.
     if (waiter.hasEnded) return waiter
-    const join = () => this.#groupFor(JSON.stringify([system, type]), pattern).add(waiter)
+    const join = () => this.#groupFor(key, pattern).add(waiter)
     try {
       if (since === undefined) join()
       else this.#search(waiter, since, pattern, join)
@@ -201,12 +202,14 @@ export class AwaitService<Bus extends BusLike = BusLike> {
 
 /** Waiters for the same system and type, which share a subscription. */
 class WaiterGroup {
+  readonly pattern: readonly PatternSegment[]
   readonly #byPath = new Map<string | undefined, Set<Waiter>>()
   readonly #subscription: Subscription
   readonly #onEmpty: () => void
 
   /** `onEmpty` is called when the last waiter has left. The group must not be used any more then. */
   constructor(bus: BusLike, pattern: readonly PatternSegment[], onEmpty: () => void) {
+    this.pattern = pattern
     this.#onEmpty = onEmpty
     this.#subscription = listen(bus, pattern, (event) => {
       this.#offer(event, event.path)

@@ -76,7 +76,7 @@ export class Waiter {
   }
 
   close(): void {
-    this.fail(stoppedError('the waiter'))
+    if (!this.hasEnded) this.fail(stoppedError('the waiter'))
   }
 
   [dispose](): void {
