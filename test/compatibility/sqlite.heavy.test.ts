@@ -4,6 +4,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { createSqliteBus, type SqliteBus } from '../../src/backends/sqlite/index.ts'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
+import { range } from '../support/bus/frames.ts'
 import { publishNotes, TestFile } from '../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../support/sqlite/database.ts'
 import { FIXTURES, fixturesOf, RELEASES } from './fixtures.ts'
@@ -138,6 +139,17 @@ describe.each(RELEASES)('%s', (release) => {
     old.close()
     expect(file.rows()).not.toContain('secret')
     expect(pay(file.open(), 'secret')?.id).toBe(10)
+  })
+
+  test.each(['opens the file', 'joins'])('shares a long log as the copy that %s', async (role) => {
+    const file = TestFile.forTest()
+    const writer = file.open()
+    for (let n = 0; n < 30; n++) writer.publish({ type: 'line', data: 'x'.repeat(70_000) })
+    file.close()
+    const buses = role === 'joins' ? [file.open(), openOld(file)] : [openOld(file), file.open()]
+    for (const bus of buses) bus.publish({ type: 'line' })
+    for (const bus of buses)
+      expect((await replayOf(bus, bus.epoch)).map(({ id }) => id)).toEqual(range(1, 32))
   })
 
   test('as a copy that joins, gets a keyed event once, without its key', async () => {

@@ -17,6 +17,7 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
           'guest',
           'unusable-events',
           'losses',
+          'opening',
           'restart',
           'sharing',
           'states',

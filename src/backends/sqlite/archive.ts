@@ -40,6 +40,12 @@ export class Archive implements RingArchive {
     this.bytes += bytes
   }
 
+  /** Counts the stored events from this ID on that were never read, as far as the ring has room. Only for a ring that does not measure. */
+  extendTo(firstId: number): void {
+    const { lastId, size } = this.#ring
+    this.size = Math.min(lastId + 1 - firstId, this.#limits.ringSize) - size
+  }
+
   dropOldest(): void {
     const sizes = this.#sizes
     this.bytes -= sizes.at(-this.size--) ?? 0

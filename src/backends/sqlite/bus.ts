@@ -58,7 +58,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const file = EventFile.open(source, durability)
     const maxAgeMs = bus.maxAgeMs < Infinity ? bus.maxAgeMs : 0
     if (maxAgeMs > 0 && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
-    const { log, firstId, lastId, hasEnded, pages } = openLog(file, key, ttlMs, maxAgeMs)
+    const { log, firstId, lastId, hasEnded, pages, newestPages } = openLog(file, key, ttlMs, maxAgeMs)
     super({ ...bus, epoch: log.epoch, startAfterId: lastId } as EventBusOptions)
     const core = coreOf(this as BusLike)
     const { ring } = core
@@ -95,7 +95,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     }
     log.readers.add(this.#reader)
     try {
-      this.#restore(pages)
+      // The ring's byte and age limits need the size and time of every event.
+      const needsAll = bus.measured || maxAgeMs > 0
+      this.#restore(newestPages && !needsAll ? newestPages(RESTORED_LENGTH) : pages)
+      if (!needsAll) this.#archive.extendTo(firstId)
     } catch (error) {
       this.close()
       throw error
@@ -103,7 +106,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     if (hasEnded) super.end()
   }
 
-  /** Passes every event through the ring, whose limits need its size and time, and archives all but the newest. */
+  /** Passes the events through the ring, and archives all but the newest. */
   #restore(pages: Iterable<LogPage>): void {
     const kept: LogPage[] = []
     let length = 0

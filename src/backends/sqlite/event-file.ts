@@ -21,7 +21,7 @@ import { LogExpiry } from './log-expiry.ts'
 import type { KeptState, LogReader, OpenLog } from './open-log.ts'
 import { parseEvents } from './parse-events.ts'
 import { type PinnedDatabase, pinDatabase } from './pin.ts'
-import { boundsOf, type LogPage, pagesOf } from './read-log.ts'
+import { boundsOf, type LogPage, newestPagesOf, pagesOf } from './read-log.ts'
 import { RowCache } from './row-cache.ts'
 import { type LogRow, Tables, UNSAVED_ID } from './tables.ts'
 import { WriteQueue } from './write-queue.ts'
@@ -56,6 +56,8 @@ export interface OpenedLog {
   readonly hasEnded: boolean
   /** The events from `firstId` to `lastId`. Iterating throws `SqliteBusError`. */
   readonly pages: Iterable<LogPage>
+  /** Like `pages`, but may leave out all but the last `length` characters. Missing if an older copy of the package opened the file. */
+  newestPages?(length: number): Iterable<LogPage>
 }
 
 /** Its public members are what another copy of the package can use. */
@@ -226,8 +228,15 @@ export class EventFile {
       if (!known && log.earlierEpochs?.size)
         this.#deferred.runOrAdd(`epochs ${key}`, () => this.#tables.endEarlierEpochs(number, lastId))
       const firstId = Math.max(bounds.firstId, bounds.expiredId + 1)
-      const pages = this.#pages(log, firstId - 1, lastId)
-      const result = read({ log, firstId, lastId, hasEnded: has_ended === 1, pages })
+      const result = read({
+        log,
+        firstId,
+        lastId,
+        hasEnded: has_ended === 1,
+        pages: this.#withErrors(pagesOf(this.#tables, log, firstId - 1, lastId)),
+        newestPages: (length) =>
+          this.#withErrors(newestPagesOf(this.#tables, log, firstId - 1, lastId, length)),
+      })
       log.lastMaxAgeMs = maxAgeMs
       this.#logs.set(key, log)
       this.#ages.watchHeld(log)
@@ -252,9 +261,10 @@ export class EventFile {
     return row
   }
 
-  *#pages(log: OpenLog, afterId: number, lastId: number): Generator<LogPage> {
+  /** Turns the errors of reading into `SqliteBusError`. */
+  *#withErrors(pages: Iterable<LogPage>): Generator<LogPage> {
     try {
-      yield* pagesOf(this.#tables, log, afterId, lastId)
+      yield* pages
     } catch (error) {
       throw errorOf(error, this.name)
     }
@@ -365,7 +375,7 @@ export class EventFile {
     const { firstId, lastId } = boundsOf(this.#tables, log.number)
     // Events are missing where the log was written to without the projection.
     if (lastEventId + 1 < firstId || lastEventId > lastId) return undefined
-    const events = eventsOf(this.#pages(log, lastEventId, lastId))
+    const events = eventsOf(this.#withErrors(pagesOf(this.#tables, log, lastEventId, lastId)))
     return { data: saved && JSON.parse(saved.json), lastEventId, events }
   }
 

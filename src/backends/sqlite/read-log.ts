@@ -2,7 +2,7 @@
 
 import { lastIdOf } from './delete-events.ts'
 import type { OpenLog } from './open-log.ts'
-import { idsOfRow, missingEvent, parseEvents, type StoredEvents } from './parse-events.ts'
+import { type EventRow, idsOfRow, missingEvent, parseEvents, type StoredEvents } from './parse-events.ts'
 import { keysOf } from './stored-keys.ts'
 import { EXPIRED_TIME, type Tables } from './tables.ts'
 
@@ -34,17 +34,46 @@ export function boundsOf(tables: Tables, log: number): LogBounds {
 /** The events with `afterId < id <= lastId`, all of which must be stored. `lastId` ends a row. */
 export function* pagesOf(tables: Tables, log: OpenLog, afterId: number, lastId: number): Generator<LogPage> {
   for (let position = afterId; position < lastId; ) {
-    const rows = tables.rowsAfter(log.number, position, lastId, PAGE_BYTES)
-    const page = parseEvents(rows, log.epoch)
-    const start = page.events.findIndex(({ id }) => id === position + 1)
-    if (start < 0) throw missingEvent(position + 1)
+    const page = pageOf(tables.rowsAfter(log.number, position, lastId, PAGE_BYTES), log.epoch, position)
+    if (page.events[0]?.id !== position + 1) throw missingEvent(position + 1)
     position = page.lastId
-    yield {
-      events: page.events.slice(start),
-      times: page.times.slice(start),
-      keys: keysOf(rows),
-      lastId: position,
-      length: rows.reduce((sum, { json }) => sum + json.length, 0),
-    }
+    yield page
+  }
+}
+
+/**
+ * Like `pagesOf`, but starts at about `length` characters before the end, unless the older rows need a closer look: only parsing finds
+ * their idempotency keys, and tells whether they are damaged.
+ */
+export function* newestPagesOf(
+  tables: Tables,
+  log: OpenLog,
+  afterId: number,
+  lastId: number,
+  length: number,
+): Generator<LogPage> {
+  const newest: LogPage[] = []
+  let position = lastId
+  for (let left = length; left > 0 && position > afterId; ) {
+    const page = pageOf(tables.lastRowsAfter(log.number, afterId, position, PAGE_BYTES), log.epoch, afterId)
+    if (page.events.at(-1)?.id !== position) throw missingEvent(position)
+    position -= page.events.length
+    left -= page.length
+    newest.unshift(page)
+  }
+  if (tables.hasKeyOrDamage(log.number, afterId + 1, position)) yield* pagesOf(tables, log, afterId, position)
+  yield* newest
+}
+
+/** The first row may also have events up to `afterId`, which are left out. */
+function pageOf(rows: readonly EventRow[], epoch: string, afterId: number): LogPage {
+  const { events, times, lastId } = parseEvents(rows, epoch)
+  const start = Math.max(afterId - (lastId - events.length), 0)
+  return {
+    events: events.slice(start),
+    times: times.slice(start),
+    keys: keysOf(rows),
+    lastId,
+    length: rows.reduce((sum, { json }) => sum + json.length, 0),
   }
 }

@@ -10,6 +10,9 @@ import type { EventRow } from './parse-events.ts'
 /** An event's data cannot match: `JSON.stringify` repeats no member, and escapes the quotes in strings. */
 const KEYED_EVENT = /\{"id":(\d+),"v":("(?:[^"\\]|\\.){1,1536}"),"v":1,/g
 
+/** A row without this text has no key. */
+export const AFTER_KEY = '","v":1,'
+
 export function withKey(json: string, key: string | undefined): string {
   if (key === undefined) return json
   const afterId = json.indexOf(',')
@@ -20,7 +23,7 @@ export function withKey(json: string, key: string | undefined): string {
 export function keysOf(rows: readonly EventRow[]): Map<number, string> {
   const keys = new Map<number, string>()
   for (const { json } of rows) {
-    if (!json.includes('","v":1,')) continue
+    if (!json.includes(AFTER_KEY)) continue
     for (const [, id, key] of json.matchAll(KEYED_EVENT)) keys.set(Number(id), JSON.parse(key as string))
   }
   return keys

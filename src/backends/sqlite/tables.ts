@@ -17,6 +17,7 @@ import type { StatePosition } from '../../extensions/snapshot/states-behind.ts'
 import { createError } from '../../util/errors.ts'
 import type { Connection } from './connection.ts'
 import type { EventRow } from './parse-events.ts'
+import { AFTER_KEY } from './stored-keys.ts'
 
 /** Of the tables. A file with a higher one is refused. */
 export const TABLES_VERSION = 1
@@ -411,6 +412,37 @@ export class Tables {
       if (end && end.place >= first) return this.#rows([[first, end.place]], 'ORDER BY place')
     }
     return []
+  }
+
+  /** Like `rowsAfter`, from the other end: consecutive rows up to the one that ends with `lastId`. */
+  lastRowsAfter(log: number, id: number, lastId: number, bytes: number): EventRow[] {
+    const sql = `
+      WITH RECURSIVE page (place, bytes) AS (
+        SELECT ?, 0
+        UNION ALL
+        SELECT next.place, page.bytes + length(CAST(next.json AS BLOB)) FROM page CROSS JOIN main.resumable_bus_events AS next
+        WHERE next.place = (SELECT max(place) FROM main.resumable_bus_events WHERE place < page.place AND place >= ?) AND page.bytes < ?
+      )
+      SELECT min(place) AS place FROM page`
+    const span = spansOf(log, id + 1, lastId).at(-1)
+    if (!span) return []
+    const [first, last] = span
+    const [start] = this.connection.all<{ place: number }>(sql, last + 1, first, bytes)
+    return start ? this.#rows([[start.place, last]], 'ORDER BY place') : []
+  }
+
+  /**
+   * Whether a row that ends within these IDs may have an idempotency key, or has lost its end. Reads all their pages from the disk, so it
+   * also throws for a damaged one.
+   */
+  hasKeyOrDamage(log: number, firstId: number, lastId: number): boolean {
+    // The first pattern only saves time: SQLite stops at each occurrence of a pattern's first character, and JSON is full of quotes.
+    const sql = `
+      SELECT 1 FROM main.resumable_bus_events WHERE place BETWEEN ? AND ?
+      AND (substr(CAST(json AS BLOB), -2) IS NOT CAST('}]' AS BLOB) OR (json GLOB '*v":"*' AND json GLOB ?)) LIMIT 1`
+    return spansOf(log, firstId, lastId).some(
+      (span) => this.connection.all(sql, ...span, `*${AFTER_KEY}*`).length > 0,
+    )
   }
 
   /** The first row that is not marked as expired, in a log that ends with `lastId`. */
