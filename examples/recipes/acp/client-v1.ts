@@ -47,7 +47,10 @@ app.onNotification(
 const stream = createAcpWebSocketStream('/acp', { state: sessionStorage })
 const { agent, closed } = app.connect(stream)
 void closed.then(() => report('The agent has stopped. Reload the page.'))
-await agent.request('initialize', { protocolVersion: PROTOCOL_VERSION, clientCapabilities: {} })
+await agent.request('initialize', {
+  protocolVersion: PROTOCOL_VERSION,
+  clientInfo: { name: 'page', version: '1' },
+})
 let opened: Promise<string>
 void open()
 

@@ -184,10 +184,10 @@ export class AgentRequests {
       const methods = this.#methodsOf(client)
       return (
         methods.lacks(method) ||
-        (!client.isAttached && refusers.some((other) => methods.resembles(other, method)))
+        (isDisconnected(client) && refusers.some((other) => methods.resembles(other, method)))
       )
     })
-    request.skipped = new Set(lacking.filter(({ isAttached }) => !isAttached))
+    request.skipped = new Set(lacking.filter(isDisconnected))
     request.stopSkipTimer?.()
     if (request.skipped.size === lacking.length) return
     request.stopSkipTimer = after(LACKING_WAIT_MS, () => {
@@ -230,6 +230,10 @@ export class AgentRequests {
     request?.stopSkipTimer?.()
     this.#pending.delete(key)
   }
+}
+
+function isDisconnected({ isAttached, isArriving }: ClientConnection): boolean {
+  return !isAttached && !isArriving
 }
 
 function isPermission({ method }: Message): boolean {

@@ -187,6 +187,16 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
   })
 })
 
+test('an error waits for a client of the same program that has yet to open its first stream', async () => {
+  const { site, other, waitOf } = await start({ version: 1, transport: 'HTTP' })
+  await other.close()
+  const params = { protocolVersion: 1, clientCapabilities: {} }
+  const body = JSON.stringify({ jsonrpc: '2.0', id: 0, method: 'initialize', params })
+  const headers = { 'content-type': 'application/json' }
+  await site.bridge.handleRequest(new Request('http://host/acp', { method: 'POST', headers, body }))
+  expect(await waitOf({ params: { sessionId: undefined } })).toBe('long')
+})
+
 describe('beyond what the bridge remembers, an error waits', () => {
   const setup: Setup = { version: 1, transport: 'WebSocket' }
 
