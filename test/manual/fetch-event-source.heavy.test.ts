@@ -111,6 +111,18 @@ describe('the recipe', () => {
     expect(ids).toEqual([])
   })
 
+  test.each([
+    { type: 'stream_ended', data: {} },
+    { type: 'stream_error', data: { code: 'gone' } },
+    { type: 'stream_error', data: { code: 'session_taken_over' } },
+  ])('does not reconnect after %j', async (frame) => {
+    const { done, ids } = await start(readEvents, busWithOneEvent(), (_, res) =>
+      res.writeHead(200, { 'content-type': 'text/event-stream' }).end(`data: ${JSON.stringify(frame)}\n\n`),
+    )
+    await done
+    expect(ids).toEqual([])
+  })
+
   test('disconnects when it is closed', async () => {
     const bus = busWithOneEvent()
     const { done, close, ids } = await start(readEvents, bus, (req, res) => serveSse(bus, req, res))

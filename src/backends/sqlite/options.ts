@@ -19,7 +19,7 @@ export type SqliteDiagnostic = Diagnostic | BackendDiagnostic
 export interface SqliteBusOptions extends Omit<EventBusOptions, 'epoch' | 'startAfterId' | 'onDiagnostic'> {
   /**
    * Receives the diagnostics of `EventBus`, `backend_unavailable` when the file cannot be read or written, and
-   * `backend_available` when it works again. Exceptions are ignored.
+   * `backend_available` when it works again. Its exceptions are printed.
    */
   onDiagnostic?: BackendDiagnosticCallback | undefined
   /**

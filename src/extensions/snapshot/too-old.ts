@@ -15,7 +15,7 @@ export function snapshotTooOld(bus: BusLike, lastEventId: number, storeAs?: stri
     storeAs === undefined
       ? 'pass storeAs or load to createProjection (both, with maxAgeMs), increase ringSize, or await bus.catchUp() before you read bus.lastEventId'
       : 'pass a load function that rebuilds the state, or see "Recovering an outdated state" in the manual. ' +
-        'To prevent this, raise ringSize and maxRingBytes for every writer'
+        'To prevent this, raise ringSize and maxRingBytes wherever the bus is opened'
   const message = `the bus no longer has all events after ${lastEventId}, the last one in the state${name}${log}${missing}: ${remedy}`
   return createError('snapshot_too_old', message)
 }

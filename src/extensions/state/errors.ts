@@ -35,8 +35,8 @@ export function printRingNotice(maxEntries: number): void {
   if (hasPrintedRingNotice) return
   hasPrintedRingNotice = true
   printUnhandled(
-    `with the default ringSize, a storeAs state can fall at most ${maxEntries} events behind its log, as during an import by a script. ` +
-      'Beyond that, its projection fails with snapshot_too_old. Set the same ringSize for every writer, large enough for your largest import, ' +
+    `with the default ringSize, a storeAs state can fall at most ${maxEntries} events behind its log, as when a script publishes in bulk. ` +
+      'Beyond that, its projection fails with snapshot_too_old. Set the same ringSize wherever the bus is opened, large enough for your largest burst, ' +
       'or pass a load function that rebuilds the state',
   )
 }
