@@ -15,7 +15,7 @@ import { startNchan } from './harness/nchan-server.mjs'
 import { fail, forkCompanion } from './harness/tools.mjs'
 
 const bus = { name: '1,000 clients', start: nodeServer(serveBus) }
-const socketWrite = { name: 'Bare `socket.write`', start: nodeServer(writeToSockets) }
+const socketWrite = { name: 'Bare `socket.write` (not chunked)', start: nodeServer(writeToSockets) }
 const large = { clients: 10_000, events: 2 }
 
 export default {
@@ -29,6 +29,7 @@ export default {
       unit: 'µs',
       subject: bus,
       baselines: [
+        { name: 'Bare `res.write`', start: nodeServer(writeToResponses) },
         socketWrite,
         { name: 'nchan', start: startNchan },
         { name: '`ws` (cannot replay)', start: nodeServer(sendToWebSockets), upgrades: true },
@@ -98,20 +99,31 @@ function serveBus({ clients }) {
   return { publish: (input) => bus.publish(input), subscribe: (req, res) => serveSse(bus, req, res) }
 }
 
-/** The same bytes as `serveSse`, encoded once. Like those, they need no chunked coding. */
+/** Node's floor: the same bytes as `serveSse`, encoded once, and with the same chunked coding. */
+function writeToResponses() {
+  return writeBare((res) => res)
+}
+
+/** Bypasses the response, and so saves the chunked coding, by which a client tells a crash from the end of a stream. */
 function writeToSockets() {
-  const sockets = []
+  return writeBare((res) => {
+    res.useChunkedEncodingByDefault = false
+    return res.socket
+  })
+}
+
+function writeBare(outputOf) {
+  const outputs = []
   let id = 0
   return {
     publish({ type, data }) {
       const json = JSON.stringify({ id: ++id, v: 1, type, data })
       const bytes = Buffer.from(`id: ${EPOCH}:${id}\nevent: ${type}\ndata: ${json}\n\n`)
-      for (const socket of sockets) socket.write(bytes)
+      for (const output of outputs) output.write(bytes)
     },
     subscribe(_req, res) {
-      res.useChunkedEncodingByDefault = false
+      outputs.push(outputOf(res))
       res.writeHead(200, { 'content-type': 'text/event-stream' }).write('retry: 3000\n\n')
-      sockets.push(res.socket)
     },
   }
 }

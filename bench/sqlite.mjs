@@ -4,6 +4,8 @@ import Database from 'libsql'
 import { createSqliteBus } from '../dist/sqlite.js'
 import { temporaryDatabase } from './harness/tools.mjs'
 
+const TEXT = 'a payload of some length, as an agent would stream it'
+
 const bus = { name: 'SQLite bus', open: openBus }
 const inserts = { name: 'Bare inserts', open: openTable }
 
@@ -29,19 +31,25 @@ export default [
     prepare,
     rows: [{ title: '… in bursts of 16', unit: 'µs', subject: bus, baselines: [inserts] }],
   },
-  {
-    section: 'SQLite',
-    sampling: { rounds: 2, warmups: 2, samples: 7 },
-    options: { burst: 16, reopens: true },
-    prepare,
-    rows: [{ title: 'Opening 8,000 events, CPU', unit: 'ms', subject: bus }],
-  },
+  opening('Opening 8,000 events, CPU'),
+  opening('… 200,000 events', { ringSize: 200_000 }),
+  opening('… 8,000 events of 10 KB', { text: TEXT.padEnd(10_000, TEXT) }),
 ]
 
-async function prepare({ open, burst, count, reopens = false }) {
+function opening(title, options) {
+  return {
+    section: 'SQLite',
+    sampling: { rounds: 2, warmups: 2, samples: 7 },
+    options: { burst: 16, reopens: true, ...options },
+    prepare,
+    rows: [{ title, unit: 'ms', subject: bus }],
+  }
+}
+
+async function prepare({ open, burst, count, reopens = false, ringSize = 8000, text = TEXT }) {
   const file = temporaryDatabase()
-  let contender = open(file)
-  const input = { type: 'tick', data: { text: 'a payload of some length, as an agent would stream it' } }
+  let contender = open(file, ringSize)
+  const input = { type: 'tick', data: { text } }
 
   async function run(events) {
     for (let left = events; left > 0; left -= burst) {
@@ -50,13 +58,13 @@ async function prepare({ open, burst, count, reopens = false }) {
     }
   }
 
-  await run(9000)
+  await run(ringSize + 1000)
   return {
     async sample() {
       if (reopens) {
         contender.close()
         const before = process.cpuUsage()
-        contender = open(file)
+        contender = open(file, ringSize)
         return cpuTime(before) / 1000
       }
       const before = process.cpuUsage()
@@ -72,11 +80,11 @@ function cpuTime(before) {
   return user + system
 }
 
-function openBus(file) {
+function openBus(file, ringSize) {
   const database = new Database(file)
   // The default of the bus. On a connection with another setting, it would switch before and after each commit.
   database.exec('PRAGMA synchronous = NORMAL')
-  const bus = createSqliteBus({ database, key: 'bus' })
+  const bus = createSqliteBus({ database, key: 'bus', ringSize })
   return {
     publish(input, count) {
       for (let n = 0; n < count; n++) bus.publish(input)

@@ -94,9 +94,9 @@ export function toMarkdown({ command, machine, quick, rows, failed }) {
 
 /**
  * The documentation page.
- * @param {{ machine: string, rows: object[], charts: object[] }} results
+ * @param {{ machines: string[], rows: object[], charts: object[] }} results
  */
-export function toPage({ machine, rows, charts }) {
+export function toPage({ machines, rows, charts }) {
   const behind = wherePeersLead(rows)
   const blocks = [
     '# Benchmarks',
@@ -111,7 +111,8 @@ export function toPage({ machine, rows, charts }) {
           `No other library or server beats the Result column by more than ${LEAD_PERCENT}% in these measurements.`,
         ]),
     '## Method',
-    `Every figure is from one run of \`npm run bench -- --write\` on ${machine}.`,
+    'Each row is from one run of `npm run bench -- --write`, so compare figures only within a row. The runs were on:',
+    machines.map((machine) => `- ${machine}`).join('\n'),
     METHOD,
   ]
   return `${blocks.join('\n\n')}\n`
@@ -172,7 +173,8 @@ function ratioOf(value, other) {
   return printed(value) / printed(other)
 }
 
-function quantity({ median, quartiles: [low, high] = [] }, unit) {
+function quantity({ median, quartiles: [low, high] = [], printed }, unit) {
+  if (printed) return printed
   const range =
     high - low > (Math.abs(median) * NOISE_PERCENT) / 100 ? ` [${number(low)}–${number(high)}]` : ''
   return `${number(median)} ${median === 1 ? (SINGULAR[unit] ?? unit) : unit}${range}`

@@ -1,15 +1,15 @@
-/** Writes the pages and charts of a complete run. */
+/** Writes the pages and charts from the rows of all benchmarks. */
 import { writeFileSync } from 'node:fs'
 import { chartsOf, toChart } from './chart.mjs'
 import { toFullResults, toPage } from './report.mjs'
 
-const PAGE = new URL('../../docs/internals/benchmarks.md', import.meta.url)
-const FULL_RESULTS = new URL('../results.md', import.meta.url)
+export const PAGE = new URL('../../docs/internals/benchmarks.md', import.meta.url)
+export const FULL_RESULTS = new URL('../results.md', import.meta.url)
 
-/** @param {{ machine: string, rows: object[] }} run */
-export function writeResults({ machine, rows }) {
+/** @param {{ machines: string[], rows: object[] }} run */
+export function writeResults({ machines, rows }) {
   const charts = chartsOf(rows)
   for (const chart of charts) writeFileSync(new URL(chart.file, PAGE), toChart(chart))
-  writeFileSync(PAGE, toPage({ machine, rows, charts }))
+  writeFileSync(PAGE, toPage({ machines, rows, charts }))
   writeFileSync(FULL_RESULTS, toFullResults(rows))
 }

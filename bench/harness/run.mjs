@@ -2,6 +2,7 @@
 import { availableParallelism, loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
 import { benchmarkFiles, loadVariants } from './benchmark.mjs'
+import { withRecorded } from './recorded.mjs'
 import { startRedis } from './redis-server.mjs'
 import { describeMachine, toMarkdown } from './report.mjs'
 import { writeResults } from './results.mjs'
@@ -21,9 +22,7 @@ const { values: flags } = parseArgs({
     'cpu-prof': { type: 'string' },
   },
 })
-if (flags.write && (flags.quick || flags.only.some(Boolean))) {
-  fail('--write needs a complete run, without --quick or --only')
-}
+if (flags.write && flags.quick) fail('--write cannot be combined with --quick')
 const available = benchmarkFiles()
 for (const text of flags.only) {
   if (!available.some((file) => file.includes(text))) {
@@ -58,7 +57,7 @@ const command = args.length > 0 ? `npm run bench -- ${args.join(' ')}` : 'npm ru
 const run = { command, machine: describeMachine(), quick: flags.quick, rows, failed: [...failed] }
 console.log(flags.json ? JSON.stringify(run, null, 2) : toMarkdown(run))
 if (failed.size > 0) process.exitCode = 1
-else if (flags.write) writeResults(run)
+else if (flags.write) writeResults(await withRecorded(run))
 
 async function measure({ file, variant, benchmark }) {
   const redis = benchmark.needsRedis ? await startRedis() : undefined
