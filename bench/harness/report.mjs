@@ -67,8 +67,16 @@ const SECTION_NOTES = {
   Router: 'The emitters in this section keep no history and cannot replay, so they do less work.',
 }
 
-const PEERS_AHEAD = `The rows of [all results](../../bench/results.md) in which another library or server beats the Result column by more than ${LEAD_PERCENT}%.
-Peers also beat some of our variants that appear there only under "Compared with", such as \`resumable\` on SQLite. This table omits those.`
+/** Of the rows in which a peer leads, those that most users would notice. Lower is better in each. */
+const MAIN_LEADS = [
+  'p99 latency, 1,000 clients, 20 events/s offered',
+  '`serveSse` to 1,000 clients, CPU per delivery',
+  'A bus for each of 1,000 users, CPU per event with its POST',
+  '1,000 clients with 20 channels each, heap per additional channel',
+  '1,000 responses at once, `resumable` on Redis, first byte',
+]
+
+const PEERS_AHEAD = `Another library or server beats the Result column by more than ${LEAD_PERCENT}% in these rows, and in others of [all results](../../bench/results.md).`
 
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians of elapsed time unless marked CPU; network traffic uses loopback.
@@ -97,7 +105,6 @@ export function toMarkdown({ command, machine, quick, rows, failed }) {
  * @param {{ machines: string[], rows: object[], charts: object[] }} results
  */
 export function toPage({ machines, rows, charts }) {
-  const behind = wherePeersLead(rows)
   const blocks = [
     '# Benchmarks',
     RATIOS,
@@ -105,11 +112,8 @@ export function toPage({ machines, rows, charts }) {
     ...charts.flatMap(({ title, file, section }) => [`![${title}](${file})`, CAPTIONS[section]]),
     '[All results](../../bench/results.md) also cover the core, memory, ACP, each backend and bundle sizes.',
     '## Where peers are ahead',
-    ...(behind.length > 0
-      ? [PEERS_AHEAD, table(behind)]
-      : [
-          `No other library or server beats the Result column by more than ${LEAD_PERCENT}% in these measurements.`,
-        ]),
+    PEERS_AHEAD,
+    table(wherePeersLead(rows)),
     '## Method',
     'Each row is from one run of `npm run bench -- --write`, so compare figures only within a row. The runs were on:',
     machines.map((machine) => `- ${machine}`).join('\n'),
@@ -125,24 +129,12 @@ export function toFullResults(rows) {
 }
 
 function wherePeersLead(rows) {
-  const behind = []
-  let parent
-  let listedParent
-  for (const row of rows) {
-    if (!row.title.startsWith('…')) parent = row
-    const baselines = row.baselines.filter(
-      ({ name, median }) =>
-        PEERS.some((peer) => name.startsWith(peer)) &&
-        (row.higherIsBetter ? ratioOf(median, row.median) : ratioOf(row.median, median)) >
-          1 + LEAD_PERCENT / 100,
-    )
-    if (baselines.length === 0) continue
-    // A title that continues another needs it for context.
-    const context = row === parent ? `${row.section}: ` : `${row.section}: ${parent.title} `
-    behind.push({ ...row, baselines, title: parent === listedParent ? row.title : context + row.title })
-    listedParent = parent
-  }
-  return behind
+  const isAhead = (row, { name, median }) =>
+    PEERS.some((peer) => name.startsWith(peer)) && ratioOf(row.median, median) > 1 + LEAD_PERCENT / 100
+  return rows
+    .filter(({ title }) => MAIN_LEADS.includes(title))
+    .map((row) => ({ ...row, baselines: row.baselines.filter((other) => isAhead(row, other)) }))
+    .filter(({ baselines }) => baselines.length > 0)
 }
 
 function sections(rows) {

@@ -1,4 +1,4 @@
-// Manual: docs/guides/history.md
+// Manual: docs/guides/snapshots.md
 import type { BusLike } from 'resumable-bus'
 
 export const startOver =

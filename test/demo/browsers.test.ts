@@ -16,6 +16,7 @@ import { serveChannels, serveSse, toNodeHandler } from '../../src/server/node/in
 import { ROOT, usePackedProject } from '../package/support/project.ts'
 import { fencesOf } from '../package/support/readme.ts'
 import { scripted } from '../support/fetch/answers.ts'
+import { printedWith } from '../support/manual/printed.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { until, untilAsync } from '../support/until.ts'
 import { CHROMIUM_ARGS, CHROMIUM_PATH } from './browser.ts'
@@ -106,14 +107,14 @@ describe.each(BROWSERS)('in $install', ({ install, args, ...options }) => {
     await shows(['event', 'text', 'event', 'text'])
   })
 
-  test('the EventSource of the README resumes after a disconnect', async () => {
+  test("the EventSource of the manual resumes on the README's server after a disconnect", async () => {
     const fences = fencesOf('README.md', await readFile(join(ROOT, 'README.md'), 'utf8'))
     const file = join(project().directory, 'readme-server.mjs')
     await writeFile(file, fences.find(({ directive }) => directive.kind === 'serve')?.text ?? '')
     const proxy = await chaosProxy((await startServer(file)).port)
     const page = await open(proxy.url)
     await page.evaluate('window.ids = []; console.log = ({ id }) => ids.push(id); undefined')
-    await page.evaluate(fences.find(({ text }) => text.includes('new EventSource'))?.text ?? '')
+    await page.evaluate(printedWith('start/sse.md', 'new EventSource'))
     const ids = async () => (await page.evaluate('ids')) as number[]
     await untilAsync(async () => (await ids()).length >= 1, 'an event')
     const before = (await ids()).length

@@ -1,4 +1,4 @@
-/** The complete apps of docs/guides/notifications.md and docs/guides/acp.md, as printed, in Chromium. */
+/** The complete apps of examples/recipes/notifications and docs/guides/acp.md, as printed, in Chromium. */
 
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -7,8 +7,9 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
+import { recipeFile } from '../support/manual/printed.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
-import { describeOnNode24, fencesIn, filesIn, serve } from './support.ts'
+import { describeOnNode24, fencesIn, serve } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
 const eventually = <Value>(read: () => Promise<Value>) => expect.poll(read, { timeout: 30_000 })
@@ -31,7 +32,14 @@ describeOnNode24('the apps of the guides', () => {
     }
 
     test('notifications are private, survive a crash and a reload, and stop at logout', async () => {
-      await buildApp(await filesIn('docs/guides/notifications.md'), 'page.ts', 'page.js')
+      await buildApp(
+        {
+          'server.ts': recipeFile('notifications/server.ts'),
+          'page.ts': recipeFile('notifications/page.ts'),
+        },
+        'page.ts',
+        'page.js',
+      )
       const typeRoots = join(import.meta.dirname, 'node_modules/@types') // new enough for node:sqlite
       const flags = '--strict --noEmit --skipLibCheck --module nodenext --types node'.split(' ')
       await typeCheck(project(), ...flags, '--typeRoots', typeRoots, 'page.ts')

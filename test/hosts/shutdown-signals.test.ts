@@ -1,12 +1,11 @@
 /** Every shutdown recipe that needs no build, under each sequence of signals. Next.js, SvelteKit and Nuxt get the same ones with their apps. */
 
-import { readFileSync } from 'node:fs'
 import { symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import ts from 'typescript'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { link, ROOT, usePackedProject } from '../package/support/project.ts'
-import { printedCode, printedWith } from '../support/manual/printed.ts'
+import { link, usePackedProject } from '../package/support/project.ts'
+import { printedCode, printedWith, recipeFile } from '../support/manual/printed.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import {
   backendAt,
@@ -25,14 +24,10 @@ const FRAMEWORKS = 'integrations/frameworks.md'
 const BUS = 'const bus = await openBus()'
 const FASTIFY_ROUTE = "app.post('/say', async () => bus.publish({ type: 'said' }))"
 
-const dashboardFile = (name: string) => readFileSync(join(ROOT, 'examples/recipes/dashboard', name), 'utf8')
+const dashboardFile = (name: string) => recipeFile(`dashboard/${name}`)
 
 function notifications() {
-  const code = replaced(
-    printedCode('guides/notifications.md', 'server.ts'),
-    /createSqliteBus<.*\)/,
-    'openBus(user)',
-  )
+  const code = replaced(recipeFile('notifications/server.ts'), /createSqliteBus<.*\)/, 'openBus(user)')
   return [
     replaced(
       code,

@@ -21,7 +21,7 @@ const { olderMessages } = importPrinted<{
 
 const { startOver } = importPrinted<{
   startOver(bus: root.BusLike, initial: Message[]): () => Promise<state.Snapshot<Message[]>>
-}>('guides/history.md', 'start-over.ts')
+}>('guides/snapshots.md', 'start-over.ts')
 
 export interface Storage {
   /** Another bus on the same log. */

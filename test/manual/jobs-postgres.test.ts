@@ -1,7 +1,7 @@
 /** The job recipes of docs/guides/jobs.md on a persistent backend, as printed. */
 
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type RequestListener, type ServerResponse } from 'node:http'
+import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import * as client from '../../src/client/index.ts'
@@ -65,38 +65,15 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
     expect(await shown).toEqual([output])
   })
 
-  test('is served until its log expires, and then gets a 410', async () => {
-    const url = await databases.create()
-    const open = async () => (await node(url, { ttlMs: 3000 })).bus
-    let bus = await open()
-    const jobs = new Map([['/job', { isFinished: false }]])
-    const { streamJob } = evaluate<{
-      streamJob(name: unknown, req: IncomingMessage, res: ServerResponse): Promise<void>
-    }>(`import { buses, findJob } from 'app'\n${printedCode(PAGE, 'stored-job.ts')}`, {
-      ...MODULES,
-      app: { buses: { get: () => bus }, findJob: (name: string) => jobs.get(name) },
-    })
-    const site = await listen((req, res) => streamJob(req.url, req, res))
-    await expect(shownAt(`${site}/unknown`)).rejects.toMatchObject({ status: 404 })
-    expect((await fetch(`${site}/job`, { method: 'HEAD' })).status).toBe(200)
-
-    await finish(bus)
-    jobs.set('/job', { isFinished: true })
-    expect(await shownAt(`${site}/job`)).toEqual(['complete: three'])
-
-    await bus.close()
-    await sql(url, "update resumable_bus.logs set expires_at = now() - interval '1 hour'")
-    bus = await open()
-    expect(bus.lastEventId).toBe(0)
-    await expect(shownAt(`${site}/job`)).rejects.toMatchObject({ status: 410 })
-  })
-
   test('is reported as silent only once its producer has died', async () => {
     const url = await databases.create()
     const [producer, server] = [(await node(url)).bus, (await node(url)).bus]
+    const source = /^async function withHeartbeats\(.*?^}/ms.exec(printedCode(PAGE, 'persistent-jobs.ts'))
     const { withHeartbeats } = evaluate<{
-      withHeartbeats(buses: object, name: string, job: () => Promise<unknown>): Promise<void>
-    }>(printedCode(PAGE, 'heartbeats.ts').replace('10_000', '50'), MODULES)
+      withHeartbeats(name: string, job: () => Promise<unknown>): Promise<void>
+    }>(`import { buses } from 'app'\nexport ${source?.[0].replace('10_000', '50')}`, {
+      app: { buses: { get: () => producer } },
+    })
     // The page's clock moves only when the test says so.
     let time = 0
     let timer: { dueAt: number; callback(): void } | undefined
@@ -133,7 +110,7 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
     const [show, onSilence, onEnd] = [vi.fn(), vi.fn(), vi.fn()]
     onTestFinished(watchJob(site, show, onSilence, onEnd))
 
-    await withHeartbeats({ get: () => producer }, 'job', async () => {
+    await withHeartbeats('job', async () => {
       await producer.publish({ type: 'text', data: 'one' })
       for (let beats = 0; beats < 3; beats++) {
         await until(() => timer?.dueAt === time + 35_000, 'a heartbeat')

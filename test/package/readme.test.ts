@@ -5,7 +5,7 @@ import { copyFile, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import ts from 'typescript'
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { printedWith } from '../support/manual/printed.ts'
 import { assertNoNotice } from '../support/notices.ts'
 import { compile, textOf } from './support/compile.ts'
@@ -64,7 +64,6 @@ const HOST_PAGES = [
   'docs/integrations/subscriptions.md',
   'docs/start/tutorial.md',
   'docs/guides/pages.md',
-  'docs/guides/notifications.md',
   'docs/integrations/sveltekit-and-nuxt.md',
 ]
 
@@ -128,17 +127,11 @@ describe('the manual', () => {
     expect(deadLinksOf(pages, (path) => existsSync(join(ROOT, path)))).toEqual([])
   })
 
-  test('shows the code of every recipe, which names its page', () => {
-    for (const { page, recipe, text } of fences) {
-      if (!recipe?.startsWith('examples/recipes/')) continue
-      expect
-        .soft(
-          pages.get(page)?.includes(`<!-- source ${recipe.slice('examples/'.length)} `),
-          `${page} shows ${recipe}`,
-        )
-        .toBe(true)
-      expect.soft(text.includes('Manual: docs/'), `${recipe} names its page`).toBe(true)
-    }
+  test('links only recipes that name their page', () => {
+    const recipes = fences.filter(({ recipe }) => recipe?.startsWith('examples/recipes/'))
+    expect(recipes.filter(({ text }) => !text.includes('Manual: docs/')).map(({ recipe }) => recipe)).toEqual(
+      [],
+    )
   })
 
   test('begins with a program that is run here', () => {
@@ -188,6 +181,29 @@ describe('the manual', () => {
     } finally {
       child.kill()
     }
+  })
+
+  test('the Node clients read the server of the README, and the one with a cursor resumes', async () => {
+    const { directory } = project()
+    const server = programOf(servers.find(({ page }) => page === 'README.md') as Snippet)
+    const child = spawn(process.execPath, ['--import', './any-port.mjs', server], {
+      cwd: directory,
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    })
+    onTestFinished(() => void child.kill())
+    const port = await portOf(child)
+
+    /** Runs a page's client until it has handled one event, and returns that event's ID. */
+    async function nextId(page: string): Promise<number> {
+      const { text } = snippets.find(
+        (one) => one.page === page && one.file.endsWith('/client.mjs'),
+      ) as Snippet
+      const code = text.replace(':3000', `:${port}`).replace(/}$/, 'if (frame.id) break }')
+      const { stdout } = await run(project(), process.execPath, ['--input-type=module', '--eval', code])
+      return Number(/^\d+/m.exec(stdout)?.[0])
+    }
+    expect(await nextId('README.md')).toBeGreaterThan(0)
+    expect([await nextId('docs/start/sse.md'), await nextId('docs/start/sse.md')]).toEqual([1, 2])
   })
 })
 

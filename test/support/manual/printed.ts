@@ -8,6 +8,11 @@ function fencesOfPage(page: string) {
   return fencesOf(page, readFileSync(new URL(`../../../docs/${page}`, import.meta.url), 'utf8'))
 }
 
+/** A file of `examples/recipes`. */
+export function recipeFile(path: string): string {
+  return readFileSync(new URL(`../../../examples/recipes/${path}`, import.meta.url), 'utf8')
+}
+
 /** The fence that is marked as this file. */
 export function printedCode(page: string, file: string): string {
   const fence = fencesOfPage(page).find(

@@ -1,28 +1,4 @@
-# Per-user notifications
-
-This app gives each user a private inbox, with Fastify, a login and SQLite. Notifications and logins survive a restart, and an open page
-catches up by itself. It has two files, and needs Node.js 24.
-
-Run these commands in an empty folder. Until `resumable-bus` is on npm, replace its name with its [tarball](../../README.md#installation).
-
-```sh
-npm init --yes
-npm pkg set type=module
-npm install resumable-bus fastify
-npm install --save-dev esbuild @types/node
-```
-
-## Server
-
-A [registry](rooms.md) opens one [SQLite bus](../backends/sqlite.md) per user. **The server chooses a page's bus from the login session, never from the URL.**
-Each stream has a `maxDurationMs`, so it outlasts an expired session by at most a minute. If you port this to Express or Koa,
-**[keep the session middleware from undoing the logout](../production/security.md#logging-out)**. The hooks and the signal listener at the end are
-[Fastify's shutdown steps](../integrations/frameworks.md#fastify).
-
-Save this as `server.ts`:
-
-<!-- file server.ts -->
-```ts
+// See README.md in this folder.
 import { readFile } from 'node:fs/promises'
 import { DatabaseSync } from 'node:sqlite'
 import Fastify, { type FastifyRequest } from 'fastify'
@@ -38,10 +14,14 @@ const inboxes = new BusRegistry({
 })
 
 // A stand-in for your accounts and session library.
-const passwords = new Map([['alice', 'demo'], ['bob', 'demo']])
+const passwords = new Map([
+  ['alice', 'demo'],
+  ['bob', 'demo'],
+])
 const db = new DatabaseSync('sessions.db')
 db.exec('create table if not exists sessions (id text primary key, user text not null)')
-const sessionOf = (request: FastifyRequest) => /(?:^|; )session=([\w-]+)/.exec(request.headers.cookie ?? '')?.[1] ?? ''
+const sessionOf = (request: FastifyRequest) =>
+  /(?:^|; )session=([\w-]+)/.exec(request.headers.cookie ?? '')?.[1] ?? ''
 const userOf = (request: FastifyRequest) =>
   db.prepare('select user from sessions where id = ?').get(sessionOf(request))?.user as string | undefined
 
@@ -113,67 +93,3 @@ function onSignal() {
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, onSignal)
 
 console.log(await app.listen({ port: 3000, host: '127.0.0.1' }))
-```
-
-## Page
-
-`lastEventId: 0` asks for the retained notifications first. A 401 is not retried, so the page then shows its login form. Save this as `page.ts`:
-
-<!-- file page.ts -->
-```ts
-import { SseHttpError, watchBus } from 'resumable-bus/client'
-import type { Events } from './server.ts'
-
-const element = (selector: string) => document.querySelector(selector) as HTMLElement
-
-watchBus<Events>('/events', {
-  lastEventId: 0,
-  maxRetryMs: 5000,
-  onReset: () => element('ul').replaceChildren(), // after a gap, all retained events follow
-  onEvent({ data }) {
-    element('ul').appendChild(document.createElement('li')).textContent = `${data.from}: ${data.text}`
-  },
-  onStatus(status, error) {
-    element('output').textContent = status
-    if (error instanceof SseHttpError && error.status === 401) {
-      element('main').remove()
-      element('form').hidden = false
-    }
-  },
-})
-
-document.addEventListener('submit', async (event) => {
-  event.preventDefault()
-  const form = event.target as HTMLFormElement
-  const body = JSON.stringify(Object.fromEntries(new FormData(form)))
-  const response = await fetch(form.action, { method: 'POST', headers: { 'content-type': 'application/json' }, body })
-  if (response.ok) location.reload()
-  else alert(`HTTP ${response.status}`)
-})
-```
-
-## Try it
-
-Build the page and start the server:
-
-```sh
-npx esbuild page.ts --bundle --format=esm --outfile=page.js && node server.ts
-```
-
-Open <http://127.0.0.1:3000>, and log in as `bob` with the password `demo`. In a second terminal, notify him as Alice:
-
-```sh
-curl -c cookies.txt http://127.0.0.1:3000/login --json '{"user": "alice", "password": "demo"}'
-curl -b cookies.txt http://127.0.0.1:3000/notify --json '{"to": "bob", "text": "Lunch?"}'
-```
-
-Restart the server, and repeat the last command. Bob's page reconnects and shows each notification once, as it does after a reload.
-Log out in one tab, and his other tabs return to the login form.
-
-## Before you deploy
-
-- Replace the stand-in login with one that hashes passwords, expires sessions and sets `Secure` on its cookie.
-- Each inbox keeps its last 200 notifications. [Retention](history.md#retention) has the other limits.
-- Set the registry's `maxBuses` above the number of users who are online or were notified in the last five minutes.
-- Only one process can open `events.db`. For several processes, use [another backend](rooms.md#persistent-rooms), and
-  [announce logouts](channels.md#revoking-access) to all of them.
