@@ -42,8 +42,8 @@ export function* pagesOf(tables: Tables, log: OpenLog, afterId: number, lastId: 
 }
 
 /**
- * Like `pagesOf`, but starts at about `length` characters before the end, unless the older rows need a closer look: only parsing finds
- * their idempotency keys, and tells whether they are damaged.
+ * Like `pagesOf`, but starts at about `length` characters before the end, or at the first older row that needs a closer look: only
+ * parsing finds its idempotency keys, and tells whether it is damaged.
  */
 export function* newestPagesOf(
   tables: Tables,
@@ -61,7 +61,8 @@ export function* newestPagesOf(
     left -= page.length
     newest.unshift(page)
   }
-  if (tables.hasKeyOrDamage(log.number, afterId + 1, position)) yield* pagesOf(tables, log, afterId, position)
+  const row = tables.firstKeyedOrTruncatedRow(log.number, afterId + 1, position)
+  if (row) yield* pagesOf(tables, log, Math.max(afterId, idsOfRow(row.json).firstId - 1), position)
   yield* newest
 }
 

@@ -432,17 +432,17 @@ export class Tables {
   }
 
   /**
-   * Whether a row that ends within these IDs may have an idempotency key, or has lost its end. Reads all their pages from the disk, so it
-   * also throws for a damaged one.
+   * Of the rows that end within these IDs, the first that may have an idempotency key or has lost its end. Reads all pages before it from
+   * the disk, so it also throws for a damaged one.
    */
-  hasKeyOrDamage(log: number, firstId: number, lastId: number): boolean {
+  firstKeyedOrTruncatedRow(log: number, firstId: number, lastId: number): EventRow | undefined {
+    const isTruncated = "substr(CAST(json AS BLOB), -2) IS NOT CAST('}]' AS BLOB)"
     // The first pattern only saves time: SQLite stops at each occurrence of a pattern's first character, and JSON is full of quotes.
-    const sql = `
-      SELECT 1 FROM main.resumable_bus_events WHERE place BETWEEN ? AND ?
-      AND (substr(CAST(json AS BLOB), -2) IS NOT CAST('}]' AS BLOB) OR (json GLOB '*v":"*' AND json GLOB ?)) LIMIT 1`
-    return spansOf(log, firstId, lastId).some(
-      (span) => this.connection.all(sql, ...span, `*${AFTER_KEY}*`).length > 0,
-    )
+    const mayHaveKey = `json GLOB '*v":"*' AND json GLOB '*${AFTER_KEY}*'`
+    return this.#rows(
+      spansOf(log, firstId, lastId),
+      `AND (${isTruncated} OR (${mayHaveKey})) ORDER BY place LIMIT 1`,
+    )[0]
   }
 
   /** The first row that is not marked as expired, in a log that ends with `lastId`. */

@@ -46,6 +46,7 @@ function rowsRead(file: TestFile, options: BusOptions = {}): number {
 test('the older rows are not read', () => {
   expect(rowsRead(longLog())).toBeLessThan(25)
   expect(rowsRead(longLog(0, 30))).toBeLessThan(25)
+  expect(rowsRead(longLog(0, 13))).toBeLessThan(28)
 })
 
 test.each([{ maxRingBytes: 1e8 }, { maxQueuedBytes: 1e8 }, { maxAgeMs: 1e8 }])(
