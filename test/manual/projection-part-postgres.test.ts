@@ -22,15 +22,18 @@ describeWithDatabases('a part of a projection', (databases) => {
     const url = await databases.create()
     const { bus } = await node(url)
     const projection = createProjection(bus, counts)
-    const code = printedWith('guides/snapshots.md', 'jobId').replace(/^declare .*/m, '')
-    const server = await serve((req, res) =>
-      evaluate(`import { bus, projection, jobId, req, res } from 'app'\n${code}`, {
-        'resumable-bus/node': nodeEntry,
-        app: { bus, projection, jobId: 'a', req, res },
-      }),
+    const code = printedWith('guides/snapshots.md', 'jobId')
+      .replace(/^declare .*/m, '')
+      .replace('void ', 'export const done = ')
+    const server = await serve(
+      (req, res) =>
+        evaluate<{ done: Promise<void> }>(`import { bus, projection, jobId, req, res } from 'app'\n${code}`, {
+          'resumable-bus/node': nodeEntry,
+          app: { bus, projection, jobId: 'a', req, res },
+        }).done,
     )
     for (const path of 'aba') await bus.publish({ type: 'step', path })
-    const store = createStore(server.url, counts)
+    const store = createStore(server.url(), counts)
     onTestFinished(store.close)
     await store.ready
     expect(store.getSnapshot()).toEqual({ a: 2 })

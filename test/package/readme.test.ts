@@ -72,6 +72,8 @@ const HOST_FILES = [
   'docs-backends-postgres-md/say-with-prisma.ts',
   'docs-backends-edge-cases-md/instrumentations.ts',
   'docs-backends-edge-cases-md/sentry.ts',
+  'docs-guides-live-state-md/JobList.svelte',
+  'docs-guides-live-state-md/JobList.vue',
   'docs-integrations-frameworks-md/main.ts',
   'docs-production-security-md/agents.ts',
   'docs-production-security-md/as-user.ts',

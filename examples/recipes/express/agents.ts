@@ -1,4 +1,5 @@
 // Manual: docs/production/security.md
+// Import your own app, server and connectAgent here.
 import { ServerResponse } from 'node:http'
 import { promisify } from 'node:util'
 import type express from 'express'

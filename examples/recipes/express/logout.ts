@@ -1,4 +1,5 @@
 // Manual: docs/production/security.md
+// Import your own app, bus and requireLogin here.
 import { finished, type Writable } from 'node:stream'
 import { serveSse } from 'resumable-bus/node'
 
