@@ -90,6 +90,16 @@ describe('the worker recipe', () => {
     expect(task.done).toEqual([1, 2, 2, 3])
   })
 
+  test('lets the event loop run during a backlog', async () => {
+    const bus = new root.EventBus()
+    const task = new Task()
+    const stop = new AbortController()
+    publish(bus, 100)
+    setImmediate(() => stop.abort())
+    await runWorker(bus, task, stop.signal)
+    expect(task.done).toEqual([1])
+  })
+
   test('finishes the current event at shutdown, and leaves no subscriber', async () => {
     const bus = new root.EventBus()
     const task = new Task()
