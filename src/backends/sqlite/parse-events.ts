@@ -29,17 +29,18 @@ export function parseEvents(rows: readonly EventRow[], epoch: string): StoredEve
   parsed.sort((one, other) => (one.row[0]?.id ?? 0) - (other.row[0]?.id ?? 0))
   const events: BusEvent[] = []
   const times: (number | undefined)[] = []
-  let lastId: number | undefined
+  // Created before the loop. V8 optimizes that during the first call, and would deoptimize again and again at a literal after it.
+  const stored = { events, times, lastId: 0 }
   for (const { row, time } of parsed) {
     for (const event of row) {
-      if (lastId !== undefined && event.id !== lastId + 1) throw missingEvent(lastId + 1)
-      lastId = event.id
+      if (stored.lastId !== 0 && event.id !== stored.lastId + 1) throw missingEvent(stored.lastId + 1)
+      stored.lastId = event.id
       if (events.length === 0 && isTombstone(event)) continue
       events.push(Object.freeze(stamp(event.type === '' ? lostEvent(event.id, epoch) : event)))
       times.push(time)
     }
   }
-  return { events, times, lastId: lastId ?? 0 }
+  return stored
 }
 
 /**
