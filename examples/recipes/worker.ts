@@ -15,6 +15,5 @@ export async function runWorker(bus: BusLike, task: Task, signal: AbortSignal) {
     if (frame.id !== undefined) await task.handle(frame)
     else if (frame.type === 'state_resync_required') await task.rebuild()
     await task.saveCursor(cursor)
-    await new Promise(setImmediate) // or a backlog blocks the process if your task does no asynchronous I/O
   }
 }

@@ -90,14 +90,17 @@ describe('the worker recipe', () => {
     expect(task.done).toEqual([1, 2, 2, 3])
   })
 
-  test('lets the event loop run during a backlog', async () => {
-    const bus = new root.EventBus()
+  test('keeps up with a publisher that sends a batch in each turn of the event loop', async () => {
+    const bus = new root.EventBus({ ringSize: 100 })
     const task = new Task()
-    const stop = new AbortController()
-    publish(bus, 100)
-    setImmediate(() => stop.abort())
-    await runWorker(bus, task, stop.signal)
-    expect(task.done).toEqual([1])
+    const running = runWorker(bus, task, never)
+    for (let turn = 0; turn < 50; turn++) {
+      publish(bus, 20)
+      await new Promise(setImmediate)
+    }
+    bus.end()
+    await running
+    expect(task.done).toEqual(range(1, 1000))
   })
 
   test('finishes the current event at shutdown, and leaves no subscriber', async () => {
