@@ -189,6 +189,26 @@ describe('the ways to be cut', () => {
     await heard(third, ({ ids }) => ids.length === 20)
     await late.done
   })
+
+  it('closeGhosts ends a half-closed connection that no response follows', async () => {
+    const { server, proxy } = await cutBy('half-close')
+    const ghost = await server.exchange(0)
+    proxy.closeGhosts()
+    await ghost.done
+    expect(ghost.req.socket.destroyed).toBe(true)
+  })
+
+  it('closeGhosts ends a late request that no response follows, and no connection of a client', async () => {
+    const { server, proxy, connect } = await cutBy('late', { place: 'before the request' })
+    const second = connect()
+    await heard(second, ({ ids }) => ids.length === 20)
+    const late = await server.exchange(1)
+    proxy.closeGhosts()
+    await late.done
+    ;((await server.exchange(0)).res as ServerResponse).write(blocks(21, 21))
+    await heard(second, ({ ids }) => ids.length === 21)
+    second.destroy()
+  })
 })
 
 describe('a seed', () => {

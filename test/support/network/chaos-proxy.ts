@@ -23,6 +23,8 @@ export interface ChaosProxy {
   cut(): void
   /** Lets nothing more through on the connections that are there. Their sockets stay open, and neither end is told. */
   silence(): void
+  /** Closes what `late` and `half-close` keep open to the server without a client, which otherwise lasts until the next response. */
+  closeGhosts(): void
   close(): Promise<void>
 }
 
@@ -152,6 +154,7 @@ export async function chaosProxy(
         if (fate.way === 'late') {
           latecomers.push(() => {
             const upstream = open()
+            ghosts.add(upstream)
             upstream.resume().write(data)
             latecomers.push(() => upstream.destroy())
           })
@@ -193,6 +196,9 @@ export async function chaosProxy(
     },
     silence: () => {
       for (const socket of sockets) silenced.add(socket)
+    },
+    closeGhosts: () => {
+      for (const socket of sockets) if (ghosts.has(socket)) socket.destroy()
     },
     close: async () => {
       const closed = new Promise<void>((resolve) => {

@@ -240,7 +240,11 @@ export async function chaos(
     if (!calm) throw new Error('a client ended by itself')
     controller.abort()
     await Promise.all(readers)
-    await until(() => origin.bus.subscriberCount === 0, 'the bus to have no subscriber left')
+    await until(() => {
+      // A response that is still in flight can release another late request.
+      proxy.closeGhosts()
+      return origin.bus.subscriberCount === 0
+    }, 'the bus to have no subscriber left')
     await proxy.close()
     await until(() => proxy.sockets === 0, 'every socket to be closed')
   } catch (cause) {
