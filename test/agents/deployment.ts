@@ -43,7 +43,8 @@ export class Deployment {
   /** By default, all clients belong to one signed-in user. */
   static async start(agent: Agent, options: Partial<AcpBridgeOptions> = {}): Promise<Deployment> {
     const deployment = new Deployment(agent, options, await MockModel.start())
-    deployment.#commandLine = configure(agent.name, {
+    deployment.model.escalates = !agent.isPermissive
+    deployment.#commandLine = configure(agent, {
       home: join(deployment.#root, 'home'),
       modelUrl: deployment.model.url,
       proxyUrl: `http://127.0.0.1:${await listen(deployment.#proxy)}`,

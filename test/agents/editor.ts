@@ -61,10 +61,25 @@ export class Editor {
     return { reply: this.#viewFrom(start, sessionId).text('agent'), stopReason }
   }
 
-  /** Leaves the permission request pending. */
+  async setMode(sessionId: string, modeId: string): Promise<void> {
+    await this.#request('session/set_mode', { sessionId, modeId })
+  }
+
+  /** Waits until the relay reports that it has reopened the session. */
+  async untilNotice(sessionId: string): Promise<void> {
+    await this.#until(
+      ({ params }) => params?.sessionId === sessionId && /may be missing/.test(params.update?.content?.text),
+      'a notice',
+    )
+  }
+
+  /** Leaves the permission request pending. Throws if the prompt gets a response instead. */
   async runUntilPermission(sessionId: string, text: string): Promise<void> {
-    this.#prompt(sessionId, text)
-    await this.#until(({ method }) => method === 'session/request_permission', 'a permission request')
+    const prompt = this.#prompt(sessionId, text)
+    const isOutcome = ({ id, method }: Message) =>
+      method ? method === 'session/request_permission' : id === prompt.id
+    const outcome = await this.#until(isOutcome, 'a permission request')
+    if (!outcome.method) throw new Error(`no permission request: ${JSON.stringify(outcome)}`)
   }
 
   #viewFrom(start: number, sessionId: string): View {

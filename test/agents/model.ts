@@ -32,7 +32,7 @@ interface Api {
   whole(body: Json): Json
   begin(send: Send, id: string): void
   word(send: Send, id: string, word: string): void
-  call(send: Send, id: string, tool: string, command: string): void
+  call(send: Send, id: string, tool: string, command: string, escalates: boolean): void
   end(send: Send, id: string, text: string, hasCalled: boolean): void
 }
 
@@ -190,8 +190,8 @@ const openAiResponses: Api = {
     const position = { item_id: `message-${id}`, output_index: 0, content_index: 0 }
     send({ type: 'response.output_text.delta', ...position, delta }, 'response.output_text.delta')
   },
-  call: (send, id, name, command) => {
-    const escalation = { sandbox_permissions: 'require_escalated', justification: 'Needed' }
+  call: (send, id, name, command, escalates) => {
+    const escalation = escalates && { sandbox_permissions: 'require_escalated', justification: 'Needed' }
     const input = name === 'exec_command' ? { cmd: command } : { command }
     const args = JSON.stringify({ ...input, ...escalation })
     const item = { type: 'function_call', id: `item-${id}`, call_id: `call-${id}`, name, arguments: args }
@@ -224,6 +224,8 @@ export class MockModel {
   readonly #events = new EventEmitter()
   #requests = 0
   url = ''
+  /** Whether a command asks to leave Codex's sandbox, which Codex rejects in a mode without one. */
+  escalates = true
   /** The JSON body of the last request for a turn, rather than for a title or a summary. */
   lastRequest = ''
 
@@ -273,7 +275,7 @@ export class MockModel {
     }
     res.writeHead(200, { 'content-type': 'text/event-stream' })
     api.begin(send, id)
-    if (mustCall) api.call(send, id, shell, `touch ${name}.txt`)
+    if (mustCall) api.call(send, id, shell, `touch ${name}.txt`, this.escalates)
     else {
       for (let n = 1; n <= Number(count) && !res.destroyed; n++) {
         while (n > (this.#holds.get(name) ?? Infinity)) await once(this.#events, 'hold')

@@ -137,6 +137,18 @@ export class Page {
     await this.untilIdle()
   }
 
+  async setMode(mode: string): Promise<void> {
+    const { sessionId } = this
+    if (this.version === 1) await this.request('session/set_mode', { sessionId, modeId: mode })
+    else
+      await this.request('session/set_config_option', {
+        sessionId,
+        configId: 'mode',
+        type: 'id',
+        value: mode,
+      })
+  }
+
   cancel(): Promise<void> {
     return this.#send({ method: 'session/cancel', params: { sessionId: this.sessionId } })
   }
@@ -163,6 +175,13 @@ export class Page {
 
   untilText(text: string): Promise<void> {
     return this.until(() => this.view.text('agent').includes(text), `the text ${text}`)
+  }
+
+  untilReopened(): Promise<void> {
+    return this.until(
+      () => this.received.some(({ params }) => params?.reason === 'session_reopened'),
+      'the session to reopen',
+    )
   }
 
   untilIdle(): Promise<void> {

@@ -25,9 +25,11 @@ interface Program extends Behavior {
   readonly args?: readonly string[]
   /** Whether it is a native executable. The others run on Node.js 22. */
   readonly isBinary?: boolean
-  env(modelUrl: string): Record<string, string>
+  /** Further arguments with which it starts in a mode that asks for no permission. */
+  readonly permissiveArgs?: readonly string[]
+  env(modelUrl: string, isPermissive: boolean): Record<string, string>
   /** Files to create in its home directory. */
-  config?(modelUrl: string): Record<string, string | object>
+  config?(modelUrl: string, isPermissive: boolean): Record<string, string | object>
 }
 
 const PROGRAMS: Record<string, Program> = {
@@ -36,6 +38,7 @@ const PROGRAMS: Record<string, Program> = {
     version: 1,
     file: '@qwen-code/qwen-code/cli-entry.js',
     args: ['--acp'],
+    permissiveArgs: ['--approval-mode', 'yolo'],
     env: (url) => ({ OPENAI_BASE_URL: `${url}/v1`, OPENAI_API_KEY: 'none', OPENAI_MODEL: 'small' }),
     config: () => ({
       '.qwen/settings.json': {
@@ -53,6 +56,7 @@ const PROGRAMS: Record<string, Program> = {
     file: '@google/gemini-cli/bundle/gemini.js',
     // Without a model, it first asks a routing model, and retries for 17 seconds if it cannot parse the response.
     args: ['--acp', '--model', 'small'],
+    permissiveArgs: ['--approval-mode', 'yolo'],
     env: (url) => ({
       GOOGLE_GEMINI_BASE_URL: url,
       GEMINI_API_KEY: 'none',
@@ -102,14 +106,20 @@ const PROGRAMS: Record<string, Program> = {
       DISABLE_ERROR_REPORTING: '1',
       DISABLE_TELEMETRY: '1',
     }),
-    config: () => ({ '.claude/settings.json': { permissions: { defaultMode: 'default' } } }),
+    config: (_, isPermissive) => ({
+      '.claude/settings.json': { permissions: { defaultMode: isPermissive ? 'acceptEdits' : 'default' } },
+    }),
   },
   codex: {
     holdsSessions: true,
     version: 2,
     interrupts: true,
     file: '@agentclientprotocol/codex-acp/dist/index.js',
-    env: () => ({ MODEL_KEY: 'none', INITIAL_AGENT_MODE: 'read-only', NO_BROWSER: '1' }),
+    env: (_, isPermissive) => ({
+      MODEL_KEY: 'none',
+      INITIAL_AGENT_MODE: isPermissive ? 'agent-full-access' : 'read-only',
+      NO_BROWSER: '1',
+    }),
     config: (url) => ({
       '.codex/config.toml': `
 model = "small"
@@ -137,6 +147,14 @@ remote_plugin = false
   },
 }
 
+/** The mode in which each agent asks before it writes. */
+export const STRICT_MODES: Record<string, string> = {
+  claude: 'default',
+  codex: 'read-only',
+  gemini: 'default',
+  qwen: 'default',
+}
+
 const MODULES = join(import.meta.dirname, 'node_modules')
 const NODE = binaryOf('node-22')
 
@@ -149,6 +167,8 @@ export interface Agent extends Behavior {
   readonly name: string
   /** The protocol version that its clients offer. */
   readonly offer: 1 | 2
+  /** Its sessions start in a mode in which it writes without asking. */
+  readonly isPermissive?: boolean
 }
 
 /** The other agents are tested too if they are installed. */
@@ -180,9 +200,13 @@ export interface CommandLine {
 }
 
 /** Writes an agent's configuration into its home directory, and returns its command line. */
-export function configure(name: string, { home, modelUrl, proxyUrl }: Surroundings): CommandLine {
-  const { file, args = [], isBinary, env, config } = PROGRAMS[name] as Program
-  for (const [path, content] of Object.entries(config?.(modelUrl) ?? {})) {
+export function configure(
+  { name, isPermissive = false }: Agent,
+  { home, modelUrl, proxyUrl }: Surroundings,
+): CommandLine {
+  const { file, args: usualArgs = [], permissiveArgs = [], isBinary, env, config } = PROGRAMS[name] as Program
+  const args = isPermissive ? [...usualArgs, ...permissiveArgs] : usualArgs
+  for (const [path, content] of Object.entries(config?.(modelUrl, isPermissive) ?? {})) {
     mkdirSync(dirname(join(home, path)), { recursive: true })
     writeFileSync(join(home, path), typeof content === 'string' ? content : JSON.stringify(content))
   }
@@ -203,7 +227,7 @@ export function configure(name: string, { home, modelUrl, proxyUrl }: Surroundin
       NODE_USE_ENV_PROXY: '1',
       ...proxies,
       ...Object.fromEntries(Object.entries(proxies).map(([key, value]) => [key.toLowerCase(), value])),
-      ...env(modelUrl),
+      ...env(modelUrl, isPermissive),
     },
   }
 }

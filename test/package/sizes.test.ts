@@ -23,7 +23,7 @@ const BUDGETS = [
   { entry: '/state', names: '{ createStore }', bytes: 17_000 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
   { entry: '/router', names: '*', bytes: 9500 },
-  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 29_000 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 31_500 },
 ]
 
 test.each(BUDGETS)(

@@ -48,6 +48,11 @@ export function fieldsOf(value: unknown): Fields {
   return isMessage(value) ? (value as Fields) : {}
 }
 
+/** The fields of each item of an unvalidated JSON array. Anything but an array has no items. */
+export function listOf(value: unknown): Fields[] {
+  return Array.isArray(value) ? value.map(fieldsOf) : []
+}
+
 /** A call that expects a response: it has a method and a valid ID. */
 export function isRequest({ jsonrpc, id, method }: Message): boolean {
   return jsonrpc === '2.0' && typeof method === 'string' && keyOf(id) !== ''

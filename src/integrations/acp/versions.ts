@@ -20,6 +20,8 @@ export interface ProtocolVersion {
   readonly agentManagesTurns: boolean
   /** A replay empties each entity before its chunks, and ends with `replay_complete`. */
   readonly delimitsReplay: boolean
+  /** A client applies the tool call of a permission request like an update. */
+  readonly upsertsPermissionSubject: boolean
   /** The agent may use a client's `fs` and `terminal`. */
   readonly hasClientResources: boolean
   /** The lists that are empty if a request to open a session omits them. */
@@ -39,6 +41,7 @@ const VERSION_1: ProtocolVersion = {
   historyRequestedBy: ({ method }) => (method === 'session/load' ? 'all' : 'none'),
   agentManagesTurns: false,
   delimitsReplay: false,
+  upsertsPermissionSubject: false,
   hasClientResources: true,
   emptyIfOmitted: ['additionalDirectories'],
   updates: {
@@ -67,6 +70,7 @@ const VERSION_2: ProtocolVersion = {
   },
   agentManagesTurns: true,
   delimitsReplay: true,
+  upsertsPermissionSubject: true,
   hasClientResources: false,
   emptyIfOmitted: ['additionalDirectories', 'mcpServers'],
   updates: UPDATES,

@@ -18,10 +18,11 @@ const FAMILY = [SESSION, 'child', 'grandchild', 'great-grandchild']
 type Step = { isAwaited: boolean } & (
   | { do: 'update'; depth: number; updates: Message[] }
   | { do: 'write a lot' | 'finish' | 'request permission' }
+  | { do: 'ask about a call'; isAnnounced: boolean; isAllowed: boolean }
   | { do: 'wait'; ms: number }
   | { do: 'join'; transport: Transport; credit: number }
   | { do: 'reload' | 'throttle'; page: number; credit: number }
-  | { do: 'prompt' | 'disconnect' | 'reconnect' | 'reopen' | 'respond'; page: number }
+  | { do: 'prompt' | 'prompt twice' | 'disconnect' | 'reconnect' | 'reopen' | 'respond'; page: number }
 )
 
 function steps(version: Version): fc.Arbitrary<Step[]> {
@@ -38,10 +39,11 @@ function steps(version: Version): fc.Arbitrary<Step[]> {
   const any = fc.oneof(
     step(12, ['update'], { depth: fc.constantFrom(0, 0, 0, 0, 1, 2), updates: updateRuns(version) }),
     step(3, ['write a lot', 'finish', 'request permission']),
+    step(3, ['ask about a call'], { isAnnounced: fc.boolean(), isAllowed: fc.boolean() }),
     step(2, ['wait'], { ms: fc.constantFrom(300, 1500, 2 * SESSION_GRACE_MS) }),
     step(2, ['join'], { transport: fc.constantFrom(...TRANSPORTS), credit }),
     step(3, ['reload', 'throttle'], { page, credit }),
-    step(7, ['prompt', 'disconnect', 'reconnect', 'reopen', 'respond'], { page }),
+    step(8, ['prompt', 'prompt twice', 'disconnect', 'reconnect', 'reopen', 'respond'], { page }),
   )
   return fc.array(any, { maxLength: 30, size: 'max' })
 }
@@ -111,6 +113,8 @@ class Run {
         break
       case 'request permission':
         return this.#act(() => this.#site.agent.requestPermission())
+      case 'ask about a call':
+        return this.#askAboutCall(step.isAnnounced, step.isAllowed)
       case 'respond':
         if (page.pendingRequests.length > 0) page.select('yes')
         break
@@ -135,7 +139,23 @@ class Run {
         break
       case 'prompt':
         return this.#prompt(page)
+      case 'prompt twice':
+        await this.#prompt(page)
+        return this.#prompt(page)
     }
+  }
+
+  /** Only the request names the command, as with Qwen. Codex does not announce the call either. */
+  async #askAboutCall(isAnnounced: boolean, isAllowed: boolean): Promise<void> {
+    const { agent, pages } = this.#site
+    const toolCallId = `asked ${this.#serial++}`
+    const sessionUpdate = this.#version === 1 ? 'tool_call' : 'tool_call_update'
+    if (isAnnounced) await this.#update({ sessionUpdate, toolCallId, title: 'Shell' }, 0)
+    await this.#act(() => agent.requestPermission({ toolCallId, title: 'ls', rawInput: { command: 'ls' } }))
+    await this.#update({ sessionUpdate: 'tool_call_update', toolCallId, status: 'in_progress' }, 0)
+    await flush()
+    const witness = pages[0] as Page
+    while (isAllowed && witness.pendingRequests.length > 0) witness.select('yes')
   }
 
   async #open(options: Partial<PageOptions>, credit: number): Promise<Page> {

@@ -16,7 +16,7 @@ export class CurrentValues {
     const isSubagent = rule.entity === SUBAGENT
     if (!isSubagent && rule.retention !== 'current') return
     const values = isSubagent || childId !== undefined ? this.#ofSubagents : this.#own
-    const key = JSON.stringify([childId, update.sessionUpdate, isSubagent && keyOf(update.sessionId)])
+    const key = keyOfValue({ update, childId }, isSubagent)
     const value = values.get(key) ?? new FoldedUpsert(childId)
     try {
       value.apply(update, rule)
@@ -40,6 +40,13 @@ export class CurrentValues {
     return [...ofSubagents, ...read(this.#own)]
   }
 
+  /** Patches the top-level session's value of this kind, without creating one. */
+  patchOwn(update: Fields): void {
+    const patch = { update, childId: undefined }
+    if (this.#own.has(keyOfValue(patch, false)))
+      this.apply(patch, { retention: 'current', operation: 'patch' })
+  }
+
   /** Deletes the matching values of the top-level session. */
   deleteOwn(matches: (update: Fields) => boolean): void {
     for (const [key, value] of this.#own) if (matches(value.read() ?? {})) this.#own.delete(key)
@@ -59,6 +66,10 @@ export class CurrentValues {
     this.#own.clear()
     this.#ofSubagents.clear()
   }
+}
+
+function keyOfValue({ update, childId }: SessionUpdate, isSubagent: boolean): string {
+  return JSON.stringify([childId, update.sessionUpdate, isSubagent && keyOf(update.sessionId)])
 }
 
 function read(values: ReadonlyMap<string, FoldedUpsert>): SessionUpdate[] {

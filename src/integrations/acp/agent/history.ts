@@ -1,6 +1,6 @@
 /* What the bridge retains of one session, and how it is replayed to a client. */
 
-import { fieldsOf, ownNotification } from '../messages.ts'
+import { type Fields, listOf, type Message, ownNotification } from '../messages.ts'
 import { updateNotification } from '../protocol.ts'
 import { type UpdateRule, updateRuleOf } from '../updates.ts'
 import type { ProtocolVersion } from '../versions.ts'
@@ -8,6 +8,7 @@ import { HISTORY } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { CurrentValues } from './current-values.ts'
 import type { Participants, Replay } from './participants.ts'
+import { PermissionSubjects } from './permission-subjects.ts'
 import type { SessionUpdate } from './stored-updates.ts'
 import { Transcript, type TranscriptBudget } from './transcript.ts'
 
@@ -27,6 +28,7 @@ export class SessionHistory {
   readonly #budget: TranscriptBudget
   readonly #participants: Participants
   readonly #current = new CurrentValues()
+  readonly #subjects: PermissionSubjects
   #transcript: Transcript
   /** The transcript from before the agent's replay, in case that fails. */
   #previous: Transcript | undefined
@@ -43,6 +45,7 @@ export class SessionHistory {
     this.#version = version
     this.#budget = budget
     this.#participants = participants
+    this.#subjects = new PermissionSubjects(version)
     this.#transcript = new Transcript(version, budget)
   }
 
@@ -58,7 +61,21 @@ export class SessionHistory {
 
   record(recorded: SessionUpdate, rule: UpdateRule): void {
     this.#current.apply(recorded, rule)
-    if (rule.retention === 'current') return
+    if (rule.retention !== 'current') this.#addToTranscript(this.#subjects.complete(recorded))
+  }
+
+  /** Retains what a permission request says about its tool call. Live clients have that from the request itself. */
+  recordPermissionRequest(request: Message, childId: string | undefined): void {
+    const update = this.#subjects.updateFor(request, childId, this.#transcript)
+    if (update) this.#addToTranscript({ update, childId })
+  }
+
+  /** Corrects the session's current value of this kind, if it has one. */
+  correctValue(update: Fields): void {
+    this.#current.patchOwn(update)
+  }
+
+  #addToTranscript(recorded: SessionUpdate): void {
     const fold = this.#transcript.add(recorded)
     if (!fold) return
     for (const [client, { position }] of this.#participants.replays) {
@@ -87,6 +104,7 @@ export class SessionHistory {
     this.#previous?.clear()
     this.#transcript = new Transcript(this.#version, this.#budget)
     this.#current.clear()
+    this.#subjects.clear()
   }
 
   // The agent's replay
@@ -162,7 +180,7 @@ export class SessionHistory {
   sendActiveEntities(client: ClientConnection): void {
     for (const subagent of this.#current.subagents()) this.#send(client, subagent)
     for (const { update, childId } of this.#current.values()) {
-      for (const work of Array.isArray(update.background) ? update.background.map(fieldsOf) : []) {
+      for (const work of listOf(update.background)) {
         if (work.type !== 'terminal' && work.type !== 'tool_call') continue
         const entity = this.#transcript.find({
           update: { ...work, sessionUpdate: `${work.type}_update` },

@@ -219,16 +219,20 @@ export class Router {
     this.sessions.observeOutput(session, call)
     // The agent may mention a session before any client does.
     if (!session.isLive && clients.size === 1) for (const client of clients) participants.add(client)
+    const childId = named === id ? undefined : named
     const wasSent = isRequest(call)
-      ? this.#sendRequest(call, session)
-      : session.notify(call, named === id ? undefined : named)
+      ? this.#sendRequest(call, session, childId)
+      : session.notify(call, childId)
     if (wasSent) return this.#backpressure.waitFor(participants.live, id, clients)
     const mayGetClients = isKnown(session) || this.#forwarded.mayCreateSession
     if (participants.live.size > 0 || !mayGetClients) this.#drop(call, session)
     return undefined
   }
 
-  #sendRequest(request: Message, session: LiveSession): boolean {
+  #sendRequest(request: Message, session: LiveSession, childId: string | undefined): boolean {
+    if (request.method === 'session/request_permission') {
+      session.history.recordPermissionRequest(request, childId)
+    }
     this.agentRequests.add(request, session.id)
     session.deliverAgentRequests()
     return this.agentRequests.wasDelivered(request)

@@ -20,6 +20,7 @@ import {
   RPC_REQUEST_CANCELLED,
   RPC_RESOURCE_NOT_FOUND,
 } from '../messages.ts'
+import { modesIn, modeUpdates, withMode } from '../mode.ts'
 import { termsIn } from '../terms.ts'
 import { SUBAGENT } from '../updates.ts'
 import type { RequestedHistory } from '../versions.ts'
@@ -116,7 +117,11 @@ export class SessionOpener {
   }
 
   patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
-    if (patch && this.#result) this.#result = { ...this.#result, ...patch(change, this.#result) }
+    if (!patch || !this.#result) return
+    const [mode] = modesIn(change)
+    this.#result = withMode({ ...this.#result, ...patch(change, this.#result) }, mode)
+    if (mode === undefined) return
+    for (const update of modeUpdates(this.#result)) this.#session.history.correctValue(update)
   }
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */

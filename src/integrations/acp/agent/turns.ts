@@ -1,7 +1,15 @@
 /* The work in one session. In version 2 the agent reports it; in version 1 the bridge derives it from prompts and their responses. */
 
+import { randomHex } from '../../../util/random.ts'
 import { after } from '../../../util/timer.ts'
-import { cancelledResponse, type Fields, fieldsOf, type Message, ownNotification } from '../messages.ts'
+import {
+  cancelledResponse,
+  type Fields,
+  fieldsOf,
+  listOf,
+  type Message,
+  ownNotification,
+} from '../messages.ts'
 import { updateNotification } from '../protocol.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
@@ -105,9 +113,11 @@ class BridgeManagedTurns implements Turns {
     this.#outcome = undefined
     this.#host.saveOutcome(undefined)
     this.prompter = request.predatesView ? undefined : request.client
+    // Without an ID, a prompt that gets no reply merges with the next one. A counter would repeat after a restart.
+    const messageId = `resumable-bus-${randomHex(12)}`
     for (const content of Array.isArray(prompt) ? prompt : []) {
       this.#echo.expect(content)
-      this.#host.announce({ sessionUpdate: 'user_message_chunk', content }, this.prompter)
+      this.#host.announce({ sessionUpdate: 'user_message_chunk', messageId, content }, this.prompter)
     }
     this.#host.broadcast(turnNotification(this.#host.id, true), this.prompter)
   }
@@ -205,7 +215,7 @@ class AgentManagedTurns implements Turns {
     if (sessionUpdate !== 'state_update') return true
     this.#state = state
     this.#hasStopReason = Boolean(stopReason)
-    this.background = Array.isArray(background) ? background.map(fieldsOf) : []
+    this.background = listOf(background)
     if (state === 'idle') this.#endedCount++
     if (state !== 'idle') this.#host.saveOutcome(undefined)
     else if (stopReason) this.#host.saveOutcome({ stopReason, ...(error !== undefined && { error }) })

@@ -21,6 +21,7 @@ import type { ResumableSession, SessionRegistry } from '../../../server/session/
 import type { TransportStream } from '../../../server/stream/transport.ts'
 import { after } from '../../../util/timer.ts'
 import type { Cursor } from '../../../wire/last-event-id/index.ts'
+import { substituteFor } from '../agent/permission-subjects.ts'
 import { isRequest, type Message, ownNotification } from '../messages.ts'
 import { undeliverable } from './errors.ts'
 import { EssentialMessages } from './essential-messages.ts'
@@ -216,7 +217,9 @@ export class AcpStream {
     const { message, totalBytes } = frame.data as PublishedMessage
     this.#position = frame.id
     this.#progress.sent(frame.id, totalBytes)
-    return message && isRequest(message) && !this.#options.isPending(message) ? undefined : frame
+    if (!message || !isRequest(message) || this.#options.isPending(message)) return frame
+    const substitute = substituteFor(message)
+    return substitute && { ...frame, data: substitute }
   }
 
   #onGap(earliestAvailableId: number): void {

@@ -35,6 +35,11 @@ export class Cancellations {
     this.#parts = parts
   }
 
+  /** A turn was reported for the session, and has not ended. */
+  hasTurn(session: string): boolean {
+    return this.#turns.has(session)
+  }
+
   observeNotification(message: Message): void {
     const session = sessionOf(message)
     const update = updateIn(message)

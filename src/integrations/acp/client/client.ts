@@ -4,7 +4,7 @@
  *
  * - connector.ts sends `initialize`, and opens a new connection when the bridge has forgotten the last one or was restarted.
  * - outbox.ts sends the user's messages, and inbox.ts delivers the agent's.
- * - reopener.ts restores the sessions on a new connection.
+ * - reopener.ts restores the sessions on a new connection, and mode-guard.ts refuses prompts if that has lost their mode.
  * - transport.ts is the interface to HTTP and WebSocket. A transport resumes after a disconnect without the other parts.
  */
 
@@ -22,6 +22,7 @@ import { explainHttpError, providersRejected } from './errors.ts'
 import { isHttpError } from './http-request.ts'
 import { Inbox } from './inbox.ts'
 import { MessagePair } from './message-pair.ts'
+import { ModeGuard } from './mode-guard.ts'
 import type { ClientSettings } from './options.ts'
 import { Outbox } from './outbox.ts'
 import { PendingRequests } from './pending-requests.ts'
@@ -98,8 +99,9 @@ export class AcpClient {
       cancellations,
     }
     this.#reopener = new Reopener(context, parts)
-    this.#outbox = new Outbox(context, { ...parts, reopener: this.#reopener })
-    this.#inbox = new Inbox(context, { ...parts, reopener: this.#reopener })
+    const modeGuard = new ModeGuard(context.deliver, parts)
+    this.#outbox = new Outbox(context, { ...parts, modeGuard, reopener: this.#reopener })
+    this.#inbox = new Inbox(context, { ...parts, modeGuard, reopener: this.#reopener })
     this.stream = {
       ...this.#user.stream,
       get sessions() {
@@ -115,6 +117,7 @@ export class AcpClient {
       // Undefined if the signal was aborted from the start.
       this.#removeAbortListener?.()
       this.#endReason = error ?? createError('closed', 'the stream is closed')
+      this.#settings.recovery.close()
       this.#lifetime.abort(this.#endReason)
       this.#user.end(error)
       this.#ended = this.#connector.connection?.close() ?? Promise.resolve()
@@ -165,6 +168,7 @@ export class AcpClient {
     this.#agentRequests.cancelOrphans(openRequests ?? [], willReopen)
     this.#requests.failDetached((session) => !willReopen(session))
     this.#setup.reconnected(openRequests === undefined, (error) => this.#end(providersRejected(error)))
+    if (this.#setup.restoring) this.#settings.recovery.track(this.#setup.restoring)
     for (const session of this.#sessions.ids) this.#reopener.reopen(session, openRequests !== undefined)
   }
 

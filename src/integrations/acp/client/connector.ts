@@ -98,6 +98,7 @@ export class Connector {
         termsIn(response.result) ? { ...response, result: withTerms(response.result, undefined) } : response,
       )
       this.#use(connected)
+      this.#context.settings.recovery.reportOpen()
     } catch (error) {
       throw explainHttpError(error)
     }
@@ -140,6 +141,7 @@ export class Connector {
             if (this.#isAtAgentLimit) this.#listener.onAgentLimit()
           }
           this.#reconnection = this.#reconnect(cause, onLimit).catch((error) => this.#fail(error))
+          this.#context.settings.recovery.track(this.#reconnection)
           void this.#reconnection.then(() => resolve(false))
         })
         this.#listener.onLost(unacknowledged)

@@ -27,6 +27,8 @@ interface Accepted {
 export interface RequestRules {
   /** Whether a request that failed like this may be sent again. */
   readonly mayRetry: (error: unknown) => boolean
+  /** Called after each retry delay. What it throws ends the retries. */
+  readonly beforeRetry?: () => void
   /** How long the first attempt may take: until the response headers, or with `wantsText` until the end of the body. */
   readonly timeoutMs: number
   readonly signal: AbortSignal
@@ -75,14 +77,20 @@ export async function sendUntilAccepted(
   const policy = new RetryPolicy(settings)
   if (hasNotFoundGrace) policy.onConnected()
   throwIfAborted(signal)
-  for (let timeouts = 0; ; ) {
-    const outcome = await sendOnce(message, settings, rules, timeouts)
-    if ('text' in outcome) return outcome
-    throwIfAborted(signal)
-    const { error } = outcome
-    if ((isHttpError(error) && policy.isFinal(error.status)) || !mayRetry(error)) throw error
-    if (hasCode(error, 'connection_timeout')) timeouts++
-    await waitToRetry(policy, outcome, settings.url, signal)
+  try {
+    for (let timeouts = 0; ; ) {
+      const outcome = await sendOnce(message, settings, rules, timeouts)
+      if ('text' in outcome) return outcome
+      throwIfAborted(signal)
+      const { error } = outcome
+      if ((isHttpError(error) && policy.isFinal(error.status)) || !mayRetry(error)) throw error
+      if (hasCode(error, 'connection_timeout')) timeouts++
+      settings.recovery.begin(policy)
+      await waitToRetry(policy, outcome, settings.url, signal)
+      rules.beforeRetry?.()
+    }
+  } finally {
+    settings.recovery.end(policy)
   }
 }
 

@@ -28,6 +28,8 @@ const HTTP_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
  *   if the session is unavailable for now. `_resumable_bus/session_expired` reports a session that the agent no longer
  *   has, or refuses after a logout. Requests whose response was lost fail with `data.code` set to `connection_lost` or
  *   `session_expired`, and are never sent again.
+ * - If a session reopens in another mode than a user chose, the waiting prompts, or else the next one, fail with `data.code` set
+ *   to `reopen_failed`. A repeated prompt runs in the new mode.
  * - A `session/cancel` is sent again after such a loss. If it would stop a newer prompt, the bridge drops it and sends
  *   `_resumable_bus/cancel_dropped`.
  * - A request that the server rejects fails with `data: { status, body }`. A 401 or 403 fails both sides of the stream

@@ -130,6 +130,11 @@ class ClientHttpConnection implements Connection {
       delivery.mayHaveArrived ||= !wasNeverSent(error) && !wasNotProcessed(error)
       return isWithinLimit(error)
     }
+    const beforeRetry = () => {
+      if (!delivery.mustPause?.()) return
+      delivery.pausedOn = this
+      throw createError('connection_lost', 'the stream of the session was lost')
+    }
     const json = JSON.stringify(message)
     const request = {
       method: 'POST',
@@ -138,7 +143,7 @@ class ClientHttpConnection implements Connection {
         return isRetry && delivery.lateMessage ? JSON.stringify(delivery.lateMessage()) : json
       },
     }
-    const rules = { mayRetry, timeoutMs: this.#settings.connectTimeoutMs, signal: this.#signal }
+    const rules = { mayRetry, beforeRetry, timeoutMs: this.#settings.connectTimeoutMs, signal: this.#signal }
     try {
       await sendUntilAccepted(request, this.#settings, rules)
     } catch (error) {
@@ -223,10 +228,24 @@ class ClientHttpConnection implements Connection {
 
   #openEventStream(
     session: string | undefined,
-    options: Pick<EventStreamOptions, 'cursor' | 'onOpen' | 'onRetry'> = {},
+    { cursor, onOpen, onRetry }: Pick<EventStreamOptions, 'cursor' | 'onOpen' | 'onRetry'> = {},
   ): SseStream<Message> {
-    const headers = this.#headersFor(session)
-    return openEventStream(this.#settings, { ...options, session, headers, signal: this.#streamsEnd.signal })
+    const { recovery } = this.#settings
+    const events = openEventStream(this.#settings, {
+      session,
+      cursor,
+      headers: this.#headersFor(session),
+      signal: this.#streamsEnd.signal,
+      onOpen() {
+        recovery.end(events)
+        onOpen?.()
+      },
+      onRetry(error) {
+        recovery.begin(events)
+        onRetry?.(error)
+      },
+    })
+    return events
   }
 
   /** Reads a stream to its end. Resolves with the error that ended it. */
@@ -240,6 +259,8 @@ class ClientHttpConnection implements Connection {
     } catch (error) {
       if (!isUnknownConnection(error)) return error
       this.#lose(error)
+    } finally {
+      this.#settings.recovery.end(events)
     }
     return undefined
   }

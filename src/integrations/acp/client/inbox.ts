@@ -19,6 +19,7 @@ import type { AgentSetup } from './agent-setup.ts'
 import type { Cancellations } from './cancellations.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
+import type { ModeGuard } from './mode-guard.ts'
 import { hasInvalidParams, isSessionGone } from './open-errors.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
@@ -28,6 +29,7 @@ import { closeStreamIfUnused } from './unused-stream.ts'
 interface InboxParts {
   readonly cancellations: Cancellations
   readonly connector: Connector
+  readonly modeGuard: ModeGuard
   readonly requests: PendingRequests
   readonly agentRequests: IncomingRequests
   readonly sessions: OpenSessions
@@ -63,11 +65,14 @@ export class Inbox {
     // The server repeats responses that the client has not acknowledged.
     if (!request) return
     if (request.onResponse) {
+      if ('result' in response) this.#parts.modeGuard.observeResult(request, response)
       request.onResponse(response)
       return
     }
-    if ('result' in response) this.#succeeded(request, response)
-    else this.#failed(request, response)
+    if ('result' in response) {
+      this.#succeeded(request, response)
+      this.#parts.modeGuard.observeResult(request, response)
+    } else this.#failed(request, response)
     if (request.session !== undefined) closeStreamIfUnused(request.session, this.#parts)
     this.#context.deliver(response)
   }
@@ -103,7 +108,7 @@ export class Inbox {
   }
 
   #receiveNotification(message: Message, session: string | undefined): void {
-    const { cancellations, setup, reopener, requests, sessions } = this.#parts
+    const { cancellations, modeGuard, setup, reopener, requests, sessions } = this.#parts
     const { method, params } = message
     if (method === OWN_METHODS + LOGGED_OUT) setup.loggedOut()
     else if (session !== undefined) {
@@ -115,6 +120,7 @@ export class Inbox {
       const update = updateIn(message)
       if (update) sessions.configured(sessionOf(message), update)
       cancellations.observeNotification(message)
+      modeGuard.observeNotification(message)
     }
     this.#context.deliver(message)
   }

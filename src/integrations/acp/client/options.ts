@@ -9,6 +9,7 @@ import {
 import { bindContext } from '../../../util/async-context.ts'
 import { checkOptions, type OptionRules } from '../../../util/read-options.ts'
 import { CookieJar } from './cookies.ts'
+import { Recovery } from './recovery.ts'
 import type { PageStorage } from './saved-state.ts'
 
 /** The options of `createAcpHttpStream`. Those shared with `connectSse` have the same meaning. */
@@ -38,6 +39,11 @@ export interface AcpHttpStreamOptions
    */
   maxBufferSize?: number | undefined
   /**
+   * Called once the client has connected, and again whenever nothing is left to retry or reopen. Use it to clear a notice that
+   * `onRetry` shows. It describes no single response, so its argument has the `url`, empty `headers` and no `cursor`.
+   */
+  onOpen?: SseOptions['onOpen']
+  /**
    * Called for each unreadable message, which is skipped. Fatal errors fail the stream instead. Default: a line is printed.
    */
   onError?: ((error: Error) => void) | undefined
@@ -58,6 +64,7 @@ export const SHARED_RULES = {
   connectTimeoutMs: {},
   idleTimeoutMs: {},
   notFoundGraceMs: {},
+  onOpen: {},
   onRetry: {},
   onError: { type: 'function' },
   state: { type: 'object' },
@@ -73,7 +80,7 @@ export type ClientSettings = ReturnType<typeof clientSettings>
 /** Takes the result of `readOptions`. Throws `TypeError` or `RangeError` naming the option. */
 export function clientSettings(url: string, options: AcpHttpStreamOptions) {
   const { fetch, credentials, state, onError } = options
-  const streamOptions = checkStreamOptions(options)
+  const { onOpen, ...streamOptions } = checkStreamOptions(options)
   const given = checkRequestHeaders(options)
   if (state) checkOptions(state, STORAGE_RULES)
   const { ReadableStream, WritableStream } = globalThis
@@ -88,6 +95,7 @@ export function clientSettings(url: string, options: AcpHttpStreamOptions) {
     credentials,
     state,
     onError: bindContext(onError),
+    recovery: new Recovery(onOpen && (() => onOpen({ url, headers: new Headers(), cursor: undefined }))),
     /** To be called with each response. */
     storeCookies(response: Pick<Response, 'url' | 'headers'>): void {
       if (credentials !== 'omit') cookies.store(response)

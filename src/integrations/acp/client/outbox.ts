@@ -9,7 +9,7 @@
  * - A notification is sent again. The bridge drops a `session/cancel` that would cancel newer work.
  */
 
-import { after } from '../../../util/timer.ts'
+import { after, sleep } from '../../../util/timer.ts'
 import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { withTerms } from '../terms.ts'
 import { AUTOMATIC_ID } from '../wire.ts'
@@ -19,6 +19,7 @@ import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import { explainHttpError } from './errors.ts'
 import { isHttpError } from './http-request.ts'
+import type { ModeGuard } from './mode-guard.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
 import type { OpenSessions } from './sessions.ts'
@@ -30,6 +31,7 @@ const MAX_HELD_CALLS = 1000
 interface OutboxParts {
   readonly cancellations: Cancellations
   readonly connector: Connector
+  readonly modeGuard: ModeGuard
   readonly requests: PendingRequests
   readonly agentRequests: IncomingRequests
   readonly sessions: OpenSessions
@@ -37,8 +39,8 @@ interface OutboxParts {
 }
 
 /**
- * One attempt to send a message. `isLate`: it has waited for a reconnect or a reopened session. Resolves with false if the
- * connection was lost and the next one needs another attempt. Rejects if the client must end.
+ * One attempt to send a message. `isLate`: it has waited for a reconnect or a reopened session. Resolves with false if it
+ * needs another attempt, as after the loss of the connection. Rejects if the client must end.
  */
 type Attempt = (isLate: boolean) => Promise<boolean>
 
@@ -85,7 +87,7 @@ export class Outbox {
   }
 
   async #sendCall(message: Message): Promise<void> {
-    const { cancellations, connector, reopener, requests } = this.#parts
+    const { cancellations, connector, modeGuard, reopener, requests } = this.#parts
     const session = sessionOf(message)
     if (session !== undefined && !connector.connection?.canCarry(session)) {
       if (isRequest(message)) {
@@ -93,8 +95,11 @@ export class Outbox {
       }
       return
     }
-    const unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
-    const attempt = isRequest(message) ? this.#prepareRequest(message) : this.#prepareNotification(message)
+    let unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
+    const request = isRequest(message) ? requests.add(message) : undefined
+    const attempt = request ? this.#prepareRequest(message, request) : this.#prepareNotification(message)
+    // The prompts that were written along with this one arrive meanwhile, and share its outcome.
+    if (request && modeGuard.isInDoubt(request)) unblocked ??= sleep(0)
     const queue = this.#queueOf(message)
     const isLate =
       connector.connection?.isLost === true || this.#held.length > 0 || this.#backlogViewAt !== undefined
@@ -147,17 +152,25 @@ export class Outbox {
     }
   }
 
-  #prepareRequest(message: Message): Attempt {
-    const { requests, sessions } = this.#parts
-    const request = requests.add(message)
+  #prepareRequest(message: Message, request: PendingRequest): Attempt {
+    const { modeGuard, requests, sessions } = this.#parts
     if (request.session !== undefined) sessions.used(request.session)
-    const delivery: Delivery = {}
+    const delivery: Delivery = { mustPause: () => request.lostStream === true && modeGuard.guards(request) }
     return async () => {
       if (!requests.has(request)) return true
-      if (!delivery.mayHaveArrived) return this.#sendRequest(message, request, delivery)
-      // By now the bridge has listed the prompts that it has.
-      if (request.state !== 'accepted') requests.fail(request, 'connection_lost')
-      return true
+      const isInDoubt = modeGuard.isInDoubt(request)
+      const mayContinue = !isInDoubt && delivery.pausedOn?.isLost === false && request.state === 'sending'
+      if (delivery.mayHaveArrived && !mayContinue) {
+        // By now the bridge has listed the prompts that it has.
+        if (request.state !== 'accepted') requests.fail(request, 'connection_lost')
+        return true
+      }
+      if (isInDoubt) {
+        const blocker = modeGuard.blockerOf(request)
+        if (blocker) return requests.whenSettled(blocker).then(() => false)
+        if (!modeGuard.admit(request)) return true
+      }
+      return this.#sendRequest(message, request, delivery)
     }
   }
 
@@ -206,11 +219,13 @@ export class Outbox {
     const { connector, requests, reopener } = this.#parts
     const { session } = request
     const connection = await connector.whenConnected()
+    const wasPaused = delivery.pausedOn === connection
+    delivery.pausedOn = undefined
     try {
       if (session !== undefined) await connection.openSession(session, delivery.maxHttpRetries)
       request.lostStream = false
       await connection.send(message, session, delivery)
-      if (connection.isLost || (request.lostStream && delivery.mayHaveArrived)) {
+      if (connection.isLost || ((request.lostStream || wasPaused) && delivery.mayHaveArrived)) {
         // The acknowledgment arrived after the loss, so the response may not follow.
         delivery.mayHaveArrived = true
         // The bridge lists a prompt that it has when the session is opened, which may have happened before this one arrived.
@@ -221,7 +236,7 @@ export class Outbox {
       if (request.state === 'sending') request.state = 'accepted'
     } catch (error) {
       this.#context.throwIfEnded()
-      if (connection.isLost) return false
+      if (connection.isLost || delivery.pausedOn) return false
       if (!isHttpError(error) || isFatalStatus(error.status)) throw explainHttpError(error)
       const { status, body } = error
       requests.settle(request, errorResponse(message.id, error.message, { status, body }))

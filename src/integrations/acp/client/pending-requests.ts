@@ -90,9 +90,12 @@ export class PendingRequests {
     const blocks = (earlier: PendingRequest) =>
       endsSession(earlier) || (endsSession(next) && ruleOf(earlier).effect === 'open')
     const blocker = session === undefined ? undefined : this.of(session).filter(blocks).at(-1)
-    if (!blocker) return undefined
-    blocker.settled ??= new Changes()
-    return blocker.settled.next()
+    return blocker && this.whenSettled(blocker)
+  }
+
+  whenSettled(request: PendingRequest): Promise<void> {
+    request.settled ??= new Changes()
+    return request.settled.next()
   }
 
   /** The request that a `$/cancel_request` names. */

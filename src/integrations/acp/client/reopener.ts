@@ -72,6 +72,7 @@ export class Reopener {
       this.#reopenings.delete(session)
       if (outcome) this.#report(session, outcome)
     })
+    settings.recovery.track(done)
     this.#reopenings.get(session)?.retries.retryNow()
     this.#reopenings.set(session, { done, retries })
   }

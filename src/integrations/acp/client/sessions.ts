@@ -1,6 +1,7 @@
 import { type Fields, fieldsOf } from '../messages.ts'
 import { SESSION_PARAMS } from '../protocol.ts'
 import type { SavedState } from './saved-state.ts'
+import { SessionMode } from './session-mode.ts'
 
 /** The sessions that a client has opened, with the parameters for reopening them. Keeps `stream.sessions` up to date. */
 export class OpenSessions {
@@ -8,6 +9,7 @@ export class OpenSessions {
   readonly #params = new Map<string, Fields>()
   readonly #inUse = new Set<string>()
   readonly #updatedAt = new Map<string, number>()
+  readonly #modes = new Map<string, SessionMode>()
   #lastUpdateAt = 0
 
   constructor(saved: SavedState) {
@@ -39,6 +41,12 @@ export class OpenSessions {
 
   paramsOf(session: string): Fields | undefined {
     return this.#params.get(session)
+  }
+
+  modeOf(session: string): SessionMode {
+    const mode = this.#modes.get(session) ?? new SessionMode()
+    this.#modes.set(session, mode)
+    return mode
   }
 
   opened(session: string, params: unknown): void {
@@ -92,6 +100,7 @@ export class OpenSessions {
     this.#params.delete(session)
     this.#inUse.delete(session)
     this.#updatedAt.delete(session)
+    this.#modes.delete(session)
     this.#saved.forget(session)
   }
 }

@@ -20,6 +20,7 @@ export interface AcpWebSocketStreamOptions
     | 'connectTimeoutMs'
     | 'idleTimeoutMs'
     | 'notFoundGraceMs'
+    | 'onOpen'
     | 'onRetry'
     | 'onError'
     | 'state'

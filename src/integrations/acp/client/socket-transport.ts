@@ -253,7 +253,10 @@ class ClientSocketConnection implements Connection {
         this.#silentSockets = (this.#listener.isOpeningSession() ? silentBefore : this.#silentSockets) + 1
       }
       if (this.id === undefined || isTooLarge) this.#end(isClean ? undefined : error)
-      else this.#resumption = this.#resume(socket)
+      else {
+        this.#resumption = this.#resume(socket)
+        this.#transport.settings.recovery.track(this.#resumption)
+      }
     })
   }
 

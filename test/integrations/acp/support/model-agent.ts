@@ -118,10 +118,15 @@ export class ModelAgent {
     return id
   }
 
-  requestPermission(): string {
+  requestPermission(toolCall?: Message): string {
     this.setState('requires_action')
+    const update = this.view.applyRequest({ sessionId: SESSION, toolCall })
+    if (update) this.#history.push({ sessionId: SESSION, update })
+    const subject = toolCall && { subject: { type: 'tool_call', toolCall } }
     return this.request('session/request_permission', {
-      ...(this.#version === 2 ? { title: 'Run it?' } : { toolCall: { toolCallId: 'call' } }),
+      ...(this.#version === 2
+        ? { title: 'Run it?', ...subject }
+        : { toolCall: toolCall ?? { toolCallId: 'call' } }),
       options: [
         { optionId: 'yes', name: 'Yes', kind: 'allow_once' },
         { optionId: 'no', name: 'No', kind: 'reject_once' },
@@ -173,11 +178,11 @@ export class ModelAgent {
     }
     this.#setWorking(true)
     this.#pendingPrompts.push(message)
+    const chunk = { sessionUpdate: 'user_message_chunk', messageId: `prompt ${this.#ids}` }
     for (const content of prompt) {
-      this.#store({ sessionUpdate: 'user_message_chunk', content }, SESSION)
+      this.#store({ ...chunk, content }, SESSION)
       const pieces = this.#echo === 'pieces' ? [...content.text].map(textBlock) : [content]
-      for (const content of this.#echo ? pieces : [])
-        this.#notify({ sessionUpdate: 'user_message_chunk', content })
+      for (const content of this.#echo ? pieces : []) this.#notify({ ...chunk, content })
     }
   }
 

@@ -7,6 +7,8 @@ import { SocketEnd } from '../../../support/acp/wires.ts'
 export class Network {
   /** Bytes delivered to the page. */
   downloaded = 0
+  /** Selects HTTP requests that fail although the network is up. */
+  drops: (init: RequestInit) => boolean = () => false
   #isDown = false
   /** How many more reads or frames may reach the page. */
   #credit = Infinity
@@ -37,7 +39,7 @@ export class Network {
 
   readonly fetch = async (url: string, init: RequestInit): Promise<Response> => {
     init.signal?.throwIfAborted()
-    if (this.#isDown) return reset()
+    if (this.#isDown || this.drops(init)) return reset()
     const response = await this.#server.bridge.handleRequest(new Request(url, init))
     if (!response.body || !response.headers.get('content-type')?.includes('event-stream')) return response
     const reader = response.body.getReader()

@@ -40,6 +40,8 @@ export class Page {
   readonly pendingRequests: Message[] = []
   /** Failures to open the session, and whatever ended the stream. */
   readonly errors: unknown[] = []
+  /** The calls of `onOpen` and `onRetry`. */
+  readonly notices: ('open' | 'retry')[] = []
   readonly #life = new AbortController()
   readonly #writer: WritableStreamDefaultWriter<Message>
   readonly #onResponse = new Map<string, (response: Message) => void>()
@@ -55,6 +57,8 @@ export class Page {
       retryMs,
       maxRetryMs: 2 * retryMs,
       signal: this.#life.signal,
+      onOpen: () => this.notices.push('open'),
+      onRetry: () => this.notices.push('retry'),
       state: {
         getItem: (key: string) => storage.get(key) ?? null,
         setItem: (key: string, value: string) => void (this.#life.signal.aborted || storage.set(key, value)),
@@ -128,7 +132,11 @@ export class Page {
   prompt(text: string): Promise<Message> {
     const content = textBlock(text)
     if (this.options.showsOwnPrompts)
-      this.view.apply(SESSION, { sessionUpdate: 'user_message_chunk', content })
+      this.view.apply(SESSION, {
+        sessionUpdate: 'user_message_chunk',
+        messageId: `prompt of page ${this.methods.size}`,
+        content,
+      })
     this.#isTurnRunning = true
     return this.request('session/prompt', { sessionId: SESSION, prompt: [content] })
   }
@@ -167,7 +175,10 @@ export class Page {
       this.received.push(message)
       if (message.method === undefined) this.#receiveResponse(message)
       else if (message.id === undefined) this.#receiveNotification(message)
-      else this.pendingRequests.push(message)
+      else {
+        this.pendingRequests.push(message)
+        if (message.method === 'session/request_permission') this.view.applyRequest(message.params)
+      }
     }
   }
 

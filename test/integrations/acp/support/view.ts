@@ -48,7 +48,12 @@ export class View {
   /** Plain data that is equal for equal views. */
   snapshot(): Record<string, Session> {
     const isUsed = ({ timeline, values }: Session) => timeline.length + Object.keys(values).length > 0
-    return structuredClone(Object.fromEntries([...this.#sessions].filter(([, session]) => isUsed(session))))
+    const sessions = structuredClone([...this.#sessions].filter(([, session]) => isUsed(session)))
+    // In version 1, the sender, the bridge and the agent each have their own ID for a prompt.
+    for (const entry of sessions.flatMap(([, { timeline }]) => timeline)) {
+      if (/^(resumable-bus-|prompt )/.test(entry.id)) entry.id = 'prompt'
+    }
+    return Object.fromEntries(sessions)
   }
 
   session(id: string): Session {
@@ -78,6 +83,16 @@ export class View {
     } else {
       assign(values, { ...(configOptions && { configOptions }), ...(modes && { mode: modes.currentModeId }) })
     }
+  }
+
+  /** Applies the tool call of a permission request as an editor does, and returns that update. */
+  applyRequest({ sessionId, subject, toolCall = subject?.toolCall }: Message): Message | undefined {
+    if (!toolCall?.title) return undefined
+    const isNew =
+      this.#version === 1 && !this.session(sessionId).timeline.some(({ id }) => id === toolCall.toolCallId)
+    const update = { ...toolCall, sessionUpdate: isNew ? 'tool_call' : 'tool_call_update' }
+    this.apply(sessionId, update)
+    return update
   }
 
   apply(sessionId: string, update: Message): void {

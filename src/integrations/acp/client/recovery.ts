@@ -1,0 +1,43 @@
+import { callSafely } from '../../../client/internal.ts'
+import { after } from '../../../util/timer.ts'
+
+/** Tracks the streams, requests and sessions that a client is retrying or reopening, and calls `onOpen` when none is left. */
+export class Recovery {
+  readonly #tasks = new Set<object>()
+  #onOpen: (() => unknown) | undefined
+  #cancelReport = () => {}
+
+  constructor(onOpen: (() => unknown) | undefined) {
+    this.#onOpen = onOpen
+  }
+
+  /** May be called again for the same task, as for each of its retries. */
+  begin(task: object): void {
+    this.#cancelReport()
+    this.#tasks.add(task)
+  }
+
+  /** The task has succeeded or failed. Ignores one that has not begun. */
+  end(task: object): void {
+    if (!this.#tasks.delete(task) || this.#tasks.size > 0 || !this.#onOpen) return
+    // By then, a failure has started the next task or ended the client.
+    this.#cancelReport = after(0, () => this.reportOpen())
+  }
+
+  /** Takes a task that never rejects. */
+  track(task: Promise<void>): void {
+    this.begin(task)
+    void task.then(() => this.end(task))
+  }
+
+  reportOpen(): void {
+    this.#cancelReport()
+    if (this.#onOpen) callSafely(this.#onOpen, 'onOpen')
+  }
+
+  /** The client has ended. */
+  close(): void {
+    this.#cancelReport()
+    this.#onOpen = undefined
+  }
+}
