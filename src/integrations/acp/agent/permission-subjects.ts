@@ -16,12 +16,22 @@ import type { Transcript } from './transcript.ts'
 /** An agent may never mention such a call again, so the oldest are dropped. */
 const MAX_UNANNOUNCED_CALLS = 256
 
-const substitutes = /* @__PURE__ */ new WeakMap<Message, Fields>()
+/** What a client gets in place of a request that was settled before it could be sent: what that added to the history, if anything. */
+export interface Substitute {
+  message?: Message
+}
 
-/** What a client gets in place of a request that was settled before it could be sent: what that added to the history. */
-export function substituteFor(request: Message): Message | undefined {
-  const update = substitutes.get(request)
-  return update && updateNotification(sessionOf(request) as string, update)
+const substitutes = /* @__PURE__ */ new WeakMap<Message, Substitute>()
+
+/** To be called when the request is queued for a client. */
+export function substituteFor(request: Message): Substitute | undefined {
+  return substitutes.get(request)
+}
+
+function setSubstitute(request: Message, update: Fields | undefined): void {
+  const substitute = substitutes.get(request) ?? {}
+  if (update) substitute.message = updateNotification(sessionOf(request) as string, update)
+  substitutes.set(request, substitute)
 }
 
 export class PermissionSubjects {
@@ -38,7 +48,7 @@ export class PermissionSubjects {
     const update = this.#version.upsertsPermissionSubject
       ? subjectOf(request)
       : this.#fill(request, childId, transcript)
-    if (update) substitutes.set(request, update)
+    setSubstitute(request, update)
     return update
   }
 
@@ -70,7 +80,9 @@ export class PermissionSubjects {
       return { update: { ...update, ...lackedBy(update, call) }, childId }
     // A `tool_call` is invalid without a title.
     const sessionUpdate = call.title === undefined ? TOOL_CALL.upsert : 'tool_call'
-    substitutes.set(request, { ...call, sessionUpdate })
+    setSubstitute(request, { ...call, sessionUpdate })
+    // From now on, clients get the call from the history, and must not get it twice.
+    substitutes.delete(request)
     const changes = pick(update, (_, value) => value !== null && value !== undefined)
     return { update: { ...call, ...changes, sessionUpdate }, childId }
   }

@@ -21,7 +21,7 @@ import type { ResumableSession, SessionRegistry } from '../../../server/session/
 import type { TransportStream } from '../../../server/stream/transport.ts'
 import { after } from '../../../util/timer.ts'
 import type { Cursor } from '../../../wire/last-event-id/index.ts'
-import { substituteFor } from '../agent/permission-subjects.ts'
+import { type Substitute, substituteFor } from '../agent/permission-subjects.ts'
 import { isRequest, type Message, ownNotification } from '../messages.ts'
 import { undeliverable } from './errors.ts'
 import { EssentialMessages } from './essential-messages.ts'
@@ -60,11 +60,13 @@ const EVENT_TYPE = 'acp'
  */
 class PublishedMessage {
   message: Message | undefined
+  readonly substitute: Substitute | undefined
   /** The bytes of all messages up to and including this one, if the ring has a byte limit. */
   totalBytes = 0
 
   constructor(message: Message) {
     this.message = message
+    this.substitute = isRequest(message) ? substituteFor(message) : undefined
   }
 
   toJSON(): Message | undefined {
@@ -214,12 +216,11 @@ export class AcpStream {
       if (frame.type === 'state_resync_required') this.#onGap(frame.data.earliestAvailableId)
       return this.#notification(frame.type, frame.data as object)
     }
-    const { message, totalBytes } = frame.data as PublishedMessage
+    const { message, substitute, totalBytes } = frame.data as PublishedMessage
     this.#position = frame.id
     this.#progress.sent(frame.id, totalBytes)
     if (!message || !isRequest(message) || this.#options.isPending(message)) return frame
-    const substitute = substituteFor(message)
-    return substitute && { ...frame, data: substitute }
+    return substitute?.message && { ...frame, data: substitute.message }
   }
 
   #onGap(earliestAvailableId: number): void {
