@@ -4,10 +4,10 @@ import { type Fields, fieldsOf, listOf } from './messages.ts'
 
 /** The config option that is the mode, in a result or an update. */
 function modeOptionIn({ configOptions }: Fields): Fields | undefined {
-  const options = listOf(configOptions)
-  return (
-    options.find(({ category }) => category === 'mode') ?? options.find((option) => idOf(option) === 'mode')
+  const options = listOf(configOptions).filter(
+    (option) => option.category === 'mode' || idOf(option) === 'mode',
   )
+  return options.find((option) => idOf(option) === 'mode') ?? options[0]
 }
 
 export function modeOptionId(fields: Fields): unknown {

@@ -7,7 +7,7 @@
 
 import { evictOldest } from '../../../util/evict-oldest.ts'
 import { type Fields, fieldsOf, type Message, sessionOf } from '../messages.ts'
-import { updateNotification } from '../protocol.ts'
+import { updateIn, updateNotification } from '../protocol.ts'
 import { TOOL_CALL } from '../updates.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import type { SessionUpdate } from './stored-updates.ts'
@@ -16,22 +16,21 @@ import type { Transcript } from './transcript.ts'
 /** An agent may never mention such a call again, so the oldest are dropped. */
 const MAX_UNANNOUNCED_CALLS = 256
 
-/** What a client gets in place of a request that was settled before it could be sent: what that added to the history, if anything. */
+/** A request that is settled before it can be sent to a client is omitted. That client gets `message`, which the history has too. */
 export interface Substitute {
-  message?: Message
+  readonly request: Message
+  readonly message: Message
 }
 
-const substitutes = /* @__PURE__ */ new WeakMap<Message, Substitute>()
+/** By what they replace: the request itself, or the first update of a call that only the request has announced. */
+const substitutes = /* @__PURE__ */ new WeakMap<object, Substitute>()
 
-/** To be called when the request is queued for a client. */
-export function substituteFor(request: Message): Substitute | undefined {
-  return substitutes.get(request)
+export function substituteFor(message: Message): Substitute | undefined {
+  return substitutes.get(updateIn(message) ?? message)
 }
 
-function setSubstitute(request: Message, update: Fields | undefined): void {
-  const substitute = substitutes.get(request) ?? {}
-  if (update) substitute.message = updateNotification(sessionOf(request) as string, update)
-  substitutes.set(request, substitute)
+function setSubstitute(replaced: object, request: Message, update: Fields): void {
+  substitutes.set(replaced, { request, message: updateNotification(sessionOf(request) as string, update) })
 }
 
 export class PermissionSubjects {
@@ -48,7 +47,7 @@ export class PermissionSubjects {
     const update = this.#version.upsertsPermissionSubject
       ? subjectOf(request)
       : this.#fill(request, childId, transcript)
-    setSubstitute(request, update)
+    if (update) setSubstitute(request, request, update)
     return update
   }
 
@@ -75,16 +74,9 @@ export class PermissionSubjects {
     const unannounced = this.#unannounced.size > 0 && this.#unannounced.get(keyOfCall(added))
     if (!unannounced) return added
     this.#unannounced.delete(keyOfCall(added))
-    const { call, request } = unannounced
-    if (update.sessionUpdate === 'tool_call')
-      return { update: { ...update, ...lackedBy(update, call) }, childId }
-    // A `tool_call` is invalid without a title.
-    const sessionUpdate = call.title === undefined ? TOOL_CALL.upsert : 'tool_call'
-    setSubstitute(request, { ...call, sessionUpdate })
-    // From now on, clients get the call from the history, and must not get it twice.
-    substitutes.delete(request)
-    const changes = pick(update, (_, value) => value !== null && value !== undefined)
-    return { update: { ...call, ...changes, sessionUpdate }, childId }
+    const completed = withRequested(update, unannounced.call)
+    setSubstitute(update, unannounced.request, completed)
+    return { update: completed, childId }
   }
 
   clear(): void {
@@ -101,6 +93,13 @@ function asUpsert(toolCall: Fields): Fields | undefined {
   return typeof toolCall.toolCallId === 'string'
     ? { ...toolCall, sessionUpdate: TOOL_CALL.upsert }
     : undefined
+}
+
+function withRequested(update: Fields, requested: Fields): Fields {
+  if (update.sessionUpdate === 'tool_call') return { ...update, ...lackedBy(update, requested) }
+  const call = { ...requested, ...pick(update, (_, value) => value !== null && value !== undefined) }
+  // A `tool_call` is invalid without a title.
+  return call.title === undefined ? call : { ...call, sessionUpdate: 'tool_call' }
 }
 
 /** The title of a call without input is a placeholder, such as "Shell". */

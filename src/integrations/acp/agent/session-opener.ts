@@ -118,7 +118,9 @@ export class SessionOpener {
 
   patchResult(patch: ((change: Fields, result: Fields) => Fields) | undefined, change: Fields): void {
     if (!patch || !this.#result) return
-    const [mode] = modesIn(change)
+    // A list of options repeats those that have not changed.
+    const repeated = change.configOptions ? modesIn({ configOptions: this.#result.configOptions }) : []
+    const mode = modesIn(change).find((reported) => !repeated.includes(reported))
     this.#result = withMode({ ...this.#result, ...patch(change, this.#result) }, mode)
     if (mode === undefined) return
     for (const update of modeUpdates(this.#result)) this.#session.history.correctValue(update)

@@ -66,7 +66,7 @@ class PublishedMessage {
 
   constructor(message: Message) {
     this.message = message
-    this.substitute = isRequest(message) ? substituteFor(message) : undefined
+    this.substitute = substituteFor(message)
   }
 
   toJSON(): Message | undefined {
@@ -82,6 +82,7 @@ export class AcpStream {
   readonly #progress: ReaderProgress
   readonly #stopWaiting: () => void
   readonly #essentials: EssentialMessages
+  readonly #omittedRequests = new WeakSet<Message>()
   /** The last event that the client has, or was sent since it attached. */
   #position = 0
   #wasOpened = false
@@ -219,8 +220,11 @@ export class AcpStream {
     const { message, substitute, totalBytes } = frame.data as PublishedMessage
     this.#position = frame.id
     this.#progress.sent(frame.id, totalBytes)
-    if (!message || !isRequest(message) || this.#options.isPending(message)) return frame
-    return substitute?.message && { ...frame, data: substitute.message }
+    const isOmitted = message && isRequest(message) && !this.#options.isPending(message)
+    if (isOmitted) this.#omittedRequests.add(message)
+    if (substitute && this.#omittedRequests.has(substitute.request))
+      return { ...frame, data: substitute.message }
+    return isOmitted ? undefined : frame
   }
 
   #onGap(earliestAvailableId: number): void {

@@ -72,7 +72,7 @@ export class AcpClient {
     const saved = new SavedState(settings.state, settings.url)
     this.#settings = settings
     this.#user = new MessagePair({ write: (message) => this.#write(message), close })
-    this.#requests = new PendingRequests(context.deliver)
+    this.#requests = new PendingRequests(context.deliver, (request) => modeGuard.observeLoss(request))
     this.#agentRequests = new IncomingRequests(context.deliver, (response) => this.#respond(response))
     this.#sessions = new OpenSessions(saved)
     this.#setup = new AgentSetup((...request) => this.#outbox.request(...request))

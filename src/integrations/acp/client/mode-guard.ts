@@ -67,6 +67,15 @@ export class ModeGuard {
     for (const prompt of requests.promptsOf(session)) this.#expected.delete(prompt)
   }
 
+  /** The user has chosen a mode even if the request for it was lost, and a prompt may be waiting behind that. */
+  observeLoss(request: PendingRequest): void {
+    const { sessions } = this.#parts
+    const { session } = request
+    if (session === undefined || !sessions.has(session) || !setsOption(request)) return
+    const requested = this.#modeRequestedBy(request, session)
+    if (requested !== undefined) sessions.modeOf(session).choose(requested)
+  }
+
   /** Whether this is a prompt that must pass `admit` once its session has been opened again. */
   guards({ method, session }: PendingRequest): boolean {
     const { sessions } = this.#parts

@@ -35,9 +35,11 @@ const FAILURE_MESSAGES: Record<FailureCode, string> = {
 export class PendingRequests {
   readonly #requests = new Map<string, PendingRequest>()
   readonly #deliver: (response: Message) => void
+  readonly #onLost: (request: PendingRequest) => void
 
-  /** `deliver` gets the error responses that the client creates for the user. */
-  constructor(deliver: (response: Message) => void) {
+  /** `deliver` gets the error responses that the client creates for the user, and `onLost` each request whose outcome is unknown. */
+  constructor(deliver: (response: Message) => void, onLost: (request: PendingRequest) => void) {
+    this.#onLost = onLost
     this.#deliver = deliver
   }
 
@@ -122,6 +124,7 @@ export class PendingRequests {
 
   fail(request: PendingRequest, code: FailureCode): void {
     const { id, session } = request
+    if (code === 'connection_lost') this.#onLost(request)
     const data = { code, ...(session !== undefined && { sessionId: session }) }
     this.settle(request, errorResponse(id, FAILURE_MESSAGES[code], data))
   }

@@ -17,7 +17,7 @@ export class SessionMode {
   }
 
   get isLost(): boolean {
-    return this.isChosen && this.actual !== this.#chosen && this.actual !== this.known
+    return this.isChosen && ![undefined, this.#chosen, this.known].includes(this.actual)
   }
 
   /** Takes a result or an update, without deciding what it means. One that omits the mode leaves it unchanged. */
@@ -55,8 +55,13 @@ export class SessionMode {
   set(mode: string): void {
     this.actual = mode
     this.settings = withMode(this.settings, mode)
+    this.choose(mode)
+  }
+
+  /** This client has asked for the mode. */
+  choose(mode: string): void {
     this.#wasEverSet = true
-    this.accept()
+    this.#chosen = this.known = mode
   }
 
   accept(): void {

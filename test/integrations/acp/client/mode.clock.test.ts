@@ -74,6 +74,28 @@ describe.each([
     expect([modes.ran, reportedModes(page).at(-1)]).toEqual([['bypass'], 'bypass'])
   })
 
+  test('a mode counts as chosen even if its request is lost', async () => {
+    const { agent, page, outcomes, restart } = await start(setup)
+    const { intercept } = agent
+    agent.intercept = (message) => message.method?.startsWith('session/set_') || intercept(message)
+    const lost = set(page, 'read-only')
+    await flush()
+    page.network.goOffline()
+    await restart()
+    page.network.goOnline()
+    await settle()
+    expect(await outcomes(lost, page.prompt('a'))).toEqual(['connection_lost', 'reopen_failed'])
+  })
+
+  test('a prompt behind a slow write fails along with an earlier one', async () => {
+    const { page, outcomes, restart } = await readOnly()
+    await restart().then(settle)
+    let drops = 2
+    page.network.drops = () => drops-- > 0
+    const batch = [page.prompt('a'), page.request('session/list', {}), page.prompt('b')]
+    expect(await outcomes(...batch)).toEqual(['reopen_failed', 'ok', 'reopen_failed'])
+  })
+
   test('a mode that the agent rejects spares no prompt', async () => {
     const { page, outcomes, restart } = await readOnly()
     await restart()
