@@ -73,7 +73,11 @@ export class ModeGuard {
     const { session } = request
     if (session === undefined || !sessions.has(session) || !setsOption(request)) return
     const requested = this.#modeRequestedBy(request, session)
-    if (requested !== undefined) sessions.modeOf(session).choose(requested)
+    if (requested === undefined) return
+    const mode = sessions.modeOf(session)
+    mode.choose(requested)
+    // The agent may have applied it, and need not report its mode when the session reopens.
+    if (request.state === 'accepted') mode.actual = undefined
   }
 
   /** Whether this is a prompt that must pass `admit` once its session has been opened again. */

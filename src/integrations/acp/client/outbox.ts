@@ -56,8 +56,6 @@ export class Outbox {
   readonly #resends = new WeakMap<Message, Resend>()
   /** The calls that were written while a limit refused the reconnect. Each resolves once it is sent or in its session's queue. */
   readonly #held: Promise<void>[] = []
-  /** The user's write in progress. Further ones wait in the stream, unseen. */
-  #write: Promise<void> | undefined
   #ownRequestCount = 0
   /** Defined while the writes that waited behind a delayed one arrive: when the view was updated that the user acted on. */
   #backlogViewAt: number | undefined
@@ -70,24 +68,6 @@ export class Outbox {
 
   /** Sends or queues a message of the user. Rejects if the client must end. */
   async send(message: Message): Promise<void> {
-    this.#write = this.#send(message)
-    try {
-      await this.#write
-    } finally {
-      this.#write = undefined
-    }
-  }
-
-  /** Resolves when everything that the user has written so far has reached the outbox. */
-  async #whenDrained(): Promise<void> {
-    for (let count = 0; count < MAX_HELD_CALLS; count++) {
-      await sleep(0)
-      if (!this.#write) return
-      await this.#write
-    }
-  }
-
-  async #send(message: Message): Promise<void> {
     const { agentRequests, connector, sessions } = this.#parts
     const { connection } = connector
     const { lastUpdateAt } = sessions
@@ -115,9 +95,11 @@ export class Outbox {
       }
       return
     }
-    const unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
+    let unblocked = isRequest(message) ? requests.whenUnblocked(message) : undefined
     const request = isRequest(message) ? requests.add(message) : undefined
     const attempt = request ? this.#prepareRequest(message, request) : this.#prepareNotification(message)
+    // The prompts that were written along with this one arrive meanwhile, and share its outcome.
+    if (request && modeGuard.isInDoubt(request)) unblocked ??= sleep(0)
     const queue = this.#queueOf(message)
     const isLate =
       connector.connection?.isLost === true || this.#held.length > 0 || this.#backlogViewAt !== undefined
@@ -126,8 +108,7 @@ export class Outbox {
       // Only then is it known which sessions are being reopened.
       await connector.whenConnected()
       const isQueued = this.#queues.has(queue) && !this.#mayOvertake(message, queue)
-      const mustWait =
-        unblocked || isQueued || reopener.whenReopened(queue) || (request && modeGuard.isInDoubt(request))
+      const mustWait = unblocked || isQueued || reopener.whenReopened(queue)
       if (mustWait || !(await attempt(isLate))) this.#enqueue(queue, attempt, unblocked)
     }
     cancellations.observeWrite(message)
@@ -175,7 +156,6 @@ export class Outbox {
     const { modeGuard, requests, sessions } = this.#parts
     if (request.session !== undefined) sessions.used(request.session)
     const delivery: Delivery = { mustPause: () => request.lostStream === true && modeGuard.guards(request) }
-    let hasDrained = false
     return async () => {
       if (!requests.has(request)) return true
       const isInDoubt = modeGuard.isInDoubt(request)
@@ -184,11 +164,6 @@ export class Outbox {
         // By now the bridge has listed the prompts that it has.
         if (request.state !== 'accepted') requests.fail(request, 'connection_lost')
         return true
-      }
-      if (isInDoubt && !hasDrained) {
-        hasDrained = true
-        // The prompts that were written along with this one must share its outcome.
-        return this.#whenDrained().then(() => false)
       }
       if (isInDoubt) {
         const blocker = modeGuard.blockerOf(request)

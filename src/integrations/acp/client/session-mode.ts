@@ -39,7 +39,7 @@ export class SessionMode {
   /** A mode that is new to this client may be the choice of another one, or of the page before a reload. */
   opened(result: Fields): void {
     this.read(result)
-    if (!this.isLost && this.actual !== this.known) this.accept()
+    if (!this.isLost && this.actual !== undefined && this.actual !== this.known) this.accept()
   }
 
   /** During a turn, agents change the mode by themselves. A page without a mode picker must not be held to that. */

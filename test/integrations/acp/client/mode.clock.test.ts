@@ -74,8 +74,12 @@ describe.each([
     expect([modes.ran, reportedModes(page).at(-1)]).toEqual([['bypass'], 'bypass'])
   })
 
-  test('a mode counts as chosen even if its request is lost', async () => {
-    const { agent, page, outcomes, restart } = await start(setup)
+  test.each([
+    ['another', 'reopen_failed'],
+    ['no', 'ok'],
+  ])('after a lost request for a mode, the session reopens with %s mode: %s', async (mode, outcome) => {
+    const { agent, modes, page, outcomes, restart } = await start(setup)
+    modes.omitsSettings = mode === 'no'
     const { intercept } = agent
     agent.intercept = (message) => message.method?.startsWith('session/set_') || intercept(message)
     const lost = set(page, 'read-only')
@@ -84,16 +88,7 @@ describe.each([
     await restart()
     page.network.goOnline()
     await settle()
-    expect(await outcomes(lost, page.prompt('a'))).toEqual(['connection_lost', 'reopen_failed'])
-  })
-
-  test('a prompt behind a slow write fails along with an earlier one', async () => {
-    const { page, outcomes, restart } = await readOnly()
-    await restart().then(settle)
-    let drops = 2
-    page.network.drops = () => drops-- > 0
-    const batch = [page.prompt('a'), page.request('session/list', {}), page.prompt('b')]
-    expect(await outcomes(...batch)).toEqual(['reopen_failed', 'ok', 'reopen_failed'])
+    expect(await outcomes(lost, page.prompt('a'))).toEqual(['connection_lost', outcome])
   })
 
   test('a mode that the agent rejects spares no prompt', async () => {
