@@ -6,7 +6,11 @@ export const now = (): number => (hasNodeMockTimers() ? Date.now() : performance
 
 /** The mock timers of `node:test` advance its `Date`, but not `performance`. A test may also mock `Date` alone. */
 export function hasNodeMockTimers(): boolean {
-  return (Date as { isMock?: boolean }).isMock === true && setTimeout.name === 'bound #createTimer'
+  return (Date as { isMock?: boolean }).isMock === true && isNodeMock(setTimeout)
+}
+
+function isNodeMock(schedule: typeof setTimeout): boolean {
+  return schedule.name === 'bound #createTimer'
 }
 
 /**
@@ -21,11 +25,24 @@ export function after(ms: number, callback: () => void, awaited?: 'awaited'): ()
     let cancel = after(MAX_TIMER_MS, () => (cancel = after(ms - MAX_TIMER_MS, callback, awaited)), awaited)
     return () => cancel()
   }
+  if (isNodeMock(setTimeout)) return afterMocked(ms, callback)
   const timer = setTimeout(callback, ms) as ReturnType<typeof setTimeout> & { unref?: () => void }
   if (!awaited) timer.unref?.()
   // A test may have switched between real and fake timers by then.
   const clear = clearTimeout
   return () => clear(timer)
+}
+
+/** After `mock.timers.reset()`, canceling a timer would corrupt the queue of `node:test`, which the next test uses again. */
+function afterMocked(ms: number, callback: () => void): () => void {
+  let isCanceled = false
+  const timer = setTimeout(() => isCanceled || callback(), ms)
+  // Only a mocked `Date` is new after each reset. Without one, the timer stays in the queue and does nothing.
+  const mockedDate = hasNodeMockTimers() && Date
+  return () => {
+    if (!isCanceled && mockedDate === Date) clearTimeout(timer)
+    isCanceled = true
+  }
 }
 
 /** Resolves after `ms` milliseconds. The process does not end before. */
