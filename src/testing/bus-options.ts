@@ -11,9 +11,12 @@ export function busOptionsFor(trial: Trial): EventBusOptions {
     // With a byte limit, routes may set `maxQueuedBytes`, and `publish` refuses what JSON cannot carry.
     maxRingBytes: Number.MAX_SAFE_INTEGER,
     onDiagnostic(diagnostic) {
-      if (diagnostic.type !== 'callback_error') return
-      const code = (diagnostic.error as { code?: unknown } | undefined)?.code
-      if (!HARMLESS_CODES.includes(`${code}`)) trial.fail(diagnostic.error)
+      if (diagnostic.type === 'callback_error') failUnlessHarmless(trial, diagnostic.error)
     },
   }
+}
+
+export function failUnlessHarmless(trial: Trial, error: unknown): void {
+  const code = (error as { code?: unknown } | undefined)?.code
+  if (!HARMLESS_CODES.includes(`${code}`)) trial.fail(error)
 }

@@ -61,7 +61,7 @@ const AMPLE_QUEUE = 1024
  *
  * If the bus has `trim`, also checks `trim` and `readHistory`, unless the bus refuses them as unsupported. To check age, pass `maxAgeMs`.
  *
- * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
+ * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed` and `path`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
  *
  * @example
@@ -89,7 +89,7 @@ export async function checkBus(createBus: BusFactory, parameters: BusParameters 
     {
       name: 'checkBus',
       scenarios: modelScenarios(),
-      examples: [...boundaryScenarios(), ...thresholdScenarios(), ...historyScenarios()],
+      examples: () => [...boundaryScenarios(), ...thresholdScenarios(), ...historyScenarios()],
       run,
     },
     parameters,

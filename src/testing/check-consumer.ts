@@ -1,25 +1,23 @@
-import { type Arbitrary, constantFrom, integer, nat, record } from 'fast-check'
-import { EventBus } from '../core/bus.ts'
-import type { BusEvent, PublishInput } from '../core/event.ts'
-import { type SseStreamOptions, sseResponse } from '../server/web/index.ts'
-import { STREAM_RULES } from '../server/web/options.ts'
-import { SseRequest } from '../server/web/request.ts'
-import { check, isThenable, wrongType } from '../util/check.ts'
-import { invalidArgument } from '../util/errors.ts'
-import { optionOf, plainOptions } from '../util/instance-options.ts'
+import { type Arbitrary, constantFrom, integer, nat, option, record, sample } from 'fast-check'
+import type { EventBus } from '../core/bus.ts'
+import type { PublishInput } from '../core/event.ts'
+import type { SseStreamOptions } from '../server/web/index.ts'
+import { check, wrongType } from '../util/check.ts'
+import { optionOf } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
-import { busOptionsFor } from './bus-options.ts'
+import { streamFetch, withOtherRoutes } from './consumer-fetch.ts'
+import { ConsumerServer } from './consumer-server.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
-import { assertProperty, type CheckParameters, nextTurn, type Trial } from './property.ts'
+import { assertProperty, type CheckParameters, type Trial } from './property.ts'
 import { checkArbitrary, faultPlans } from './scenarios.ts'
-import { countOf, isEqual, show } from './values.ts'
+import { countOf, describeDifference, isEqual, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 /** The SSE client that `checkConsumer` tests, with the events to send and the result to expect. */
 export interface ConsumerSubject<Events extends readonly PublishInput[], Result> {
   /** Generates the events of each scenario, as inputs for `publish`. */
   events: Arbitrary<Events>
-  /** Reads the stream at any URL through this `fetch` until it ends, and returns a result. */
+  /** Reads the stream at any URL through this `fetch` until it ends, and returns a result. With `connectChannels`, every channel carries the one bus. */
   consume(fetch: typeof globalThis.fetch): Result | PromiseLike<Result>
   /** Returns the expected result for these events. The result of `consume` must deeply equal it. */
   expected(events: NoInfer<Events>): Result | PromiseLike<Result>
@@ -36,8 +34,13 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
    */
   overflow?: boolean | undefined
   /**
+   * Also restarts the server into a new epoch, whose IDs begin at 1. The consumer must get every event of the new bus. It may keep
+   * those of the old one, unless the server sends snapshots. Default: false, since a numeric cursor is right on a persistent bus.
+   */
+  strict?: boolean | undefined
+  /**
    * Serves the consumer's other requests, such as the one that reloads its state after a gap. `published` has all events
-   * so far, including those that have left the ring. Return `undefined` to serve the stream instead. Faults are not
+   * of the current bus, including those that have left the ring. Return `undefined` to serve the stream instead. Faults are not
    * applied to the responses that you return. Default: every request gets the stream.
    */
   respond?:
@@ -48,16 +51,19 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
     | undefined
 }
 
-type AnyConsumer = ConsumerSubject<readonly PublishInput[], unknown>
+type EventList = readonly PublishInput[]
+type AnyConsumer = ConsumerSubject<EventList, unknown>
 
 interface ConsumerScenario {
   readonly faults: readonly Fault[]
-  readonly events: readonly PublishInput[]
+  readonly events: EventList
   /** How many of the events are published after the first connection has opened. */
   readonly liveCount: number
   readonly chunkBytes: number
   /** Only with `overflow`. */
   readonly ringSize?: number
+  /** Only with `strict`. The server restarts after the first request. `percent` is the share of a list that the old bus gets. */
+  readonly restart?: { readonly percent: number; readonly otherEvents: EventList } | null
 }
 
 const SUBJECT_RULES = {
@@ -67,20 +73,23 @@ const SUBJECT_RULES = {
   faults: {},
   streamOptions: { type: 'function' },
   overflow: { type: 'boolean', default: false },
+  strict: { type: 'boolean', default: false },
   respond: { type: 'function' },
 } as const satisfies OptionRules<AnyConsumer>
 
 const RETRY_BLOCK_BYTES = 'retry: 1\n\n'.length
 /** A consumer needs one request after its last fault, and may send one more to learn that the bus has ended. */
 const SPARE_REQUESTS = 5
-const SPARE_READS = 100
-const MAX_OTHER_REQUESTS = 1000
+/** A consumer may restart after each event, and once before it has saved its cursor. */
+const REQUESTS_PER_EVENT = 2
+/** The fixed restarts use the longest of this many generated lists. */
+const SAMPLES = 30
 
 /**
  * Checks that a consumer of an SSE stream computes the right result despite disconnects, gateway errors and split
- * chunks. With `overflow`, it must also recover from gaps.
+ * chunks. With `overflow`, it must also recover from gaps, and with `strict` from a server restart.
  *
- * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
+ * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed` and `path`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
  *
  * @example
@@ -106,17 +115,19 @@ export async function checkConsumer<Events extends readonly PublishInput[], Resu
   subject: ConsumerSubject<Events, Result>,
   parameters: CheckParameters = {},
 ): Promise<void> {
-  const { events, faults, overflow } = readOptions(check('subject', subject, 'object'), SUBJECT_RULES)
+  const { events, faults, overflow, strict } = readOptions(check('subject', subject, 'object'), SUBJECT_RULES)
   const scenarios = record<ConsumerScenario>({
     faults: checkArbitrary('faults', faults ?? quickFaultPlans()),
     events: checkArbitrary('events', events),
     liveCount: nat(5),
     chunkBytes: constantFrom(Infinity, 1, 7, 64),
     ...(overflow && { ringSize: integer({ min: 1, max: 3 }) }),
+    ...(strict && { restart: option(record({ percent: nat(99), otherEvents: events }), { freq: 2 }) }),
   })
   const run = (scenario: ConsumerScenario, trial: Trial) =>
     runConsumer(subject as unknown as AnyConsumer, scenario, trial)
-  await assertProperty({ name: 'checkConsumer', scenarios, run }, parameters)
+  const examples = (seed: number) => (strict ? fixedRestarts(scenarios, seed) : [])
+  await assertProperty({ name: 'checkConsumer', scenarios, examples, run }, parameters)
 }
 
 /** A client would wait seconds after a stall, and after any fault that comes before it has read `retry:`. */
@@ -128,140 +139,95 @@ function quickFaultPlans(): Arbitrary<Fault[]> {
   })
 }
 
-async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, trial: Trial): Promise<void> {
-  const { events, faults, liveCount, chunkBytes, ringSize } = scenario
-  if (!Array.isArray(events)) throw wrongType('each value of events', 'an array', events)
-  if (ringSize) trial.step(`create a bus with ringSize ${ringSize}`)
-  const bus = new EventBus({ ...busOptionsFor(trial), ringSize: ringSize ?? events.length })
-  trial.defer(() => bus.close({ drain: false }))
-  const given = subject.streamOptions?.(bus)
-  if (isThenable(given)) throw invalidArgument('streamOptions must be synchronous, but it returned a promise')
-  const options: SseStreamOptions = {
-    retryMs: 1,
-    from: given?.snapshot ? undefined : 'earliest',
-    ...plainOptions(given ?? {}, STREAM_RULES),
-  }
-  const unpublished = [...events]
-  const published: BusEvent[] = []
-  const publish = (count: number) => {
-    const inputs = unpublished.splice(0, count)
-    if (inputs.length > 0) trial.step(`publish ${show(inputs)}`)
-    for (const input of inputs) {
-      const event = bus.publish(input)
-      if (event) published.push(event)
-      else trial.fail(invalidArgument(`events has an input that publish refuses: ${show(input)}`))
-    }
-  }
-  const publishRest = () => {
-    publish(Infinity)
-    bus.end()
-  }
-  const stream = (request: Request) => {
-    // Only after the consumer has begun to read. Otherwise a snapshot would hold every event, and its reducer would never run.
-    if (!bus.ended) nextTurn().then(publishRest).catch(trial.fail)
-    try {
-      if (bus.earliestAvailableId > 1) startAtZero(request, options)
-      return sseResponse(bus, request, options)
-    } catch (error) {
-      // The consumer would take an invalid option for a network error, and retry.
-      trial.fail(error)
-      throw error
-    }
-  }
-  const send = faultyFetch(stream, faults, { chunkBytes })
-  const maxRequests = faults.length + SPARE_REQUESTS
-  let requests = 0
+/**
+ * Restarts that random scenarios rarely have. A cursor without its epoch loses events only if the new bus has reached its ID, and a
+ * consumer that compares IDs fails only if it has not.
+ */
+function fixedRestarts(scenarios: Arbitrary<ConsumerScenario>, seed: number): ConsumerScenario[] {
+  const lengthOf = ({ events }: ConsumerScenario) => events?.length
+  const longest = sample(scenarios, { seed, numRuns: SAMPLES }).sort((a, b) => lengthOf(b) - lengthOf(a))
+  return [50, 30, 80].map((percent, index) => ({
+    ...(longest[index] as ConsumerScenario),
+    faults: [],
+    liveCount: 0,
+    restart: { percent, otherEvents: (longest[index + 1] as ConsumerScenario).events },
+  }))
+}
 
-  publish(events.length - liveCount)
+/**
+ * The events before and after the restart. A plain stream continues its list. A server with a state starts that over, and so needs
+ * a list from its beginning. The old bus never gets a list's last event, at which a consumer may stop.
+ */
+function splitEvents(
+  { events, restart }: ConsumerScenario,
+  hasState: boolean,
+): [before: EventList, after: EventList] {
+  if (!restart) return [[], events]
+  const source = hasState ? restart.otherEvents : events
+  const before = source.slice(0, Math.floor((source.length * restart.percent) / 100))
+  return [before, hasState ? events : events.slice(before.length)]
+}
+
+async function runConsumer(subject: AnyConsumer, scenario: ConsumerScenario, trial: Trial): Promise<void> {
+  const { events, faults, liveCount, chunkBytes, restart } = scenario
+  if (!Array.isArray(events)) throw wrongType('each value of events', 'an array', events)
+  if (scenario.ringSize) trial.step(`create a bus with ringSize ${scenario.ringSize}`)
+  const ringSize = scenario.ringSize ?? Math.max(events.length, restart?.otherEvents.length ?? 0)
+  const optionsFor = (bus: EventBus) => subject.streamOptions?.(bus)
+  const respond = optionOf(subject, 'respond')
+  let server = new ConsumerServer({ ringSize }, optionsFor, trial)
+  const [before, after] = splitEvents(scenario, server.sendsSnapshots || respond !== undefined)
+  const serveToEnd = () => faultyFetch(server.start(after, liveCount, 'end'), faults, { chunkBytes })
+  // Without faults, since only a consumer that has received a cursor can notice the restart.
+  let send = restart ? faultyFetch(server.start(before, 0, 'close'), [], { chunkBytes }) : serveToEnd()
+  let hasFetched = false
+  const serverFor = (request: number) => {
+    hasFetched = true
+    if (restart && request === 2) {
+      trial.step('restart the server, with a new epoch whose IDs begin at 1')
+      server = new ConsumerServer({ ringSize, epoch: 'restarted' }, optionsFor, trial)
+      send = serveToEnd()
+    }
+    return send
+  }
+  const plan = restart ? [undefined, ...faults] : faults
+  const fetch = streamFetch(
+    serverFor,
+    plan,
+    plan.length + REQUESTS_PER_EVENT * events.length + SPARE_REQUESTS,
+    trial,
+  )
+
   trial.step(
     `start the consumer${chunkBytes < Infinity ? `, with chunks of ${countOf(chunkBytes, 'byte')}` : ''}`,
   )
-  const fetchStream: typeof fetch = async (input, init) => {
-    const fault = faults[requests++]
-    if (requests > maxRequests)
-      trial.fail(new Violation('hung', 'the consumer keeps reconnecting after the stream has ended'))
-    // A 204 stops most abandoned consumers. Any other is left waiting, or its loop could starve the event loop.
-    if (requests > 2 * maxRequests) return new Promise<never>(() => {})
-    if (trial.isOver || requests > maxRequests) return new Response(null, { status: 204 })
-    const cursor = new Headers(init?.headers ?? (input as Request).headers).get('last-event-id')
-    trial.step(`request ${requests}${cursor ? ` with Last-Event-ID ${cursor}` : ''}: ${describeFault(fault)}`)
-    return limitReads(await send(input, init), trial)
-  }
-  const respond = optionOf(subject, 'respond')
   const result = await subject.consume(
-    respond
-      ? withOtherRoutes(fetchStream, (request) => respond(request, [...published]), trial)
-      : fetchStream,
+    respond ? withOtherRoutes(fetch, (request) => respond(request, [...server.published]), trial) : fetch,
   )
-  if (requests === 0)
+  if (!hasFetched)
     throw new Violation('mismatch', 'consume returned without calling the fetch that it was given')
-  const expected = await subject.expected(events)
-  if (!isEqual(result, expected))
-    throw new Violation('mismatch', `expected ${show(expected)}, got ${show(result)}`)
+  await checkResult(subject, result, server.sendsSnapshots ? [] : before, after)
 }
 
-/** `from: 'earliest'` announces no gap, so a client without a cursor could not know that it lacks the first events. */
-function startAtZero({ headers, url }: Request, { from, lastEventIdParam }: SseStreamOptions): void {
-  const hasCursor = new SseRequest({ url }, (name) => headers.get(name)).cursor(lastEventIdParam)
-  if (from === 'earliest' && !hasCursor) headers.set('last-event-id', '0')
-}
-
-function withOtherRoutes(
-  fetchStream: typeof fetch,
-  respond: (request: Request) => Response | undefined | PromiseLike<Response | undefined>,
-  trial: Trial,
-): typeof fetch {
-  let requests = 0
-  return async (input, init) => {
-    const request = new Request(
-      (input as Request)?.headers ? (input as Request).clone() : new URL(`${input}`, 'http://localhost'),
-      init,
-    )
-    let response: Response | undefined
+/** The result must cover `required`, and may also cover as many of the `optional` events as the consumer had read. */
+async function checkResult(
+  subject: AnyConsumer,
+  result: unknown,
+  optional: EventList,
+  required: EventList,
+): Promise<void> {
+  for (let count = optional.length; count > 0; count--) {
     try {
-      response = await respond(request)
-    } catch (error) {
-      // The consumer would take it for a network error, and retry.
-      trial.fail(error)
-      throw error
+      if (isEqual(result, await subject.expected([...optional.slice(0, count), ...required]))) return
+    } catch {
+      // `events` would never generate this list, so `expected` need not accept it.
     }
-    if (response === undefined) return fetchStream(input, init)
-    if (++requests > MAX_OTHER_REQUESTS)
-      trial.fail(new Violation('hung', 'the consumer keeps sending requests'))
-    // Events may be published while the response is on its way.
-    await nextTurn()
-    if (trial.isOver) return new Promise<never>(() => {})
-    trial.step(`respond to ${request.method} ${new URL(request.url).pathname}`)
-    return response
   }
-}
-
-/** A loop that ignores `done` or a read error never yields to the event loop, so the timeout could not stop it. */
-function limitReads(response: Response, trial: Trial): Response {
-  const { body } = response
-  if (!body) return response
-  const getReader = body.getReader.bind(body)
-  let emptyReads = 0
-  body.getReader = (() => {
-    const reader = getReader()
-    const read = reader.read.bind(reader)
-    reader.read = async () => {
-      if (++emptyReads > SPARE_READS) {
-        trial.fail(new Violation('hung', 'the consumer keeps reading after the body has ended or failed'))
-        return new Promise<never>(() => {})
-      }
-      const result = await read()
-      if (!result.done) emptyReads = 0
-      return result
-    }
-    return reader
-  }) as typeof getReader
-  return response
-}
-
-function describeFault(fault: Fault | undefined): string {
-  if (!fault) return 'no fault'
-  return fault.kind === 'status'
-    ? `status ${fault.status}`
-    : `${fault.kind} after ${countOf(fault.afterBytes, 'byte')}`
+  const expected = await subject.expected(required)
+  if (isEqual(result, expected)) return
+  const detail =
+    optional.length > 0
+      ? '\nThe result must have every event of the new bus, and may also have those of the old one. Does the cursor keep its epoch?'
+      : describeDifference(result, expected)
+  throw new Violation('mismatch', `expected ${show(expected)}, got ${show(result)}${detail}`)
 }

@@ -60,7 +60,7 @@ const STRICT_LISTS = 20
  * `req` and `res`. To find out which kind a handler with two or more parameters is, the check first sends it a Node
  * request, using a separate bus.
  *
- * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed`, the readable `steps` and the
+ * On failure, rejects with an error that has a `ViolationCode` as its `code`, the `seed` and `path`, the readable `steps` and the
  * shrunk `scenario`. Rejects with `code: 'invalid_argument'` for an invalid argument.
  *
  * @example
@@ -91,22 +91,26 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
     pre(events?.length !== 0)
     return { subject, expectations, events, trial }
   }
-  await assertProperty<EndpointScenario>(
-    {
-      name: 'checkEndpoint',
-      scenarios: record({ mustCatchUp: boolean(), plan: busScenarios(), events }),
-      examples: parameters.events
-        ? []
-        : boundaryScenarios().map((plan) => ({ mustCatchUp: false, plan, events: undefined })),
-      async run({ mustCatchUp, plan: { ringSize, maxQueued, steps }, events }, trial) {
-        const run = await EndpointRun.start(contextOf(events, trial), { ringSize, maxQueued })
-        for (const step of steps) await run.take(step)
-        await run.finish(mustCatchUp)
+  const selected = STRICT_CHECKS.find(({ path }) => path === parameters.path)
+  if (!selected) {
+    await assertProperty<EndpointScenario>(
+      {
+        name: 'checkEndpoint',
+        scenarios: record({ mustCatchUp: boolean(), plan: busScenarios(), events }),
+        examples: () =>
+          parameters.events
+            ? []
+            : boundaryScenarios().map((plan) => ({ mustCatchUp: false, plan, events: undefined })),
+        async run({ mustCatchUp, plan: { ringSize, maxQueued, steps }, events }, trial) {
+          const run = await EndpointRun.start(contextOf(events, trial), { ringSize, maxQueued })
+          for (const step of steps) await run.take(step)
+          await run.finish(mustCatchUp)
+        },
       },
-    },
-    parameters,
-  )
-  if (!strict) return
+      parameters,
+    )
+    if (!strict) return
+  }
   const scenarios = record({
     events: parameters.events
       ? array(events, { minLength: STRICT_LISTS, maxLength: STRICT_LISTS }).map(
@@ -114,16 +118,22 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
         )
       : events,
   })
-  for (const { rule, run } of STRICT_CHECKS) {
+  for (const { run, ...strict } of selected ? [selected] : STRICT_CHECKS) {
     await assertProperty(
       {
         name: 'checkEndpoint',
-        rule,
+        strict,
         scenarios,
         run: ({ events }, trial) => run({ ...contextOf(events, trial), isStrict: true }),
       },
       // The steps are fixed, so there is nothing to repeat or shrink.
       { ...plainOptions(parameters, PARAMETER_RULES), numRuns: 1, path: '', endOnFailure: true },
+    )
+  }
+  // Not a failure, since a feed without snapshots may share its `state` with the tests of other routes.
+  if (state && !selected && !subject.hasSentSnapshot) {
+    console.warn(
+      'resumable-bus: checkEndpoint was given `state`, but the route never sent a snapshot. Does it set `snapshot`?',
     )
   }
 }

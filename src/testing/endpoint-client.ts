@@ -2,23 +2,33 @@
 
 import type { EventBus } from '../core/bus.ts'
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
+import { type ChannelMarker, MARKER_EVENT } from '../protocol/channels.ts'
 import type { WireBlock } from './endpoint-connection.ts'
 import { IdDiagnosis } from './id-diagnosis.ts'
 import { type ReceivedFrame, ReplayAudit, type StreamExpectations } from './invariants.ts'
 import { isTextOf, show } from './values.ts'
 import { Violation } from './violation.ts'
 
+/** These explain a failure, but are not one: a test of access rules expects a refusal. */
+const CHANNEL_PROBLEMS = new Map<string, string>([
+  ['refused', 'the route refused a channel: check its name and the login'],
+  ['failed', "a channel failed: see the route's onError"],
+] satisfies [ChannelMarker, string][])
+
 export class EndpointClient {
   /** The next `Last-Event-ID`. */
   cursor: string | undefined
-  /** It got `stream_ended` or a 204. */
+  /** It got `stream_ended`, a 204, or the marker that a channel gets instead. */
   knowsOfEnd = false
   /** The route may announce a loss although the ring still has the events. */
   acceptsAnyResync = false
   /** Its cursor is from before a restart, and no resync or snapshot has said so yet. */
   isResyncDue = false
   readonly audit: ReplayAudit
-  readonly diagnosis: IdDiagnosis
+  readonly #diagnosis: IdDiagnosis
+  /** The route has selected a channel. Before that, a block that looks like a marker is a greeting. */
+  #hasChannels = false
+  #channelProblem: string | undefined
   /** The route has sent a string as JSON, so its clients would parse plain text too. */
   #quotesStrings = false
   readonly #bus: EventBus
@@ -28,7 +38,7 @@ export class EndpointClient {
   constructor(bus: EventBus, published: BusEvent[], after: 0 | undefined, expectations: StreamExpectations) {
     this.#bus = bus
     this.#published = published
-    this.diagnosis = new IdDiagnosis(published)
+    this.#diagnosis = new IdDiagnosis(published)
     this.cursor = after?.toString()
     this.audit = new ReplayAudit([{ events: published }], after, expectations)
   }
@@ -37,12 +47,19 @@ export class EndpointClient {
     return this.audit.isBehind
   }
 
+  /** Adds the likely cause to the error of a scenario. */
+  explain(error: unknown): unknown {
+    if (!this.#channelProblem || !(error instanceof Violation)) return this.#diagnosis.explain(error)
+    return new Violation(error.code, `${this.#channelProblem}\nIf that is intended: ${error.message}`)
+  }
+
   /** Returns the frame in a block. A cursor block, a greeting or a heartbeat has none. */
   take(block: WireBlock): ReceivedFrame | undefined {
-    const id = block.id === undefined ? undefined : Number(/\d+$/.exec(block.id)?.[0])
+    if (this.#takeMarker(block)) return undefined
+    const id = block.id === undefined ? undefined : idIn(block.id)
     const frame = this.#frameIn(block, id)
     if (frame ? !isReservedType(frame.type) : block.data !== '' && block.event !== 'cursor')
-      this.diagnosis.note({ block, id, payload: frame ? frame.data : parseOrKeep(block.data) })
+      this.#diagnosis.note({ block, id, payload: frame ? frame.data : parseOrKeep(block.data) })
     if (frame?.type === 'state_resync_required') this.#checkResync(frame.data ?? {})
     if (frame?.type === 'snapshot' && !Number.isInteger(id)) {
       throw new Violation(
@@ -62,6 +79,15 @@ export class EndpointClient {
     else if (Number.isInteger(id)) this.audit.position.id ??= id
     if (block.id !== undefined) this.cursor = block.id || undefined
     return frame
+  }
+
+  #takeMarker({ id, event, data }: WireBlock): boolean {
+    if (id !== undefined || event !== MARKER_EVENT) return false
+    this.#hasChannels ||= data === '0'
+    if (!this.#hasChannels) return false
+    if (data === 'complete') this.knowsOfEnd = true
+    this.#channelProblem ??= CHANNEL_PROBLEMS.get(data)
+    return true
   }
 
   /** The control frames of `followBus` may have an ID, if it is one that the client can resume from. */
@@ -108,6 +134,11 @@ export class EndpointClient {
       )
     }
   }
+}
+
+/** The event ID at the end of a cursor, or `NaN`. */
+export function idIn(cursor: string): number {
+  return Number(/\d+$/.exec(cursor)?.[0])
 }
 
 function parseOrKeep(text: string): unknown {

@@ -13,6 +13,9 @@ export interface WireBlock {
 /** A source that is always ready would keep timers, and so the timeout, from ever firing. */
 const MAX_CHUNKS = 100_000
 
+const CHANNELS_HINT =
+  'If the route serves channels, name one in the URL before you pass the request on: ?channels=[["<name>","<Last-Event-ID>"]]'
+
 export class EndpointConnection {
   /** Blocks that have arrived and were not taken yet. A disconnect loses them. */
   readonly blocks: WireBlock[] = []
@@ -47,7 +50,11 @@ export class EndpointConnection {
   #open(response: Response): void {
     this.hasNoContent = response.status === 204
     const objection = this.hasNoContent ? undefined : whyNoEventStream(response)
-    if (objection) throw new Violation('bad_response', objection)
+    if (objection)
+      throw new Violation(
+        'bad_response',
+        response.status === 400 ? `${objection}. ${CHANNELS_HINT}` : objection,
+      )
     this.#reader = response.body?.getReader()
     this.#pending = undefined
   }

@@ -103,7 +103,7 @@ export class EndpointRun {
     trial.step(`create a bus with ringSize ${settings.ringSize} and maxQueued ${settings.maxQueued}`)
     this.bus = new ObservedBus({ ...busOptionsFor(trial), ...settings })
     this.client = new EndpointClient(this.bus, this.bus.published, 0, expectations)
-    trial.explain = (error) => this.client.diagnosis.explain(error)
+    trial.explain = (error) => this.client.explain(error)
     trial.defer(() => this.stop())
   }
 
@@ -258,7 +258,9 @@ export class EndpointRun {
     const before = position.id ?? 0
     const block = this.#connection?.blocks.shift()
     if (this.#connection?.hasNoContent) this.client.knowsOfEnd = true
-    if (!block || isLastFrame(this.client.take(block)?.type ?? '')) this.disconnect()
+    const type = block && this.client.take(block)?.type
+    if (type === 'snapshot') this.#context.subject.hasSentSnapshot = true
+    if (!block || isLastFrame(type ?? '')) this.disconnect()
     if ((position.id ?? 0) > before) this.#trial.noteProgress()
     if (this.#context.isStrict && this.client.knowsOfEnd) this.#checkEndIsDue()
   }

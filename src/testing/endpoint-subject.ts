@@ -16,6 +16,8 @@ export type Route = (
 ) => (() => Exchange) | Promise<() => Exchange>
 
 export class EndpointSubject {
+  /** In any scenario so far. */
+  hasSentSnapshot = false
   readonly #createHandler: (bus: EventBus) => unknown
   /** Detected once for all scenarios. */
   #kind: { readonly node: NodeModules | undefined } | undefined

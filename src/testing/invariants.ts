@@ -5,7 +5,7 @@ import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { ConsumerPosition } from './position.ts'
-import { isEqualOverJson, show } from './values.ts'
+import { describeDifference, isEqualOverJson, overJson, show } from './values.ts'
 import { Violation } from './violation.ts'
 
 /** An event or a control frame. A `snapshot` frame may have the ID of the last event in its state. */
@@ -201,10 +201,11 @@ export class ReplayAudit {
       structuredClone(state.initial),
     )
     if (isEqualOverJson(snapshot.data, expected)) return
+    const difference = describeDifference(overJson(snapshot.data), overJson(expected))
     const position = Math.min(lastId, this.#sequence.events.at(-1)?.id ?? 0)
     throw new Violation(
       'altered',
-      `the state after event ${position} is ${show(expected)}, but the snapshot has ${show(snapshot.data)}`,
+      `the state after event ${position} is ${show(expected)}, but the snapshot has ${show(snapshot.data)}${difference}`,
     )
   }
 

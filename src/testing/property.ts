@@ -15,7 +15,7 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { show } from './values.ts'
 import { Violation } from './violation.ts'
 
-/** fast-check's parameters, such as `numRuns` (100 unless set) and `seed`. Pass the `seed` of a failure to repeat it. */
+/** fast-check's parameters, such as `numRuns` (100 unless set) and `seed`. A failure prints the `seed` and `path` that repeat it. */
 export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter' | 'asyncReporter'> {
   /**
    * Milliseconds without progress after which a scenario fails with `code: 'hung'`. Unlike in fast-check, it does not
@@ -135,14 +135,14 @@ export function nextTurn(): Promise<false> {
 interface Property<Scenario> {
   readonly name: string
   readonly scenarios: Arbitrary<Scenario>
-  readonly examples?: readonly Scenario[]
-  /** The rule of a strict check, for the report. */
-  readonly rule?: string
+  readonly examples?: (seed: number) => readonly Scenario[]
+  /** For the report of a strict check: its rule, and the `path` that selects it. */
+  readonly strict?: { readonly rule: string; readonly path: string }
   run(scenario: Scenario, trial: Trial): Promise<void>
 }
 
 export async function assertProperty<Scenario>(
-  { name, scenarios, examples = [], rule, run }: Property<Scenario>,
+  { name, scenarios, examples = () => [], strict, run }: Property<Scenario>,
   parameters: CheckParameters,
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
@@ -179,10 +179,12 @@ export async function assertProperty<Scenario>(
     ...plainOptions(parameters, PARAMETER_RULES),
     seed,
     timeout: undefined,
-    examples: examples.map((example) => [example]),
+    examples: examples(seed).map((example) => [example]),
   }
-  // Not `check`, which fast-check 5 lacks.
+  let path: string | undefined
+  // Not `check`, which fast-check 5 lacks. So only the message has the path.
   await assert(property, settings as unknown as Parameters<[Scenario]>).catch((error) => {
+    path = strict?.path ?? /\bpath: "([\d:]+)"/.exec(error?.message)?.[1]
     if (failure) return
     const hint = 'If it skipped too many scenarios, check for `fc.pre` or empty `events`'
     throw createError('invalid_argument', `${name}: fast-check stopped. ${hint}.\n${error?.message}`, {
@@ -195,13 +197,14 @@ export async function assertProperty<Scenario>(
   const isLate = numRuns > Math.min(DEFAULT_NUM_RUNS, readConfigureGlobal().numRuns ?? Infinity)
   const repeat = isLate ? `{ seed: ${seed}, numRuns: ${numRuns} }` : `{ seed: ${seed} }`
   const report = [
-    `${name} failed ${rule ? 'a strict check' : `on run ${numRuns}`}. Repeat it with ${repeat}`,
-    ...(rule ? [rule] : []),
+    `${name} failed ${strict ? 'a strict check' : `on run ${numRuns}`}. Repeat it with ${repeat}`,
+    ...(path ? [`Run only this scenario with { seed: ${seed}, path: '${path}', endOnFailure: true }`] : []),
+    ...(strict ? [strict.rule] : []),
     ...steps.slice(0, MAX_REPORTED_STEPS).map((step, index) => `  ${index + 1}. ${step}`),
     `${code}: ${(error as Error | undefined)?.message ?? show(error)}`,
   ]
   const cause = error instanceof Violation ? undefined : error
-  throw createError(code, report.join('\n'), { cause, seed, steps, scenario })
+  throw createError(code, report.join('\n'), { cause, seed, path, steps, scenario })
 }
 
 function isHang(error: unknown): boolean {

@@ -1,5 +1,6 @@
 /* The fixed scenarios that `strict` adds to `checkEndpoint`. Each has a ring that never overflows. */
 
+import { idIn } from './endpoint-client.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
 import { nextTurn, waitAtMost } from './property.ts'
 import { countOf } from './values.ts'
@@ -8,6 +9,8 @@ import { Violation } from './violation.ts'
 interface StrictCheck {
   /** Heads the report of a failure. */
   readonly rule: string
+  /** As the `path` parameter, selects this check alone. */
+  readonly path: string
   run(context: RunContext): Promise<void>
 }
 
@@ -26,44 +29,100 @@ export const STRICT_CHECKS: readonly StrictCheck[] = [
   // First, since a silent cap could also fail one of the others, under the wrong rule.
   {
     rule: 'A long replay or a burst must arrive in full, unless state_resync_required or a snapshot covers the rest.',
+    path: 'strict:history',
     run: checkLongHistory,
   },
   {
     rule: 'A cursor from before a restart must get state_resync_required or a snapshot. Put the epoch in each ID, and pass it to subscribe.',
+    path: 'strict:restart',
     run: checkRestart,
   },
   {
+    rule: 'A restart must be announced even if the new bus is still empty. Pass every cursor to subscribe.',
+    path: 'strict:restart-empty',
+    run: (context) => checkQuietRestart(context, () => 0),
+  },
+  {
+    rule: "A restart must be announced even if the new bus has just reached the cursor's ID. Pass every cursor to subscribe.",
+    path: 'strict:restart-same-id',
+    run: (context) => checkQuietRestart(context, ({ client }) => idIn(client.cursor ?? '')),
+  },
+  {
+    rule: 'After a restart, IDs must have the epoch of the bus, and not that of the request. Otherwise every reconnect starts over.',
+    path: 'strict:new-epoch',
+    run: checkNewEpoch,
+  },
+  {
     rule: 'A new client must be able to resume before its first event. Send it a cursor when it connects.',
+    path: 'strict:cursor',
     run: checkFirstCursor,
   },
   {
     rule: 'A disconnect must end the subscription, even if no further event is published.',
+    path: 'strict:unsubscribe',
     run: checkUnsubscribe,
   },
   {
     rule: 'After bus.end(), a client must get stream_ended or a 204. Otherwise it waits or reconnects forever.',
+    path: 'strict:end',
     run: checkEnd,
   },
 ]
 
-async function checkRestart(context: RunContext): Promise<void> {
+/** Returns the new server, and its client with the old cursor. `lastIdOf` gives the number of events that precede its return. */
+async function restart(
+  context: RunContext,
+  lastIdOf: (before: EndpointRun) => number,
+): Promise<EndpointRun | undefined> {
   const before = await EndpointRun.start(context, BUS)
-  const count = countToPublish(context)
-  before.publish(count)
+  before.publish(countToPublish(context))
   await connectAndCatchUp(before, context)
   context.trial.step('close the bus, as in a deploy')
   before.bus.close()
   await before.readAvailable()
   const { cursor } = before.client
   // The filter passed nothing, so the route has issued no cursor.
-  if (cursor === '0') return
+  if (cursor === '0') return undefined
   context.trial.step('restart the server')
   before.stop()
   const after = await EndpointRun.start(context, { ...BUS, epoch: 'restarted' })
-  // The old ID is valid on the new bus as well, so only the epoch tells them apart.
-  after.publish(before.bus.lastEventId + count)
+  // The route may have published events of its own.
+  const missing = lastIdOf(before) - after.bus.lastEventId
+  if (missing > 0) after.publish(missing)
   Object.assign(after.client, { cursor, isResyncDue: true, acceptsAnyResync: true })
-  await after.finish(false)
+  return after
+}
+
+async function checkRestart(context: RunContext): Promise<void> {
+  // The old ID is valid on the new bus as well, so only the epoch tells them apart.
+  const run = await restart(context, ({ bus }) => bus.lastEventId + countToPublish(context))
+  await run?.finish(false)
+}
+
+/** A route may take a shortcut if there seems to be nothing to replay. */
+async function checkQuietRestart(
+  context: RunContext,
+  lastIdOf: (before: EndpointRun) => number,
+): Promise<void> {
+  const run = await restart(context, lastIdOf)
+  if (!run) return
+  await run.connect()
+  await run.readAvailable()
+  run.publish(countToPublish(context))
+  await run.finish(false)
+}
+
+async function checkNewEpoch(context: RunContext): Promise<void> {
+  const run = await restart(context, ({ bus }) => bus.lastEventId + countToPublish(context))
+  if (!run) return
+  const { client } = run
+  const { cursor } = client
+  await connectAndCatchUp(run, context)
+  // The route has sent no ID yet, so the client is rightly told of the restart again.
+  if (client.cursor === cursor) return
+  client.acceptsAnyResync = false
+  await run.connect()
+  await run.finish(false)
 }
 
 async function checkFirstCursor(context: RunContext): Promise<void> {

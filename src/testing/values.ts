@@ -41,12 +41,48 @@ export function isEqual(a: unknown, b: unknown, ancestors: readonly unknown[] = 
 
 /** Whether `received` equals `sent`, or what JSON makes of it. */
 export function isEqualOverJson(received: unknown, sent: unknown): boolean {
-  if (isEqual(received, sent)) return true
+  return isEqual(received, sent) || isEqual(received, overJson(sent))
+}
+
+/** What JSON makes of a value, or the value itself if JSON cannot carry it. */
+export function overJson(value: unknown): unknown {
   try {
-    return isEqual(received, JSON.parse(JSON.stringify(sent) ?? 'null'))
+    return JSON.parse(JSON.stringify(value) ?? 'null')
   } catch {
-    return false
+    return value
   }
+}
+
+/** A line for a report that names the first member in which two values differ. Empty if they differ as a whole. */
+export function describeDifference(
+  actual: unknown,
+  expected: unknown,
+  path = '',
+  ancestors: readonly unknown[] = [],
+): string {
+  if (tagOf(actual) === tagOf(expected)) {
+    const [left, right] = [membersOf(actual), membersOf(expected)]
+    const visited = [...ancestors, actual]
+    const name = [...right.keys(), ...left.keys()].find(
+      (key) => !isEqual(left.get(key), right.get(key), visited),
+    )
+    if (name) return describeDifference(left.get(name), right.get(name), path + name, visited)
+  }
+  return (
+    path &&
+    `\nThe first difference is at ${path.replace(/^\./, '')}: expected ${show(expected)}, got ${show(actual)}`
+  )
+}
+
+/** The members of an object, array or map, by the code that accesses them. */
+function membersOf(value: unknown): Map<string, unknown> {
+  const tag = tagOf(value)
+  if (tag === 'Map')
+    return new Map([...(value as Map<unknown, unknown>)].map(([key, item]) => [`.get(${show(key)})`, item]))
+  const entries = tag === 'Object' || tag === 'Array' ? Object.entries(value as object) : []
+  const accessor = (key: string) =>
+    /^[a-z_$][\w$]*$/i.test(key) ? `.${key}` : `[${tag === 'Array' ? key : show(key)}]`
+  return new Map(entries.map(([key, item]) => [accessor(key), item]))
 }
 
 /** Whether `sent` is a string that arrives as `received` in `data:` lines, which carry neither CR nor lone surrogates. */

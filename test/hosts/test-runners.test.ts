@@ -30,8 +30,14 @@ test('consumer', () => checkConsumer({
   },
   expected: (events) => events.map(({ data }) => data),
 }, parameters))
-test('bug', () => assert.rejects(
-  checkEndpoint((bus) => (request) => sseResponse(bus, new Request(request.url)), parameters), { code: 'silent_gap' }))
+test('bug', async () => {
+  let routes = 0
+  const route = (bus) => (routes++, (request) => sseResponse(bus, new Request(request.url)))
+  const { code, path, steps } = await checkEndpoint(route, parameters).catch((error) => error)
+  routes = 0
+  await assert.rejects(checkEndpoint(route, { ...parameters, path, endOnFailure: true }), { steps })
+  assert.deepEqual([code, routes], ['silent_gap', 1])
+})
 test('hang', () => assert.rejects(checkEndpoint(() => () => new Promise(() => {}), { timeout: 50 }), { code: 'hung' }))
 `
 

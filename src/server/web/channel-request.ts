@@ -66,7 +66,7 @@ async function readBody(request: Request | undefined, maxBytes: number): Promise
   return text || new BadRequest('the body must list the channels, but it is empty or was already consumed')
 }
 
-function parseEntries(list: string | null, maxChannels: number): readonly ChannelEntry[] | BadRequest {
+export function parseEntries(list: string | null, maxChannels: number): readonly ChannelEntry[] | BadRequest {
   if (list === null)
     return new BadRequest('the request lists no channels: read this URL with connectChannels')
   let entries: unknown
