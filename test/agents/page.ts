@@ -246,8 +246,15 @@ export class Page {
   }
 
   #onRequest(request: Message): void {
-    if (request.method === 'session/request_permission') this.permissions.set(request.id, request)
-    else this.#send({ id: request.id, error: { code: -32601, message: 'Method not found' } }).catch(() => {})
+    if (request.method === 'session/request_permission') {
+      this.permissions.set(request.id, request)
+      const { subject, toolCall } = request.params
+      // In version 1, `_meta` describes only the dialog.
+      const { _meta, ...fields } = toolCall ?? {}
+      const call = subject?.toolCall ?? fields
+      if (call.toolCallId) this.view.apply({ ...call, sessionUpdate: 'tool_call_update' })
+    } else
+      this.#send({ id: request.id, error: { code: -32601, message: 'Method not found' } }).catch(() => {})
   }
 
   #setState({ state, stopReason }: Message): void {
