@@ -61,7 +61,7 @@ interface ConsumerScenario {
   readonly liveCount: number
   readonly chunkBytes: number
   /** Only with `overflow`. */
-  readonly ringSize?: number
+  readonly ringSize?: number | undefined
   /** Only with `strict`. The server restarts after the first request. `percent` is the share of a list that the old bus gets. */
   readonly restart?: { readonly percent: number; readonly otherEvents: EventList } | null
 }
@@ -143,13 +143,21 @@ function quickFaultPlans(): Arbitrary<Fault[]> {
  * Restarts that random scenarios rarely have. A cursor without its epoch loses events only if the new bus has reached its ID, and a
  * consumer that compares IDs fails only if it has not.
  */
-function fixedRestarts(scenarios: Arbitrary<ConsumerScenario>, seed: number): ConsumerScenario[] {
+async function fixedRestarts(
+  scenarios: Arbitrary<ConsumerScenario>,
+  seed: number,
+): Promise<ConsumerScenario[]> {
   const lengthOf = ({ events }: ConsumerScenario) => events?.length
-  const longest = sample(scenarios, { seed, numRuns: SAMPLES }).sort((a, b) => lengthOf(b) - lengthOf(a))
+  // Asynchronous in fast-check 5.
+  const longest = (await sample(scenarios, { seed, numRuns: SAMPLES })).sort(
+    (a, b) => lengthOf(b) - lengthOf(a),
+  )
   return [50, 30, 80].map((percent, index) => ({
     ...(longest[index] as ConsumerScenario),
     faults: [],
     liveCount: 0,
+    // The recovery from an overflow would hide the loss.
+    ...(index === 0 && { ringSize: undefined }),
     restart: { percent, otherEvents: (longest[index + 1] as ConsumerScenario).events },
   }))
 }

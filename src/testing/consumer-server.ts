@@ -10,6 +10,7 @@ import { SseRequest } from '../server/web/request.ts'
 import { isThenable } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { plainOptions } from '../util/instance-options.ts'
+import { parseCursor } from '../wire/last-event-id/index.ts'
 import { busOptionsFor, failUnlessHarmless } from './bus-options.ts'
 import type { RequestHandler } from './faulty-fetch.ts'
 import { nextTurn, type Trial } from './property.ts'
@@ -59,10 +60,8 @@ export class ConsumerServer {
           request.method === 'POST'
             ? await request.text()
             : new URL(request.url).searchParams.get(CHANNELS_PARAM)
-        const entries = list && parseEntries(list, Infinity)
-        return Array.isArray(entries)
-          ? await this.#serveChannels(request, entries)
-          : this.#serveStream(request)
+        const entries = list && channelsIn(list)
+        return entries ? await this.#serveChannels(request, entries) : this.#serveStream(request)
       } catch (error) {
         // The consumer would take an invalid option for a network error, and retry.
         this.#trial.fail(error)
@@ -114,4 +113,12 @@ export class ConsumerServer {
       },
     )
   }
+}
+
+/** Undefined for a consumer's own parameter or body, which may look similar. */
+function channelsIn(list: string): readonly ChannelEntry[] | undefined {
+  const entries = parseEntries(list, Infinity)
+  return Array.isArray(entries) && entries.every(([, cursor]) => !cursor || parseCursor(cursor))
+    ? entries
+    : undefined
 }

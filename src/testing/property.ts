@@ -135,7 +135,7 @@ export function nextTurn(): Promise<false> {
 interface Property<Scenario> {
   readonly name: string
   readonly scenarios: Arbitrary<Scenario>
-  readonly examples?: (seed: number) => readonly Scenario[]
+  readonly examples?: (seed: number) => readonly Scenario[] | Promise<readonly Scenario[]>
   /** For the report of a strict check: its rule, and the `path` that selects it. */
   readonly strict?: { readonly rule: string; readonly path: string }
   run(scenario: Scenario, trial: Trial): Promise<void>
@@ -179,7 +179,7 @@ export async function assertProperty<Scenario>(
     ...plainOptions(parameters, PARAMETER_RULES),
     seed,
     timeout: undefined,
-    examples: examples(seed).map((example) => [example]),
+    examples: (await examples(seed)).map((example) => [example]),
   }
   let path: string | undefined
   // Not `check`, which fast-check 5 lacks. So only the message has the path.

@@ -37,10 +37,10 @@ export function after(ms: number, callback: () => void, awaited?: 'awaited'): ()
 function afterMocked(ms: number, callback: () => void): () => void {
   let isCanceled = false
   const timer = setTimeout(() => isCanceled || callback(), ms)
-  // Only a mocked `Date` is new after each reset. Without one, the timer stays in the queue and does nothing.
-  const mockedDate = hasNodeMockTimers() && Date
+  // The next test gets the same mock of `clearTimeout`, but a new one of `Date`.
+  const mocks = { clearTimeout, Date }
   return () => {
-    if (!isCanceled && mockedDate === Date) clearTimeout(timer)
+    if (!isCanceled && mocks.clearTimeout === clearTimeout && mocks.Date === Date) clearTimeout(timer)
     isCanceled = true
   }
 }

@@ -29,6 +29,7 @@ test('consumer', () => checkConsumer({
     return rows
   },
   expected: (events) => events.map(({ data }) => data),
+  strict: true,
 }, parameters))
 test('bug', async () => {
   let routes = 0

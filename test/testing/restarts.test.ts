@@ -27,6 +27,10 @@ const channel =
 
 describe.each<[string, Open]>([
   ['a stream', (fetch, lastEventId) => connectBus(ADDRESS, { fetch, lastEventId, retryMs: 1 })],
+  [
+    'a stream that posts pairs',
+    (fetch, lastEventId) => connectBus(ADDRESS, { fetch, lastEventId, retryMs: 1, body: '[["user","hi"]]' }),
+  ],
   ['a channel', channel('GET')],
   ['a channel over POST', channel('POST')],
 ])('a consumer of %s', (_, open) => {
