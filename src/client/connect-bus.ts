@@ -1,5 +1,6 @@
 import type { AnyEvents, EventMap, EventOf, Frame } from '../core/event.ts'
 import { rejectListener } from '../util/check.ts'
+import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { SseStream } from './stream/base-stream.ts'
 import { FrameReader } from './stream/frame-reader.ts'
@@ -52,6 +53,7 @@ export function connectBus<Events extends EventMap<Events> = AnyEvents>(
 ): SseStream<Frame<Events>> {
   rejectListener(options, 'watchBus')
   warnOfMisspelledOptions(options, BUS_STREAM_OPTIONS)
+  warnOfIgnoredStart(options, 'connectBus', ['lastEventId'])
   const stream = openBusStream<Frame>(
     url,
     options as ConnectBusOptions,

@@ -4,6 +4,7 @@ import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
 import { checkName, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'
 import { outOfRange } from '../util/errors.ts'
+import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { plainOptions } from '../util/instance-options.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { readOptions } from '../util/read-options.ts'
@@ -94,6 +95,7 @@ export function connectChannels<Channels extends AnyEvents = Record<string, AnyE
 ): ChannelConnection<Channels> {
   readOptions(options, METHOD_RULE, CONNECTION_OPTIONS)
   rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
+  warnOfIgnoredStart(options, 'connectChannels', [], "Pass lastEventId to each channel's reader instead")
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)
   const checkRequests = () => void new StreamRequests(url, options)

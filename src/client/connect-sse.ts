@@ -1,4 +1,5 @@
 import { rejectListener } from '../util/check.ts'
+import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import type { FrameBuffer } from './frames/frame-buffer.ts'
 import { type EndDetails, isLastFrame } from './frames/last-frame.ts'
@@ -49,6 +50,7 @@ import { type Channel, openerOf } from './stream/stream-source.ts'
 export function connectSse(url: string | URL | Channel, options: SseOptions = {}): SseStream<SseBlock> {
   rejectListener(options)
   warnOfMisspelledOptions(options, SSE_OPTIONS)
+  warnOfIgnoredStart(options, 'connectSse', ['lastEventId'])
   const createReader = (buffer: FrameBuffer<SseBlock>, reports: BlockReports) =>
     new SseBlockReader(buffer, reports)
   const opener = openerOf(url)

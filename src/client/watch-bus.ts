@@ -1,6 +1,7 @@
 import type { AnyEvents, BusEvent, EventMap } from '../core/event.ts'
 import type { JsonEventOf } from '../core/json-view.ts'
 import { callSafely } from '../util/call-safely.ts'
+import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { onAbort } from '../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { after } from '../util/timer.ts'
@@ -88,6 +89,7 @@ export function watchBus<Events extends EventMap<Events> = AnyEvents>(
 ): () => void {
   const given = options as WatchBusOptions
   readOptions(given, WATCH_RULES, KNOWN_OPTIONS)
+  warnOfIgnoredStart(given, 'watchBus', ['lastEventId'])
   if (isRenderingOnServer(url, given)) return () => {}
   return new Watcher(pinSource(url, given), given).stop
 }

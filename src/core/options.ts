@@ -4,6 +4,7 @@ import { EPOCH_PATTERN } from '../protocol/cursor.ts'
 import { bindContext, captureContext } from '../util/async-context.ts'
 import { check, checkSignal, option, rejectListener, wrongType } from '../util/check.ts'
 import { outOfRange } from '../util/errors.ts'
+import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { plainOptions } from '../util/instance-options.ts'
 import { type OptionNames, warnOfMisspelledOptions } from '../util/misspelled-options.ts'
 import { randomHex } from '../util/random.ts'
@@ -140,6 +141,7 @@ export function checkBusOptions(options: EventBusOptions & SchemaOptions) {
 export function checkSubscribeOptions(options: SubscribeOptions, bus: SubscriberDefaults) {
   rejectListener(options, 'handleEvents of resumable-bus/router')
   warnOfMisspelledOptions(options, SUBSCRIBE_OPTIONS)
+  warnOfIgnoredStart(options, 'subscribe', ['lastEventId', 'from'], 'Pass lastEventId and epoch instead')
   const lastEventId =
     option(options, 'lastEventId', 'number', undefined, 0, Number.MAX_SAFE_INTEGER) ??
     cursorIdIn(options, SUBSCRIBE_OPTIONS)

@@ -3,6 +3,7 @@
 import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
 import { check, isThenable, wrongType } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
+import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { ConsumerPosition } from './position.ts'
 import { describeDifference, isEqualOverJson, overJson, show } from './values.ts'
@@ -79,6 +80,7 @@ export function assertReplayInvariants<Event extends BusEvent, State>(
 ): void {
   checkFrames('frames', frames, (frame) => typeof frame?.type === 'string')
   const { published, after, filter, state } = readOptions(options, REPLAY_RULES)
+  warnOfIgnoredStart(options, 'assertReplayInvariants', ['after'])
   const audit = new ReplayAudit(sequencesOf(published), after, checkExpectations({ filter, state }))
   audit.add(frames)
   audit.finish()

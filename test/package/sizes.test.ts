@@ -19,8 +19,8 @@ async function bundledSize(
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
 const BUDGETS = [
   { entry: '', names: '*', bytes: 17_000 },
-  { entry: '/client', names: '*', bytes: 20_500 },
-  { entry: '/state', names: '{ createStore }', bytes: 17_000 },
+  { entry: '/client', names: '*', bytes: 21_000 },
+  { entry: '/state', names: '{ createStore }', bytes: 17_500 },
   { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
   { entry: '/router', names: '*', bytes: 9500 },
   { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 31_500 },
@@ -38,7 +38,7 @@ describe.each(Object.entries(BUNDLERS))('%s drops the rest of the root', (_, bun
     { name: 'isControlFrame', bytes: 500 },
     { name: 'SubscriberLimitExceededError', bytes: 500 },
     { name: 'BoundedAsyncQueue', bytes: 3000 },
-    { name: 'EventBus', bytes: 13_500 },
+    { name: 'EventBus', bytes: 14_000 },
   ])('for $name, which stays within $bytes bytes', async ({ name, bytes }) => {
     expect(await bundledSize('', `{ ${name} }`, bundle)).toBeLessThan(bytes)
   })

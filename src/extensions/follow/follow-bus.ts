@@ -17,6 +17,7 @@ import { cursorText } from '../../protocol/cursor.ts'
 import { checkBus, rejectListener, rejectOptions } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
 import { createError } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { parseCursor } from '../../wire/last-event-id/index.ts'
@@ -103,6 +104,7 @@ export function followBus<Events = AnyEvents>(
   const { cursor, from, ...shared } = readOptions(options as FollowBusOptions, FOLLOW_RULES)
   // Ignoring these would lose the events of every disconnect.
   rejectOptions(options, ['lastEventId', 'epoch'], 'is not an option of followBus: pass cursor')
+  warnOfIgnoredStart(options, 'followBus', ['cursor', 'from'])
   let malformed: string | undefined
   const start = parseCursor(cursor, (value) => {
     malformed = value

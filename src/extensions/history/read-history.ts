@@ -7,6 +7,7 @@ import { lossOf } from '../../core/lost-event.ts'
 import type { BusWithEvents } from '../../core/typed-bus.ts'
 import { checkBus, checkVerdict, isThenable } from '../../util/check.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 
 /** Which page `readHistory` returns. */
@@ -92,6 +93,7 @@ export async function readHistory<Events = AnyEvents>(
 ): Promise<HistoryPage<EventOf<Events>>> {
   const read = readerOf(checkBus(bus))
   const query = readOptions(options as HistoryOptions, HISTORY_RULES)
+  warnOfIgnoredStart(options, 'readHistory', ['after', 'before'], 'Pass after or before instead')
   try {
     checkOpen(bus)
     if (bus.catchUp) await bus.catchUp()

@@ -9,6 +9,7 @@ import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { checkBus } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { runSoon } from '../../util/run-soon.ts'
@@ -121,6 +122,7 @@ export class AwaitService<Bus extends BusLike = BusLike> {
     options: AwaitOptions<Bus, Type>,
   ): ReplyWaiter<Matched<EventIn<Bus>, Type>> {
     const checked = readOptions(options as AwaitOptions<Bus>, AWAIT_RULES)
+    warnOfIgnoredStart(options, 'AwaitService', ['since'])
     const { system, type, since } = checked
     const key = JSON.stringify([system, type])
     const pattern = this.#groups.get(key)?.pattern ?? parseEventPattern({ system, type })

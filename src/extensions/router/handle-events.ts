@@ -15,6 +15,7 @@ import { captureContext } from '../../util/async-context.ts'
 import { check, checkBus } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
 import { createError } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { runSoon } from '../../util/run-soon.ts'
@@ -235,6 +236,7 @@ export class Subscriber implements GroupMember {
       onError,
       onGap,
     } = readOptions(options, HANDLE_RULES)
+    warnOfIgnoredStart(options, 'handleEvents', ['lastEventId'], 'Pass lastEventId and epoch instead')
     const { bus } = group
     this.#bus = bus
     this.#pattern = pattern

@@ -4,6 +4,7 @@ import type { BusLike } from '../../core/bus-like.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { asyncDispose } from '../../util/dispose.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { stoppedError } from './errors.ts'
@@ -12,6 +13,8 @@ import { type HandlerContext, HandlerGroup } from './handler-group.ts'
 import { attachProgress } from './handler-progress.ts'
 import type { EventPattern } from './match-events.ts'
 import type { EventIn, Matched } from './matched.ts'
+
+const START_ADVICE = 'Its handlers get only live events, so use handleEvents with lastEventId instead'
 
 /** A pattern for the event's type, or an object with patterns for its system, type and path. */
 export type RoutePattern = string | EventPattern
@@ -118,6 +121,7 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     const subscriber = this.#subscribers.get(check('handler', handler, 'object'))
     if (subscriber && this.#group.subscribers.has(subscriber)) return
     const { concurrency = this.#options.concurrency } = readOptions(handler, HANDLER_RULES)
+    warnOfIgnoredStart(handler, 'a router', [], START_ADVICE)
     const { pattern, handle } = handler
     check('handle', handle, 'function')
     const options = { ...this.#options, concurrency }
@@ -181,6 +185,7 @@ export function startRouter<Bus extends BusLike, const Patterns extends readonly
 ): EventRouter<Bus> {
   checkBus(bus)
   const { handlers, concurrency, label, signal, onError } = readOptions(options, ROUTER_RULES)
+  warnOfIgnoredStart(options, 'startRouter', [], START_ADVICE)
   if (!Array.isArray(handlers)) throw wrongType('handlers', 'an array', handlers)
   const router = new EventRouter(bus, { concurrency, label, signal, onError: bindContext(onError) })
   try {

@@ -2,6 +2,7 @@ import type { BusEvent } from '../../core/event.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { checkName } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { PlacedSnapshot, Snapshot } from '../snapshot/snapshot.ts'
 
@@ -60,6 +61,12 @@ const PROJECTION_RULES = {
 /** Binds the callbacks to the caller's async context. Throws `TypeError` or `RangeError` naming the option. */
 export function checkProjectionOptions<State>(options: ProjectionOptions<State>): ProjectionOptions<State> {
   const { initial, reduce, load, save, storeAs } = readOptions(options, PROJECTION_RULES)
+  warnOfIgnoredStart(
+    options,
+    'createProjection',
+    ['load'],
+    'Return the state and its lastEventId from load instead',
+  )
   if (save && !load) throw invalidArgument('save requires load')
   if (storeAs !== undefined) {
     if (save) throw invalidArgument('storeAs cannot be combined with save')

@@ -25,6 +25,7 @@ import { bindContext, captureContext } from '../../util/async-context.ts'
 import { callSafely } from '../../util/call-safely.ts'
 import { check } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { plainOptions } from '../../util/instance-options.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
@@ -157,6 +158,7 @@ class Store<State, Event> implements StateStore<State>, StateHandler {
   constructor(url: string | URL | Channel, options: StoreOptions<State, Event>) {
     markOpaque(this)
     const { initial, lazy } = readOptions(options, STORE_RULES, KNOWN_OPTIONS)
+    warnOfIgnoredStart(options, 'createStore', ['lastEventId'])
     this.#url = url
     this.#options = options
     this.#lastEventId = options.lastEventId

@@ -5,6 +5,7 @@ import { cursorIdIn } from '../../core/cursor-option.ts'
 import type { ControlFrame, Frame } from '../../core/event.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { outOfRange } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { TransportStream } from '../stream/transport.ts'
 
@@ -136,5 +137,6 @@ export function checkTransport(transport: TransportStream): void {
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkAttachOptions(options: AttachOptions): AttachOptions {
   const { lastEventId = cursorIdIn(options, ATTACH_RULES), epoch } = readOptions(options, ATTACH_RULES)
+  warnOfIgnoredStart(options, 'attach', ['lastEventId'], 'Pass lastEventId and epoch instead')
   return { lastEventId, epoch }
 }

@@ -9,6 +9,7 @@ import type { ReplayComplete } from '../../core/event.ts'
 import { resyncFor } from '../../core/replay.ts'
 import { EPHEMERAL_PARAM } from '../../protocol/stream-params.ts'
 import { hasCode } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { optionOf } from '../../util/instance-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { BytePump, EndReason } from '../stream/byte-pump.ts'
@@ -50,6 +51,12 @@ export function answerSse(
   bytes: Bytes,
 ): SseAnswer {
   const { settings, headers } = checkServerOptions(options)
+  warnOfIgnoredStart(
+    options,
+    'an SSE route',
+    ['from'],
+    'It resumes from the cursor of the request. For a new client, pass from instead',
+  )
   const { signal, from, filter, lastEventIdParam, maxQueuedParam } = options
   const lastEventId = request.cursor(lastEventIdParam)
   // Without cursor blocks, a client could miss the events between two polls.

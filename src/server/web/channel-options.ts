@@ -5,6 +5,7 @@ import type { AnyEvents } from '../../core/event.ts'
 import { captureContext } from '../../util/async-context.ts'
 import { check, rejectOptions } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { warnOfMisspelledOptions } from '../../util/misspelled-options.ts'
 import { checkOptions, type OptionRules, readOptions } from '../../util/read-options.ts'
 import { checkServerOptions, checkSettings, type SseStreamOptions, type StreamSettings } from './options.ts'
@@ -109,6 +110,7 @@ export function checkEndpoint(resolve: ChannelResolver, options: ServeChannelsOp
     'is not an option of the connection: see what the resolver may return',
   )
   const { settings, headers } = checkServerOptions(options as SseStreamOptions, ENDPOINT_RULES)
+  warnOfIgnoredStart(options, 'a route of channels', [], 'Return from in the result of its resolver instead')
   return { endpoint: { resolve, settings, maxChannels, onError, context: captureContext() }, headers }
 }
 
@@ -118,6 +120,7 @@ let plainSettings: StreamSettings | undefined
 /** Throws `TypeError` or `RangeError` naming the option. The connection has the opening and the heartbeats. */
 export function checkSource(source: ChannelSource, { closeTimeoutMs }: StreamSettings): StreamSettings {
   warnOfMisspelledOptions(source, SOURCE_RULES)
+  warnOfIgnoredStart(source, 'a channel', ['from'])
   if ((source as SseStreamOptions).format !== undefined)
     throw invalidArgument('a channel cannot have a format')
   const { bus, warnings, maxQueued, maxQueuedBytes, ...settingRules } = SOURCE_RULES
