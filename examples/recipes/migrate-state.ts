@@ -4,10 +4,9 @@ import { createProjection } from 'resumable-bus/state'
 
 type Running = Record<string, { title: string; percent: number }>
 type Jobs = { running: Running; failed: number }
-declare const oldJobs: { initial: Running; reduce(state: Running, event: object): Running }
-declare const jobs: { initial: Jobs; reduce(state: Jobs, event: object): Jobs }
+type Definition<State> = { initial: State; reduce(state: State, event: object): State }
 
-export function projectJobs(bus: BusLike) {
+export function projectJobs(bus: BusLike, jobs: Definition<Jobs>, oldJobs: Definition<Running>) {
   return createProjection(bus, {
     ...jobs,
     storeAs: 'jobs-2',

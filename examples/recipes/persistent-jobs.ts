@@ -1,5 +1,6 @@
 // Manual: docs/guides/jobs.md
 import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
@@ -30,8 +31,8 @@ const streams = new AbortController()
 const stops = await createPostgresBus<{ stop: string }>({ pool, key: 'job-stops' })
 handleEvents(stops, { type: 'stop' }, ({ data }) => running.get(data)?.stop.abort('stopped'))
 
+// Read before listening, so that no new job is among them.
 const crashed = await pool.query('select name from jobs where running_in = $1', [processName])
-for (const { name } of crashed.rows) await finish(name, 'failed')
 
 const server = createServer((req, res) => {
   route(req, res).catch((error) => {
@@ -39,6 +40,8 @@ const server = createServer((req, res) => {
     res.writeHead(503).end()
   })
 }).listen(Number(process.env.PORT ?? 3000), '127.0.0.1')
+await once(server, 'listening') // a second start fails here, and leaves the first one's jobs alone
+for (const { name } of crashed.rows) await finish(name, 'failed')
 
 async function route(req: IncomingMessage, res: ServerResponse) {
   const user = userOf(req)

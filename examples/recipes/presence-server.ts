@@ -7,7 +7,6 @@ import { createRedisBus } from 'resumable-bus/redis'
 import { presenceChannel } from './presence.mjs' // copy it from examples/board
 
 type User = { id: string; rooms: string[]; signal: AbortSignal } // abort at logout
-declare function authenticate(req: IncomingMessage): User | undefined
 
 const client = createClient({ url: 'redis://127.0.0.1:6379' })
 const buses = new BusRegistry({
@@ -15,11 +14,13 @@ const buses = new BusRegistry({
   create: (name) => createRedisBus({ client, key: name }),
 })
 
-createServer((req, res) => {
-  const user = authenticate(req)
-  if (!user) return void res.writeHead(401).end()
-  const resolve = async (name: string) =>
-    user.rooms.some((room) => name === `room:${room}:presence`) &&
-    presenceChannel(await buses.get(name), user.id)
-  void serveChannels(resolve, req, res, { maxDurationMs: 30_000, signal: user.signal })
-}).listen(3000, '127.0.0.1')
+export function servePresence(authenticate: (req: IncomingMessage) => User | undefined) {
+  return createServer((req, res) => {
+    const user = authenticate(req)
+    if (!user) return void res.writeHead(401).end()
+    const resolve = async (name: string) =>
+      user.rooms.some((room) => name === `room:${room}:presence`) &&
+      presenceChannel(await buses.get(name), user.id)
+    void serveChannels(resolve, req, res, { maxDurationMs: 30_000, signal: user.signal })
+  }).listen(3000, '127.0.0.1')
+}

@@ -1,13 +1,25 @@
 // Manual: docs/guides/channels.md
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { EventBus } from 'resumable-bus'
+import type { LogBus } from 'resumable-bus/log'
 import { type ChannelSource, serveChannels } from 'resumable-bus/node'
 
 type Chat = { message: { to: string[]; text: string } }
-declare const accessChanges: EventBus<{ changed: { userId: string } }> // publish here after a logout or a change of access is stored
-declare function chatOf(userId: string, room: string): Promise<EventBus<Chat> | undefined> // checks the database
+type Changes = { changed: { userId: string } }
 
-export async function serveChats(userId: string, req: IncomingMessage, res: ServerResponse) {
+interface Access {
+  /** Publish here after a logout or a change of access is stored. */
+  accessChanges: EventBus<Changes> | LogBus<Changes>
+  /** Checks the database, and returns the room's bus if the user may read it. */
+  chatOf(userId: string, room: string): Promise<EventBus<Chat> | LogBus<Chat> | undefined>
+}
+
+export async function serveChats(
+  userId: string,
+  req: IncomingMessage,
+  res: ServerResponse,
+  { accessChanges, chatOf }: Access,
+) {
   const changed = new AbortController()
   const changes = accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })
   const recheck = () => changed.abort()

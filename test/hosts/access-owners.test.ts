@@ -130,7 +130,7 @@ describeOnNode24('owners', () => {
 
   test('the server survives the reset of an upgrade that no listener handles', async () => {
     const app = await startApp()
-    runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent: () => new MockAgent().stream })
+    runBridge(app, printedCode(SECURITY, 'bridge.ts'), { connectAgent: () => new MockAgent().stream })
     const client = connect(Number(new URL(app.url).port), '127.0.0.1')
     client.write('GET /other HTTP/1.1\r\nHost: app\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n')
     const [, socket] = await once(app.server, 'upgrade')
@@ -142,7 +142,7 @@ describeOnNode24('owners', () => {
   test('the ACP bridge leaves other WebSockets alone, and closes those that nobody handles', async () => {
     const app = await startApp()
     const [ofLive] = app.server.listeners('upgrade') as Untyped[]
-    runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent: () => new MockAgent().stream })
+    runBridge(app, printedCode(SECURITY, 'bridge.ts'), { connectAgent: () => new MockAgent().stream })
     const url = app.url.replace('http', 'ws')
     for (const { headers } of [app.stranger, app.ann]) {
       const socket = new WebSocket(`${url}/live`, { headers, origin: 'https://app.example' })
@@ -179,7 +179,7 @@ describeOnNode24('owners', () => {
         agents.set(owner, agent)
         return agent.stream
       }
-      runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent })
+      runBridge(app, printedCode(SECURITY, 'bridge.ts'), { connectAgent })
       const open = ({ headers }: Visitor, origin = 'https://app.example') =>
         openSession(`${app.url.replace('http', scheme)}/acp`, { ...headers, origin })
       return { app, agents, open }
@@ -263,7 +263,7 @@ describeOnNode24('owners', () => {
       const env = { PATH: '/bin', ANTHROPIC_API_KEY: 'key' }
       const process = { env: { ...env, DATABASE_URL: 'private' } }
       const { connectAgent } = app.run(printedWith('guides/acp.md', 'const HOME'), { process })
-      runBridge(app, printedCode(SECURITY, 'agents.ts'), { connectAgent })
+      runBridge(app, printedCode(SECURITY, 'bridge.ts'), { connectAgent })
       for (const { headers } of [app.ann, app.bob, await app.logIn('../ann')])
         await openSession(`${app.url}/acp`, headers)
       await expect(connectAgent({})).rejects.toThrow('user ID')

@@ -63,14 +63,15 @@ const RECIPES = {
     revoke: announceChange,
     mount(app) {
       const chat = new EventBus()
-      const { serveChats } = app.run(printedWith('guides/channels.md', 'serveChats'), {
+      const { serveChats } = app.run(printedWith('guides/channels.md', 'serveChats'))
+      const access = {
         accessChanges: app.bus,
         chatOf: async (user: string) => (app.rooms[user]?.length ? chat : undefined),
-      })
+      }
       app.guard().all('/recipe', (req, res) => {
         const { id, signal } = app.userOf(req)
         signal.onabort = () => announceChange(app, id)
-        return serveChats(id, req, res)
+        return serveChats(id, req, res, access)
       })
       return (user, text) => chat.publish({ type, data: { to: [user], text } })
     },
@@ -360,7 +361,8 @@ describeOnNode24('access to streams', () => {
       const client = createClient({ url: redis().url })
       Object.assign(app.modules, { redis: { createClient: () => client }, './presence.mjs': loadRecipe() })
       const code = `${printedCode('guides/presence.md', 'server.ts')}export { buses }`
-      const { buses } = app.run(code, { authenticate: app.userOf })
+      const { buses, servePresence } = app.run(code)
+      servePresence(app.userOf)
       onTestFinished(async () => {
         await buses.close()
         if (client.isOpen) client.destroy()

@@ -1,14 +1,17 @@
 /** The logout of docs/production/security.md as printed, with real session middleware. */
 
+import { once } from 'node:events'
 import { cp, mkdir, symlink, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { WebSocket } from 'ws'
 import { link, usePackedProject } from '../package/support/project.ts'
+import { ACP_PARAMS } from '../support/manual/access-app.ts'
 import { printedCode, printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
-import { until } from '../support/until.ts'
+import { until, within } from '../support/until.ts'
 import { BUILD_MS, describeOnNode24, execute, filesIn, serve, temporaryFolder } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
@@ -16,7 +19,9 @@ const routeAt = (start: string) => {
   const code = printedWith('integrations/frameworks.md', start)
   return `${code.slice(code.indexOf(start)).split('\n})')[0]}\n})`
 }
-const PASSPORT = printedCode('production/security.md', 'logout.ts')
+const printed = (file: string) => printedCode('production/security.md', file)
+/** The recipe and the page's routes, as one file. */
+const PASSPORT = printed('logout.ts') + printed('routes.ts').replace(/.*logout\.js.*/, '')
 const EXPRESS = PASSPORT.replace('req.logout((', 'req.session.destroy((')
 const FASTIFY = routeAt("app.get('/events', (request, reply)")
 const KOA = routeAt('new Koa()').replace('new Koa()', 'app')
@@ -52,6 +57,7 @@ describeOnNode24('logging out', () => {
       'express',
       'fastify',
       'koa',
+      'ws',
       '@types/express',
       '@types/node',
       '@types/ws',
@@ -73,11 +79,61 @@ describeOnNode24('logging out', () => {
     return send('GET', '/account')
   }
 
+  test('the recipes compile alone, and run as modules of an app that is wired as the page says', async () => {
+    const folder = join(project().directory, 'wired')
+    const recipes = ['logout.ts', 'as-user.ts', 'agents.ts']
+    await mkdir(folder)
+    await writeFile(join(folder, 'package.json'), '{"type":"module"}')
+    for (const name of recipes) await writeFile(join(folder, name), printed(name))
+    await typeCheck(
+      project(),
+      '--noEmit',
+      '--strict',
+      '--skipLibCheck',
+      ...recipes.map((name) => join(folder, name)),
+    )
+
+    const app = `import express from 'express'
+      import session from 'express-session'
+      import passport from 'passport'
+      import { EventBus } from 'resumable-bus'
+      passport.serializeUser((user, done) => done(null, user))
+      passport.deserializeUser((user, done) => done(null, user))
+      const bus = new EventBus()
+      const middleware = [session({ secret: 'test', resave: false, saveUninitialized: false }), passport.session()]
+      const app = express().use(middleware)
+      const server = app.listen(0, '127.0.0.1')
+      const requireLogin = (req, res, next) => (req.user ? next() : res.sendStatus(401))
+      const respond = (request) => new Response(userOf(request))
+      const connectAgent = ({ owner }) =>
+        new TransformStream({ transform: ({ id }, out) => out.enqueue({ jsonrpc: '2.0', id, result: { owner } }) })
+      ${['routes.ts', 'chat.ts', 'bridge.ts'].map(printed).join('')}
+      app.post('/login/:id', (req, res) => req.login({ id: req.params.id }, () => res.end()))`
+    for (const name of [...recipes, 'app.ts']) {
+      const { code } = await transform(name === 'app.ts' ? app : printed(name), { loader: 'ts' })
+      await writeFile(join(folder, name.replace('.ts', '.js')), code)
+    }
+    const { url } = await serve(folder, ['app.js'])
+    const login = await fetch(`${url}/login/ann`, { method: 'POST' })
+    const headers = { cookie: `${login.headers.get('set-cookie')?.split(';')[0]}` }
+    const stream = await fetch(`${url}/events`, { headers })
+    const socket = new WebSocket(`${url}/acp`, { headers })
+    await once(socket, 'open')
+    socket.send(JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'initialize', params: ACP_PARAMS }))
+    expect(JSON.parse(`${(await once(socket, 'message'))[0]}`).result.owner).toBe('ann')
+    expect(await (await fetch(`${url}/chat/1`, { method: 'POST', headers })).text()).toBe('ann')
+
+    const ended = Promise.all([stream.text(), once(socket, 'close')])
+    await fetch(`${url}/login/bob`, { method: 'POST', headers })
+    await within(ended, "the end of Ann's connections")
+  })
+
   test('compiles, as do the recipes that build on it', async () => {
     const files = {
       'given.d.ts': `declare const app: import('express').Express
         declare const server: import('node:http').Server
         declare const requireLogin: import('express').RequestHandler
+        declare const middleware: import('express').RequestHandler[]
         declare const bus: import('resumable-bus').EventBus
         declare const respond: import('resumable-bus/node').FetchHandler
         declare const connectAgent: import('resumable-bus/acp').AcpBridgeOptions['connectAgent']

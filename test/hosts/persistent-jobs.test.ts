@@ -8,7 +8,7 @@ import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode } from '../support/manual/printed.ts'
 import { describeWithDatabases, sql } from '../support/postgres/bus.ts'
 import { expectExit, replaced } from './shutdown-scene.ts'
-import { describeOnNode24, serve } from './support.ts'
+import { describeOnNode24, execute, serve } from './support.ts'
 
 const create = async (url: string) => (await fetch(`${url}/jobs`, { method: 'POST' })).text()
 
@@ -47,6 +47,16 @@ describeOnNode24('persistent-jobs.ts', () => {
 
       await sql(database, "update resumable_bus.logs set expires_at = now() - interval '1 hour'")
       await expect(outputOf((await start(database, 'a')).url, id)).rejects.toMatchObject({ status: 410 })
+    })
+
+    test('a second start on the same port leaves the running jobs alone', async () => {
+      const database = await databases.create()
+      const { url, port } = await start(database, 'main')
+      const id = await create(url)
+      const command = [`DATABASE_URL=${database}`, `PORT=${port}`, 'node', 'jobs.mts']
+      await expect(execute(project().directory, 'env', ...command)).rejects.toThrow('EADDRINUSE')
+      await fetch(`${url}/jobs/${id}`, { method: 'DELETE' })
+      expect(await outputOf(url, id)).toEqual(['stopped'])
     })
 
     test('another process sees a job stop, shut down and crash', async () => {

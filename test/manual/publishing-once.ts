@@ -3,6 +3,7 @@
 import * as crypto from 'node:crypto'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { SqliteDatabase } from '../../src/backends/sqlite/index.ts'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import { type BusLike, readHistory } from '../../src/index.ts'
 import { range } from '../support/bus/frames.ts'
 import { importPrinted } from '../support/manual/printed.ts'
@@ -18,6 +19,11 @@ export const { createOutbox } = importPrinted<{
 export const { publishOnce } = importPrinted<{
   publishOnce(bus: BusLike, deliveryId: string | null | undefined, data: unknown): Promise<void>
 }>('guides/publishing-once.md', 'webhook.ts')
+
+const { lot, placeBid } = importPrinted<{
+  lot: { initial: object; reduce(state: object): object }
+  placeBid(...args: unknown[]): Promise<boolean>
+}>('guides/live-state.md', 'bids.ts')
 
 /** Opens a bus on the log with this key, as another process would. */
 type Open = (key: string, options?: { ringSize: number }) => BusLike | Promise<BusLike>
@@ -35,6 +41,36 @@ export function memoryDatabase(): SqliteDatabase {
 }
 
 export function publishingOnceRecipes(start: () => Open | Promise<Open>): void {
+  describe('the bids of docs/guides/live-state.md', () => {
+    async function openLot(open: Open, key: string) {
+      const bus = await open(key)
+      const projection = createProjection(bus, { ...lot, load: () => null })
+      return {
+        bus,
+        projection,
+        bid: (id: string, amount: number) => placeBid(bus, projection, 'ann', id, amount),
+      }
+    }
+
+    test('are published once, although their copies race', async () => {
+      const open = await start()
+      const [a, b] = [await openLot(open, 'retried'), await openLot(open, 'retried')]
+      for (let n = 1; n <= 20; n++) {
+        expect(await Promise.all([a, a, b].map(({ bid }) => bid(`${n}`, n)))).toEqual([true, true, true])
+      }
+      expect(await dataOf(a.bus)).toHaveLength(20)
+    })
+
+    test('have one winner for each amount, and each caller learns its outcome', async () => {
+      const open = await start()
+      const [a, b] = [await openLot(open, 'contested'), await openLot(open, 'contested')]
+      for (let n = 1; n <= 20; n++) {
+        expect((await Promise.all([a.bid(`a${n}`, n), b.bid(`b${n}`, n)])).sort()).toEqual([false, true])
+      }
+      expect(a.projection.value).toEqual(b.projection.value)
+    })
+  })
+
   describe('the webhook', () => {
     test('publishes each delivery once, although its copies race', async () => {
       const open = await start()

@@ -77,8 +77,10 @@ const HOST_FILES = [
   'docs-integrations-frameworks-md/main.ts',
   'docs-production-security-md/agents.ts',
   'docs-production-security-md/as-user.ts',
+  'docs-production-security-md/bridge.ts',
   'docs-production-security-md/chat.ts',
   'docs-production-security-md/logout.ts',
+  'docs-production-security-md/routes.ts',
 ]
 
 const DASHBOARD = ['bus.ts', 'server.ts', 'recover.ts', 'page.tsx']

@@ -63,8 +63,8 @@ describe('a state that follows the stream', () => {
   })
 
   test('is in the first HTML of a page that took it along', async () => {
-    const behind = `const taken = await takeState()
-      console.log(JSON.stringify([storeOf(taken).getSnapshot(), taken.lastEventId.endsWith(':1')]))
+    const behind = `const taken = await takeState(projection)
+      console.log(JSON.stringify([storeOf(taken, jobs.reduce).getSnapshot(), taken.lastEventId.endsWith(':1')]))
       process.exit()`
     const state = { 1: { title: 'Report', percent: 0 } }
     expect(await printed('rendered', '', 'takeState', behind)).toBe(JSON.stringify([state, true]))

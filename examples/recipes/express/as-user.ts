@@ -2,14 +2,15 @@
 import { finished, type Writable } from 'node:stream'
 import type express from 'express'
 import { type FetchHandler, toNodeHandler } from 'resumable-bus/node'
-import { maxDurationOf, untilLogout } from './logout.js'
+import { maxDurationOf, untilLogout, userIdOf } from './logout.js'
 
 export const userOf = (request: Request) => decodeURIComponent(request.headers.get('x-user-id') ?? '')
 
 export function asUser<T>(req: Express.Request, connection: Writable, handler: (request: Request) => T) {
   return (request: Request) => {
-    if (!req.user) return new Response(null, { status: 401 })
-    request.headers.set('x-user-id', encodeURIComponent(req.user.id)) // replaces what the client sent
+    const userId = userIdOf(req)
+    if (userId === undefined) return new Response(null, { status: 401 })
+    request.headers.set('x-user-id', encodeURIComponent(userId)) // replaces what the client sent
     const close = () => connection.destroy()
     untilLogout(req, connection).onabort = close
     const timer = setTimeout(close, maxDurationOf(req, 300_000))
@@ -20,7 +21,7 @@ export function asUser<T>(req: Express.Request, connection: Writable, handler: (
 
 export function userRoute(handler: FetchHandler): express.RequestHandler {
   return (req, res) => {
-    if (req.method === 'POST' && req.user && req.session) renewSession(req, res)
+    if (req.method === 'POST' && userIdOf(req) && req.session) renewSession(req, res)
     return toNodeHandler(asUser(req, res, handler))(req, res)
   }
 }

@@ -131,6 +131,8 @@ export async function startApp(limits: Record<string, number> = {}) {
   const logout = run(`${printedCode(SECURITY, 'logout.ts')}export { streams }`)
   modules['./logout.js'] = logout
   modules['./as-user.js'] = run(printedCode(SECURITY, 'as-user.ts'))
+  modules['./agents.js'] = run(printedCode(SECURITY, 'agents.ts'))
+  run(printedCode(SECURITY, 'routes.ts'))
   app.post('/login/:id', (req: Untyped, res) => req.login({ id: req.params.id }, () => res.end()))
   app.get('/account', requireLogin, (_req, res) => res.end())
 
