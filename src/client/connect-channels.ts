@@ -58,6 +58,7 @@ export interface ChannelConnection<Channels = Record<string, AnyEvents>> {
   [Symbol.dispose](): void
 }
 
+const START_ADVICE = "Pass lastEventId to each channel's reader instead"
 const METHOD_RULE = { method: { type: 'string', oneOf: ['GET', 'POST'] } } as const
 
 /**
@@ -95,7 +96,7 @@ export function connectChannels<Channels extends AnyEvents = Record<string, AnyE
 ): ChannelConnection<Channels> {
   readOptions(options, METHOD_RULE, CONNECTION_OPTIONS)
   rejectOptions(options, ['body', 'lastEventId', 'onEphemeral'], 'is not an option of connectChannels')
-  warnOfIgnoredStart(options, 'connectChannels', [], "Pass lastEventId to each channel's reader instead")
+  warnOfIgnoredStart(options, 'connectChannels', [], START_ADVICE)
   const { signal, retryMs, maxRetryMs, maxRetries, onEvicted, maxBufferSize } = checkStreamOptions(options)
   const isOnServer = isRenderingOnServer(url, options)
   const checkRequests = () => void new StreamRequests(url, options)
@@ -127,7 +128,8 @@ export function connectChannels<Channels extends AnyEvents = Record<string, AnyE
       onEphemeral: checkBusStreamOptions(own).onEphemeral,
     }
   }
-  const channel = (name: string): Channel => {
+  const channel = (name: string, misplaced?: unknown): Channel => {
+    warnOfIgnoredStart(misplaced, 'channel', [], START_ADVICE)
     if (checkName('name', name).length > MAX_CHANNEL_NAME_LENGTH) {
       throw outOfRange(`name must have at most ${MAX_CHANNEL_NAME_LENGTH} characters`)
     }

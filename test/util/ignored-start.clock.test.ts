@@ -2,7 +2,7 @@
 
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { connectBus, connectChannels, connectSse, watchBus } from '../../src/client/index.ts'
-import { AwaitService, handleEvents, startRouter } from '../../src/extensions/router/index.ts'
+import { AwaitService, bridgePort, handleEvents, startRouter } from '../../src/extensions/router/index.ts'
 import { createProjection, createStore } from '../../src/extensions/state/index.ts'
 import { EventBus, followBus, readHistory } from '../../src/index.ts'
 import { SessionRegistry } from '../../src/server/session/index.ts'
@@ -29,6 +29,17 @@ function spyOnWarnings() {
   onTestFinished(() => warn.mockRestore())
   return warn
 }
+
+test("a field of a handler's class is no position", () => {
+  const warn = spyOnWarnings()
+  class Mailer {
+    pattern = 'order'
+    from = 'shop@example.com'
+    handle = handle
+  }
+  startRouter(bus, { handlers: [new Mailer()] })
+  expect(warn).not.toHaveBeenCalled()
+})
 
 describe.each<[reader: string, own: string[], rejected: string[], read: (options: object) => unknown]>([
   ['subscribe', ['lastEventId', 'from'], [], (options) => bus.subscribe(options)],
@@ -72,6 +83,8 @@ describe.each<[reader: string, own: string[], rejected: string[], read: (options
     [],
     async (options) => (await channelsResponse(() => ({ bus, ...options }), new Request(url))).text(),
   ],
+  ['channel', [], [], (options) => Reflect.apply(connectChannels(url).channel, null, ['a', options])],
+  ['bridgePort', [], [], (options) => bridgePort(bus, new MessageChannel().port1, options).close()],
   ['attach', ['lastEventId'], [], attach],
   [
     'assertReplayInvariants',

@@ -6,6 +6,7 @@ import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
 import { check, checkBus, wrongType } from '../../util/check.ts'
 import { dispose } from '../../util/dispose.ts'
+import { warnOfIgnoredStart } from '../../util/ignored-start.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { listen, onEnd } from './listen.ts'
@@ -112,6 +113,12 @@ export function bridgePort(bus: BusLike, port: PortLike, options: BridgeOptions 
   if (typeof postMessage !== 'function' || typeof (addEventListener ?? on) !== 'function') {
     throw wrongType('port', 'a MessagePort', port)
   }
+  warnOfIgnoredStart(
+    options,
+    'bridgePort',
+    [],
+    'It sends only live events, so use subscribe with lastEventId instead',
+  )
   return new Bridge(bus, port, readOptions(options, BRIDGE_RULES).label)
 }
 

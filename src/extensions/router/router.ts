@@ -121,7 +121,8 @@ export class EventRouter<Bus extends BusLike = BusLike> {
     const subscriber = this.#subscribers.get(check('handler', handler, 'object'))
     if (subscriber && this.#group.subscribers.has(subscriber)) return
     const { concurrency = this.#options.concurrency } = readOptions(handler, HANDLER_RULES)
-    warnOfIgnoredStart(handler, 'a router', [], START_ADVICE)
+    // The fields of a class are its own, such as a mailer's `from`.
+    if (handler.constructor === Object) warnOfIgnoredStart(handler, 'a router', [], START_ADVICE)
     const { pattern, handle } = handler
     check('handle', handle, 'function')
     const options = { ...this.#options, concurrency }
