@@ -17,8 +17,8 @@ export function warnOfIgnoredStart(
   advice?: string,
 ): void {
   if (typeof options !== 'object' || options === null) return
-  for (const name of START_NAMES) {
-    if (!(name in options)) continue
+  for (const name in options) {
+    if (!START_NAMES.includes(name)) continue
     if (own.some((ownName) => ownName in options)) return
     if (!hasPosition(options, name)) continue
     const message = `resumable-bus: ${reader} ignores the option "${name}". ${advice ?? `Pass ${own[0]} instead`}.`
