@@ -2,7 +2,7 @@
  * A mock model on the loopback interface, with the streaming APIs of OpenAI (Chat Completions and Responses), Gemini and Anthropic.
  *
  * The prompt is its script. For `say cat 20` it streams `cat1 cat2 … cat20`. For `touch say cat 20` it first calls the agent's
- * shell tool to create `cat.txt`, which needs a permission.
+ * shell tool to create `cat.txt`, which needs a permission. For `write say cat 20` it uses the file tool of Claude or Qwen instead.
  */
 
 import { EventEmitter, once } from 'node:events'
@@ -32,7 +32,7 @@ interface Api {
   whole(body: Json): Json
   begin(send: Send, id: string): void
   word(send: Send, id: string, word: string): void
-  call(send: Send, id: string, tool: string, command: string, escalates: boolean): void
+  call(send: Send, id: string, tool: string, input: Json, escalates: boolean): void
   end(send: Send, id: string, text: string, hasCalled: boolean): void
 }
 
@@ -75,8 +75,8 @@ const openAiChat: Api = {
   }),
   begin: (send, id) => send(chatChunk(id, { role: 'assistant', content: '' })),
   word: (send, id, content) => send(chatChunk(id, { content })),
-  call: (send, id, name, command) => {
-    const args = JSON.stringify({ command, description: 'Make a file', is_background: false })
+  call: (send, id, name, input) => {
+    const args = JSON.stringify({ ...input, ...(input.command && { is_background: false }) })
     const call = { index: 0, id: `call-${id}`, type: 'function', function: { name, arguments: args } }
     send(chatChunk(id, { tool_calls: [call] }))
   },
@@ -105,13 +105,15 @@ const gemini: Api = {
   whole: () => geminiChunk([{ text: 'ok' }], 'STOP'),
   begin: () => {},
   word: (send, _, text) => send(geminiChunk([{ text }])),
-  call: (send, _, name, command) =>
-    send(geminiChunk([{ functionCall: { name, args: { command, description: 'Make a file' } } }])),
+  call: (send, _, name, args) => send(geminiChunk([{ functionCall: { name, args } }])),
   end: (send) => send(geminiChunk([{ text: '' }], 'STOP')),
 }
 
+/** After a cancel, Claude sends the tool's result and the next prompt in one message. */
 const isAnthropicResult = ({ content }: Json) =>
-  Array.isArray(content) && content.some(({ type }: Json) => type === 'tool_result')
+  Array.isArray(content) &&
+  content.some(({ type }: Json) => type === 'tool_result') &&
+  !SCRIPT.test(textOf(content))
 
 const anthropicMessage = (id: string, content: Json[] = [], stop_reason: string | null = null) => ({
   id,
@@ -144,10 +146,9 @@ const anthropic: Api = {
       { type: 'content_block_delta', index: 0, delta: { type: 'text_delta', text } },
       'content_block_delta',
     ),
-  call: (send, id, name, command) => {
+  call: (send, id, name, input) => {
     const call = { type: 'tool_use', id: `call-${id}`, name, input: {} }
-    const input = JSON.stringify({ command, description: 'Make a file' })
-    const delta = { type: 'input_json_delta', partial_json: input }
+    const delta = { type: 'input_json_delta', partial_json: JSON.stringify(input) }
     send({ type: 'content_block_stop', index: 0 }, 'content_block_stop')
     send({ type: 'content_block_start', index: 1, content_block: call }, 'content_block_start')
     send({ type: 'content_block_delta', index: 1, delta }, 'content_block_delta')
@@ -190,7 +191,7 @@ const openAiResponses: Api = {
     const position = { item_id: `message-${id}`, output_index: 0, content_index: 0 }
     send({ type: 'response.output_text.delta', ...position, delta }, 'response.output_text.delta')
   },
-  call: (send, id, name, command, escalates) => {
+  call: (send, id, name, { command }, escalates) => {
     const escalation = escalates && { sandbox_permissions: 'require_escalated', justification: 'Needed' }
     const input = name === 'exec_command' ? { cmd: command } : { command }
     const args = JSON.stringify({ ...input, ...escalation })
@@ -209,7 +210,7 @@ const openAiResponses: Api = {
 const APIS = [openAiChat, gemini, anthropic, openAiResponses]
 
 /** The last script in a message. Agents add text of their own to the prompt. */
-const SCRIPT = /(touch )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
+const SCRIPT = /(touch |write )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
 
 /** The text that the model streams for `say <name> <count>`. */
 export const words = (name: string, count: number): string =>
@@ -224,6 +225,8 @@ export class MockModel {
   readonly #events = new EventEmitter()
   #requests = 0
   url = ''
+  /** The folder for the file tools, which take absolute paths. */
+  cwd = ''
   /** Whether a command asks to leave Codex's sandbox, which Codex rejects in a mode without one. */
   escalates = true
   /** The JSON body of the last request for a turn, rather than for a title or a summary. */
@@ -275,7 +278,11 @@ export class MockModel {
     }
     res.writeHead(200, { 'content-type': 'text/event-stream' })
     api.begin(send, id)
-    if (mustCall) api.call(send, id, shell, `touch ${name}.txt`, this.escalates)
+    const writer = touch === 'write ' && turn.tools.find((tool) => /^(Write|write_file)$/.test(tool))
+    const input = writer
+      ? { file_path: `${this.cwd}/${name}.txt`, content: `<b>${name}</b>\n` }
+      : { command: `touch ${name}.txt`, description: 'Make a file' }
+    if (mustCall) api.call(send, id, writer || shell, input, this.escalates)
     else {
       for (let n = 1; n <= Number(count) && !res.destroyed; n++) {
         while (n > (this.#holds.get(name) ?? Infinity)) await once(this.#events, 'hold')

@@ -4,12 +4,13 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'
 import type { Browser, Page } from 'playwright-core'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { recipeFile } from '../support/manual/printed.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
-import { describeOnNode24, fencesIn, serve } from './support.ts'
+import { startGuidePage } from './acp-page.ts'
+import { describeOnNode24, serve } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
 const eventually = <Value>(read: () => Promise<Value>) => expect.poll(read, { timeout: 30_000 })
@@ -88,44 +89,20 @@ describeOnNode24('the apps of the guides', () => {
       expect(await server.exited).toBe(0)
     })
 
-    /** The page is behind a proxy, because the server must list its origin before it has a port. */
-    async function startAcpApp(version: number) {
-      const fences = await fencesIn('docs/guides/acp.md')
-      const printed = (part: string) => fences.find(({ text }) => text.includes(part))?.text ?? ''
-      const agent = JSON.stringify(join(ROOT, 'examples/acp-bridge/agent.mjs'))
-      const { directory } = project()
-      const proxy = await chaosProxy(0)
-      const client = printed(version === 1 ? 'loadOrCreate' : 'resumeOrCreate')
-      const files = {
-        'server.mjs': printed('express.static')
-          .replace(/'npx', \[.*?\]/, `'node', [${agent}]`)
-          .replaceAll(':3000', `:${proxy.port}`),
-        'client.ts': client.replace('/home/me/project', directory),
-        'public/index.html': printed('<!doctype'),
-      }
-      await buildApp(files, 'client.ts', 'public/client.js')
-      const server = await serve(directory, ['server.mjs'])
-      proxy.target = server.port
-      // Only the tabs of one context share the browser's connection limit.
-      const context = await browser.newContext()
-      onTestFinished(() => context.close())
-      async function openTab(url = `http://127.0.0.1:${proxy.port}`): Promise<Page> {
-        const tab = await context.newPage()
-        await tab.goto(url)
-        return tab
-      }
-      return { context, openTab, unlistedOrigin: server.url }
+    function startAcpApp(version: number) {
+      const args = [join(ROOT, 'examples/acp-bridge/agent.mjs')]
+      return startGuidePage(project(), browser, { version, cwd: project().directory, command: 'node', args })
     }
 
     test.each([1, 2])(
       'the ACP page of version %i works in seven tabs, and after a reload',
       async (version) => {
         const { openTab } = await startAcpApp(version)
-        const shown = async (tab: Page) => (await tab.locator('pre').textContent()) ?? ''
+        const shown = async (tab: Page) => (await tab.locator('.user, .tool').allTextContents()).join(' ')
         async function promptInNewTab(text: string): Promise<Page> {
           const tab = await openTab()
           await tab.getByLabel('Prompt').fill(text)
-          await tab.getByRole('button').click()
+          await tab.getByRole('button', { name: 'Send' }).click()
           await eventually(() => shown(tab)).toMatch(new RegExp(`^${text}\\s*\\w+`))
           return tab
         }
