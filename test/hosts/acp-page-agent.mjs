@@ -74,6 +74,7 @@ function open({ replayFrom }) {
 
 const methods = {
   initialize({ protocolVersion }) {
+    if (existsSync('keyless')) throw new Error('no API key')
     isV2 = protocolVersion === 2
     if (!isV2) return { protocolVersion, agentCapabilities: { loadSession: true } }
     return { protocolVersion, info: { name: 'scripted', version: '1' }, capabilities: { session: {} } }

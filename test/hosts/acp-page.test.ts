@@ -27,6 +27,27 @@ describeOnNode24("the ACP guide's page", () => {
       test('allows, rejects, stops, and survives reloads and a restart', async () =>
         playScenes(await start()))
 
+      test('a dialog takes no click at the moment when it appears', async () => {
+        const tab = await (await start()).openTab()
+        await tab.getByLabel('Mode').selectOption('default')
+        await tab.evaluate(() =>
+          new MutationObserver(() => {
+            const button = document.querySelector('[role=dialog] button')
+            if (button) document.body.dataset.atFirst ??= getComputedStyle(button).pointerEvents
+          }).observe(document.body, { childList: true, subtree: true }),
+        )
+        await send(tab, 'touch say cat')
+        await tab.getByRole('button', { name: 'Allow' }).click()
+        await statusOf(tab).toBe('Done.')
+        expect(await tab.getAttribute('body', 'data-at-first')).toBe('none')
+      })
+
+      test('says why initialize has failed', async () => {
+        const { cwd, openTab } = await start()
+        await writeFile(join(cwd, 'keyless'), '')
+        await statusOf(await openTab()).toMatch(/no API key.*Reload/)
+      })
+
       test('recovers from an exit and a failed load, and forgets the session at logout', async () => {
         const { cwd, openTab } = await start()
         const tab = await openTab()

@@ -89,7 +89,10 @@ const initialized = agent.request('initialize', {
   protocolVersion: PROTOCOL_VERSION,
   clientInfo: { name: 'page', version: '1' },
 })
-initialized.catch(() => connection.close())
+initialized.catch((error) => {
+  view.notify('session', `Could not connect: ${error.message}`)
+  connection.close()
+})
 void connection.closed.then(() => {
   view.showTurn({ state: 'idle' })
   view.notify('connection', 'The agent is not connected.', 'Reload', () => location.reload())
@@ -132,7 +135,7 @@ function offerToMove() {
 function forget() {
   view.clear()
   view.showTurn({ state: 'idle' })
-  view.notify('history', 'The agent no longer has the last conversation.')
+  view.notify('turn', 'The agent no longer has the last conversation.')
 }
 
 function showModes({ modes, configOptions }: LoadSessionResponse) {

@@ -124,6 +124,9 @@ function describe({ rawInput, locations, content }: ToolCall) {
   return [...paths, lines].join('\n')
 }
 
+/** When a dialog comes or goes, another one may move under the pointer. */
+const pauseClicks = () => dialogs.animate({ pointerEvents: ['none', 'none'], opacity: [0.4, 1] }, 500)
+
 /** The dialog does not take the focus, so typing cannot choose an option. It disappears when `signal` aborts. */
 export function askPermission(
   call: ToolCall,
@@ -135,16 +138,16 @@ export function askPermission(
     const cancel = () => close({ outcome: 'cancelled' })
     function close(outcome: Outcome) {
       dialog.remove()
+      pauseClicks()
       openDialogs.delete(cancel)
       resolve(outcome)
     }
     add(dialog, 'strong', { textContent: call.title ?? 'Allow this?' })
     add(dialog, 'pre', { textContent: describe(call) })
     for (const { optionId, name } of options) {
-      // The second click of a double click would land on the next dialog.
-      add(dialog, 'button', { textContent: name }).onclick = ({ detail }) =>
-        detail > 1 || close({ outcome: 'selected', optionId })
+      add(dialog, 'button', { textContent: name, onclick: () => close({ outcome: 'selected', optionId }) })
     }
+    pauseClicks()
     openDialogs.add(cancel)
     signal.addEventListener('abort', cancel)
     if (signal.aborted) cancel()
