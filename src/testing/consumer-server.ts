@@ -6,11 +6,10 @@ import { CHANNELS_PARAM, type ChannelEntry } from '../protocol/channels.ts'
 import { parseEntries } from '../server/web/channel-request.ts'
 import { channelsResponse, type SseStreamOptions, sseResponse } from '../server/web/index.ts'
 import { STREAM_RULES } from '../server/web/options.ts'
-import { SseRequest } from '../server/web/request.ts'
+import { readClientCursor, SseRequest } from '../server/web/request.ts'
 import { isThenable } from '../util/check.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { plainOptions } from '../util/instance-options.ts'
-import { parseCursor } from '../wire/last-event-id/index.ts'
 import { busOptionsFor, failUnlessHarmless } from './bus-options.ts'
 import type { RequestHandler } from './faulty-fetch.ts'
 import { nextTurn, type Trial } from './property.ts'
@@ -118,7 +117,8 @@ export class ConsumerServer {
 /** Undefined for a consumer's own parameter or body, which may look similar. */
 function channelsIn(list: string): readonly ChannelEntry[] | undefined {
   const entries = parseEntries(list, Infinity)
-  return Array.isArray(entries) && entries.every(([, cursor]) => !cursor || parseCursor(cursor))
+  return Array.isArray(entries) &&
+    entries.every(([, cursor]) => !cursor || readClientCursor(cursor, '', undefined).cursor)
     ? entries
     : undefined
 }
