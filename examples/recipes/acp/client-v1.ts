@@ -133,9 +133,11 @@ function offerToMove() {
 }
 
 function forget() {
+  ownPrompt = undefined
   view.clear()
   view.showTurn({ state: 'idle' })
-  view.notify('turn', 'The agent no longer has the last conversation.')
+  view.notify('turn')
+  view.notify('history', 'The agent no longer has the last conversation.', 'OK', () => view.notify('history'))
 }
 
 function showModes({ modes, configOptions }: LoadSessionResponse) {

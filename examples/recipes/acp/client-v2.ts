@@ -132,7 +132,8 @@ function offerToMove() {
 function forget() {
   view.clear()
   view.showTurn({ state: 'idle' })
-  view.notify('turn', 'The agent no longer has the last conversation.')
+  view.notify('turn')
+  view.notify('history', 'The agent no longer has the last conversation.', 'OK', () => view.notify('history'))
 }
 
 function showModes({ configOptions }: { configOptions?: SessionConfigOption[] | null }) {

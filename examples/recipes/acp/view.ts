@@ -145,7 +145,9 @@ export function askPermission(
     add(dialog, 'strong', { textContent: call.title ?? 'Allow this?' })
     add(dialog, 'pre', { textContent: describe(call) })
     for (const { optionId, name } of options) {
-      add(dialog, 'button', { textContent: name, onclick: () => close({ outcome: 'selected', optionId }) })
+      // The second click of a double click would land on the next dialog.
+      add(dialog, 'button', { textContent: name }).onclick = ({ detail }) =>
+        detail > 1 || close({ outcome: 'selected', optionId })
     }
     pauseClicks()
     openDialogs.add(cancel)
