@@ -24,15 +24,17 @@ export function modesIn(fields: Fields): string[] {
   return modes.filter((mode) => typeof mode === 'string')
 }
 
-/** Sets both forms of a result to `mode`. One that does not offer that mode means something else, and stays. */
+/** Sets both forms of a result to `mode`. One that offers only other modes means something else, and stays. */
 export function withMode(result: Fields, mode: string | undefined): Fields {
   if (mode === undefined) return result
   const modes = fieldsOf(result.modes)
+  // An update or a `session/set_mode` leaves `modes` without a list if the agent has only the option.
+  const offered = modes.availableModes ?? (modes.currentModeId ? [{ id: mode }] : [])
   const option = modeOptionIn(result)
   const choices = listOf(option?.options).flatMap((entry) => [entry, ...listOf(entry.options)])
   return {
     ...result,
-    ...(listOf(modes.availableModes).some(({ id }) => id === mode) && {
+    ...(listOf(offered).some(({ id }) => id === mode) && {
       modes: { ...modes, currentModeId: mode },
     }),
     ...(choices.some(({ value }) => value === mode) && {

@@ -1,6 +1,6 @@
 /*
  * What the user has canceled. At the agent limit, the client ends that work itself: no agent is there to do it, and to get one for a
- * cancellation could cost another device its turn.
+ * cancellation could cost another device its turn. It also ends a canceled prompt that the mode guard holds.
  */
 
 import {
@@ -60,24 +60,29 @@ export class Cancellations {
     if (this.#turns.has(session)) this.#turns.set(session, 'canceled')
   }
 
+  /** Responds as the agent would, if the user has canceled this request. Returns whether they have. */
+  confirmRequest(request: PendingRequest, { agentManagesTurns }: ProtocolVersion): boolean {
+    if (!this.#canceledRequests.has(request)) return false
+    const { id, method } = request
+    const isTurn = method === 'session/prompt' && !agentManagesTurns
+    this.#parts.requests.settle(
+      request,
+      isTurn ? { jsonrpc: '2.0', id, result: { ...CANCELED } } : cancelledResponse({ id, method }),
+    )
+    return true
+  }
+
   /** Delivers what the agent would send. */
-  confirm({ agentManagesTurns }: ProtocolVersion): void {
+  confirm(version: ProtocolVersion): void {
     const { requests, agentRequests } = this.#parts
-    for (const request of requests.all.filter((each) => this.#canceledRequests.has(each))) {
-      const { id, method } = request
-      const isTurn = method === 'session/prompt' && !agentManagesTurns
-      requests.settle(
-        request,
-        isTurn ? { jsonrpc: '2.0', id, result: { ...CANCELED } } : cancelledResponse({ id, method }),
-      )
-    }
+    for (const request of requests.all) this.confirmRequest(request, version)
     for (const [session, state] of this.#turns) {
       if (state !== 'canceled') continue
       this.#turns.delete(session)
       agentRequests.cancelUnconfirmed(session)
       const idle = { state: 'idle', ...CANCELED }
       this.#deliver(
-        agentManagesTurns
+        version.agentManagesTurns
           ? updateNotification(session, { sessionUpdate: 'state_update', ...idle })
           : ownNotification('turn', { sessionId: session, ...idle }),
       )

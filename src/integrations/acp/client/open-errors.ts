@@ -8,8 +8,8 @@ import {
   RPC_RESOURCE_NOT_FOUND,
 } from '../messages.ts'
 
-/** Gemini CLI reports an unknown session as an internal error, with one of these texts in `data.details`. */
-const GEMINI_UNKNOWN_SESSION = /^(Invalid session identifier|No previous sessions found)/
+/** Gemini CLI (the first two) and Codex report an unknown session as an internal error, with one of these texts in `data.details`. */
+const UNKNOWN_SESSION = /^(Invalid session identifier|No previous sessions found|no rollout found)/
 
 /**
  * Whether the session can never be opened. When in doubt it can: a stale ID costs one failed request, and a forgotten one costs
@@ -22,7 +22,7 @@ export function isSessionGone(error: unknown, method: unknown, agentStoresSessio
   // Older agents use it for an unknown ID. For `session/resume`, it means a wrong `cwd` or cursor.
   if (code === RPC_INVALID_PARAMS) return method === 'session/load'
   const { details } = fieldsOf(data)
-  return typeof details === 'string' && GEMINI_UNKNOWN_SESSION.test(details)
+  return typeof details === 'string' && UNKNOWN_SESSION.test(details)
 }
 
 /** Whether the same request may succeed a little later, without the user's help. */

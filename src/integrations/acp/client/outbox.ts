@@ -153,7 +153,7 @@ export class Outbox {
   }
 
   #prepareRequest(message: Message, request: PendingRequest): Attempt {
-    const { modeGuard, requests, sessions } = this.#parts
+    const { cancellations, connector, modeGuard, requests, sessions } = this.#parts
     if (request.session !== undefined) sessions.used(request.session)
     const delivery: Delivery = { mustPause: () => request.lostStream === true && modeGuard.guards(request) }
     return async () => {
@@ -166,6 +166,8 @@ export class Outbox {
         return true
       }
       if (isInDoubt) {
+        // The user would overlook the refusal of a prompt that they have stopped.
+        if (cancellations.confirmRequest(request, connector.version)) return true
         const blocker = modeGuard.blockerOf(request)
         if (blocker) return requests.whenSettled(blocker).then(() => false)
         if (!modeGuard.admit(request)) return true

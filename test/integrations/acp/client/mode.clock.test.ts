@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { type DeploymentOptions, flush, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
+import { SESSION } from '../support/model-agent.ts'
 import { Modes, reportedModes, setMode, setOption } from '../support/modes.ts'
 import type { Page } from '../support/page.ts'
 import { deploy, isOpen, openWith } from '../support/scenes.ts'
@@ -62,6 +63,22 @@ describe.each([
     expect(await outcomes(page.prompt('a'), page.prompt('b'))).toEqual(['reopen_failed', 'reopen_failed'])
     expect(reportedModes(page)).toEqual(inEachForm('default'))
   })
+
+  test.each(['session/cancel', '$/cancel_request'])(
+    'a waiting prompt that %s stops is not sent, and the next one fails',
+    async (method) => {
+      const { modes, page, outcomes, restart } = await readOnly()
+      await restart()
+      const stopped = page.prompt('a')
+      const params = method === 'session/cancel' ? { sessionId: SESSION } : { requestId: [...page.methods.keys()].at(-1) }
+      page.send({ method, params })
+      await settle()
+      expect(await stopped).toMatchObject(
+        setup.version === 1 ? { result: { stopReason: 'cancelled' } } : { error: { code: -32800 } },
+      )
+      expect([await outcomes(page.prompt('b')), modes.ran]).toEqual([['reopen_failed'], []])
+    },
+  )
 
   test('setting the mode spares the prompts behind it, and updates end with that mode', async () => {
     const { modes, page, outcomes, restart } = await readOnly()
@@ -179,6 +196,21 @@ describe.each([
     expect(reportedModes(later)).toEqual(inEachForm('read-only'))
   })
 })
+
+test.each(setupsOf(1))(
+  'after session/set_mode, the mode of an agent without modes still follows its option, over $transport',
+  async (setup) => {
+    const { site, agent } = deploy(setup)
+    const modes = Object.assign(new Modes(agent, 1), { hasOnlyOption: true })
+    const page = await site.create()
+    await setMode(page, 'read-only')
+    await setOption(page, 'bypass')
+    expect((await page.open()).result.modes).toEqual({ currentModeId: 'bypass' })
+    void page.prompt('a')
+    await settle()
+    expect(modes.ran).toEqual(['bypass'])
+  },
+)
 
 describe.each([1, 2] as const)('version %i, when only the stream of the session expires', (version) => {
   test.each([

@@ -18,6 +18,7 @@ const UNKNOWN_SESSION_ERRORS: [string, object][] = [
   ['-32002', { code: -32002, message: 'Resource not found' }],
   ["Gemini's unknown ID", { ...INTERNAL_ERROR, data: { details: 'Invalid session identifier "s".' } }],
   ["Gemini's empty project", { ...INTERNAL_ERROR, data: { details: 'No previous sessions found for this' } }],
+  ["Codex's unknown ID", { ...INTERNAL_ERROR, data: { details: 'no rollout found for thread id s' } }],
 ]
 
 /** The storage of a previous page that used the session `s`. */

@@ -13,6 +13,8 @@ export class Modes {
   initial = 'default'
   current: string | undefined
   omitsSettings = false
+  /** Like opencode, it reports no `modes`, but accepts `session/set_mode`. */
+  hasOnlyOption = false
   /** The mode in which each prompt ran. */
   readonly ran: string[] = []
   readonly #agent: ModelAgent
@@ -46,7 +48,8 @@ export class Modes {
     if (method === 'session/new' || isOpen(message)) {
       this.current = params.configOptions?.[0].value ?? this.current ?? this.initial
       const modes = { currentModeId: this.current, availableModes: MODES.map((id) => ({ id, name: id })) }
-      const settings = !this.omitsSettings && { ...this.#options(), ...(this.#version === 1 && { modes }) }
+      const hasModes = this.#version === 1 && !this.hasOnlyOption
+      const settings = !this.omitsSettings && { ...this.#options(), ...(hasModes && { modes }) }
       respond({ ...(!isOpen(message) && { sessionId: SESSION }), ...settings })
     } else if (method !== 'session/set_mode' && method !== 'session/set_config_option') return false
     else if (MODES.includes(params.modeId ?? params.value)) {
