@@ -85,7 +85,12 @@ export class Page {
     })
   }
 
+  get sessions(): readonly string[] {
+    return this.#stream.sessions
+  }
+
   async newSession(): Promise<string> {
+    this.sessionId = ''
     const { sessionId } = await this.request('session/new', { cwd: this.#deployment.cwd, mcpServers: [] })
     this.sessionId = sessionId
     return sessionId
@@ -118,7 +123,7 @@ export class Page {
       port: this.#port,
       storage: this.unload(),
     })
-    const sessionId = page.#stream.sessions.at(-1)
+    const sessionId = page.sessions.at(-1)
     if (sessionId === undefined) throw new Error('the reloaded page found no session in its storage')
     await page.join(sessionId)
     return page

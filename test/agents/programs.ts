@@ -3,6 +3,7 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { binaryOf } from '../runtimes/installed.ts'
+import { printedSetting, type StartSetting } from './printed-setting.ts'
 
 const INSTALL =
   'npm install --prefix test/agents --ignore-scripts --no-package-lock && node test/runtimes/install-conda.mjs node-22'
@@ -15,6 +16,8 @@ interface Behavior {
   readonly interrupts?: boolean
   /** It releases a session only when its process stops. */
   readonly holdsSessions?: boolean
+  /** Its error for an unknown session is that of any failure of its storage. */
+  readonly hidesUnknownSessions?: boolean
   /** Text of its own that it stores in front of the first prompt. */
   readonly preamble?: RegExp
 }
@@ -25,11 +28,11 @@ interface Program extends Behavior {
   readonly args?: readonly string[]
   /** Whether it is a native executable. The others run on Node.js 22. */
   readonly isBinary?: boolean
-  /** Further arguments with which it starts in a mode that asks for no permission. */
-  readonly permissiveArgs?: readonly string[]
-  env(modelUrl: string, isPermissive: boolean): Record<string, string>
+  /** Starts it in a mode that asks for no permission. Otherwise, it gets the guide's setting. */
+  readonly permissive?: StartSetting
+  env(modelUrl: string): Record<string, string>
   /** Files to create in its home directory. */
-  config?(modelUrl: string, isPermissive: boolean): Record<string, string | object>
+  config?(modelUrl: string): Record<string, string | object>
 }
 
 const PROGRAMS: Record<string, Program> = {
@@ -38,7 +41,7 @@ const PROGRAMS: Record<string, Program> = {
     version: 1,
     file: '@qwen-code/qwen-code/cli-entry.js',
     args: ['--acp'],
-    permissiveArgs: ['--approval-mode', 'yolo'],
+    permissive: { args: ['--approval-mode', 'yolo'] },
     env: (url) => ({ OPENAI_BASE_URL: `${url}/v1`, OPENAI_API_KEY: 'none', OPENAI_MODEL: 'small' }),
     config: () => ({
       '.qwen/settings.json': {
@@ -56,7 +59,7 @@ const PROGRAMS: Record<string, Program> = {
     file: '@google/gemini-cli/bundle/gemini.js',
     // Without a model, it first asks a routing model, and retries for 17 seconds if it cannot parse the response.
     args: ['--acp', '--model', 'small'],
-    permissiveArgs: ['--approval-mode', 'yolo'],
+    permissive: { args: ['--approval-mode', 'yolo'] },
     env: (url) => ({
       GOOGLE_GEMINI_BASE_URL: url,
       GEMINI_API_KEY: 'none',
@@ -72,6 +75,7 @@ const PROGRAMS: Record<string, Program> = {
     }),
   },
   opencode: {
+    hidesUnknownSessions: true,
     version: 1,
     file: 'opencode-linux-x64/bin/opencode',
     args: ['acp'],
@@ -106,20 +110,16 @@ const PROGRAMS: Record<string, Program> = {
       DISABLE_ERROR_REPORTING: '1',
       DISABLE_TELEMETRY: '1',
     }),
-    config: (_, isPermissive) => ({
-      '.claude/settings.json': { permissions: { defaultMode: isPermissive ? 'acceptEdits' : 'default' } },
-    }),
+    // The user's own settings, which the guide's folder replaces.
+    config: () => ({ '.claude/settings.json': { permissions: { defaultMode: 'acceptEdits' } } }),
   },
   codex: {
     holdsSessions: true,
     version: 2,
     interrupts: true,
     file: '@agentclientprotocol/codex-acp/dist/index.js',
-    env: (_, isPermissive) => ({
-      MODEL_KEY: 'none',
-      INITIAL_AGENT_MODE: isPermissive ? 'agent-full-access' : 'read-only',
-      NO_BROWSER: '1',
-    }),
+    permissive: { env: { INITIAL_AGENT_MODE: 'agent-full-access' } },
+    env: () => ({ MODEL_KEY: 'none', NO_BROWSER: '1' }),
     config: (url) => ({
       '.codex/config.toml': `
 model = "small"
@@ -180,6 +180,11 @@ export const AGENTS: readonly Agent[] = [
   { name: 'claude', offer: 1, version: 1 },
 ]
 
+/** Each agent in each protocol version that it speaks. */
+export const AGENT_VERSIONS: readonly Agent[] = AGENTS.filter(({ offer }) => offer === 2).flatMap((agent) =>
+  agent.version === 2 ? [agent, { ...agent, offer: 1, version: 1 }] : [agent],
+)
+
 /** Why the tests are skipped. In CI, a missing agent fails them instead. */
 export const SKIPPED =
   process.env.CI || EXPECTED.every((name) => isInstalled(PROGRAMS[name] as Program))
@@ -204,12 +209,13 @@ export function configure(
   { name, isPermissive = false }: Agent,
   { home, modelUrl, proxyUrl }: Surroundings,
 ): CommandLine {
-  const { file, args: usualArgs = [], permissiveArgs = [], isBinary, env, config } = PROGRAMS[name] as Program
-  const args = isPermissive ? [...usualArgs, ...permissiveArgs] : usualArgs
-  for (const [path, content] of Object.entries(config?.(modelUrl, isPermissive) ?? {})) {
+  const { file, args: usualArgs = [], permissive, isBinary, env, config } = PROGRAMS[name] as Program
+  for (const [path, content] of Object.entries(config?.(modelUrl) ?? {})) {
     mkdirSync(dirname(join(home, path)), { recursive: true })
     writeFileSync(join(home, path), typeof content === 'string' ? content : JSON.stringify(content))
   }
+  const setting = isPermissive ? permissive : printedSetting(name, home)
+  const args = [...usualArgs, ...(setting?.args ?? [])]
   const proxies = { HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl, ALL_PROXY: proxyUrl, NO_PROXY: '127.0.0.1' }
   const program = join(MODULES, file)
   return {
@@ -227,7 +233,8 @@ export function configure(
       NODE_USE_ENV_PROXY: '1',
       ...proxies,
       ...Object.fromEntries(Object.entries(proxies).map(([key, value]) => [key.toLowerCase(), value])),
-      ...env(modelUrl, isPermissive),
+      ...env(modelUrl),
+      ...setting?.env,
     },
   }
 }

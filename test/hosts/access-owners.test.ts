@@ -1,6 +1,7 @@
 /** The recipes that give runs, agents and MCP sessions an owner. Every visitor sends a forged `x-user-id`. */
 
 import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
@@ -261,7 +262,7 @@ describeOnNode24('owners', () => {
       const folder = await temporaryFolder()
       app.modules['node:path'] = { resolve: (...parts: string[]) => join(folder, ...parts) }
       const env = { PATH: '/bin', ANTHROPIC_API_KEY: 'key' }
-      const process = { env: { ...env, DATABASE_URL: 'private' } }
+      const process = { env: { ...env, DATABASE_URL: 'private', CLAUDE_CONFIG_DIR: '/shared' } }
       const { connectAgent } = app.run(printedWith('guides/acp.md', 'const HOME'), { process })
       runBridge(app, printedCode(SECURITY, 'bridge.ts'), { connectAgent })
       for (const { headers } of [app.ann, app.bob, await app.logIn('../ann')])
@@ -270,6 +271,12 @@ describeOnNode24('owners', () => {
       const passed = spawnAgent.mock.calls.map((args) => args[2].env)
       expect(passed).toEqual(Array(3).fill({ ...env, HOME: expect.stringMatching(/\/homes\/\w+$/) }))
       expect(new Set(passed.map(({ HOME }) => HOME)).size).toBe(3)
+
+      const settings = passed.map(({ HOME }) => join(HOME, '.claude/settings.json'))
+      writeFileSync(settings[0] as string, '{}')
+      await connectAgent({ owner: 'ann' })
+      const strict = { permissions: { defaultMode: 'default' } }
+      expect(settings.map((file) => JSON.parse(readFileSync(file, 'utf8')))).toEqual([{}, strict, strict])
     })
   })
 

@@ -70,7 +70,8 @@ describe.each([
       const { modes, page, outcomes, restart } = await readOnly()
       await restart()
       const stopped = page.prompt('a')
-      const params = method === 'session/cancel' ? { sessionId: SESSION } : { requestId: [...page.methods.keys()].at(-1) }
+      const params =
+        method === 'session/cancel' ? { sessionId: SESSION } : { requestId: [...page.methods.keys()].at(-1) }
       page.send({ method, params })
       await settle()
       expect(await stopped).toMatchObject(
