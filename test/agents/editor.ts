@@ -6,8 +6,10 @@ import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { onTestFinished } from 'vitest'
 import { until } from '../support/until.ts'
-import { type Deployment, WAIT_MS } from './deployment.ts'
+import { WAIT_MS } from './deployment.ts'
 import { type Message, View } from './view.ts'
+
+type Target = { readonly cwd: string; readonly port: number }
 
 export class Editor {
   readonly #received: Message[] = []
@@ -17,8 +19,8 @@ export class Editor {
   #nextId = 0
 
   /** Starts the `relay.mjs` in `directory`, and initializes. The relay is killed after the test. */
-  static async start(deployment: Deployment, directory: string): Promise<Editor> {
-    const editor = new Editor(deployment, directory)
+  static async start(target: Target, directory: string, env: NodeJS.ProcessEnv = {}): Promise<Editor> {
+    const editor = new Editor(target, directory, env)
     await editor.#request('initialize', {
       protocolVersion: 1,
       clientCapabilities: { fs: { readTextFile: true, writeTextFile: true }, terminal: true },
@@ -26,11 +28,11 @@ export class Editor {
     return editor
   }
 
-  private constructor({ cwd, port }: Deployment, directory: string) {
+  private constructor({ cwd, port }: Target, directory: string, env: NodeJS.ProcessEnv) {
     this.#cwd = cwd
     this.#relay = spawn(process.execPath, ['relay.mjs', `http://127.0.0.1:${port}/acp`], {
       cwd: directory,
-      env: {},
+      env,
       stdio: ['pipe', 'pipe', 'inherit'],
     })
     this.#closed = once(this.#relay, 'close')
@@ -71,6 +73,10 @@ export class Editor {
       ({ params }) => params?.sessionId === sessionId && /may be missing/.test(params.update?.content?.text),
       'a notice',
     )
+  }
+
+  async untilPermission(): Promise<void> {
+    await this.#until(({ method }) => method === 'session/request_permission', 'a permission request')
   }
 
   /** Leaves the permission request pending. Throws if the prompt gets a response instead. */

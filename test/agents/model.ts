@@ -2,7 +2,8 @@
  * A mock model on the loopback interface, with the streaming APIs of OpenAI (Chat Completions and Responses), Gemini and Anthropic.
  *
  * The prompt is its script. For `say cat 20` it streams `cat1 cat2 … cat20`. For `touch say cat 20` it first calls the agent's
- * shell tool to create `cat.txt`, which needs a permission. For `write say cat 20` it uses the file tool of Claude or Qwen instead.
+ * shell tool to create `cat.txt`, which needs a permission. In place of `touch`, `run` also prints colored text, `write` creates the
+ * file with the agent's file tool, and `edit` changes a file that `write` has created.
  */
 
 import { EventEmitter, once } from 'node:events'
@@ -210,7 +211,31 @@ const openAiResponses: Api = {
 const APIS = [openAiChat, gemini, anthropic, openAiResponses]
 
 /** The last script in a message. Agents add text of their own to the prompt. */
-const SCRIPT = /(touch |write )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
+const SCRIPT = /(?:(touch|run|write|edit) )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
+
+/** The tool call for a script's first word. Codex has no file tools, and recognizes a patch in a command. */
+function toolCall(action: string, name: string, cwd: string, tools: readonly string[], shell: string) {
+  const [file_path, before, after] = [`${cwd}/${name}.txt`, `<b>${name}</b>`, `<i>${name}</i>`]
+  const command = (command: string) => ({ tool: shell, input: { command, description: 'Make a file' } })
+  const patch = (body: string) => command(`apply_patch <<'EOF'\n*** Begin Patch\n${body}\n*** End Patch\nEOF`)
+  if (action === 'touch') return command(`touch ${name}.txt`)
+  if (action === 'run')
+    return command(`touch ${name}.txt && printf '\\033[32m%s\\033[0m\\n' made '<u>${name}</u>'`)
+  if (action === 'write') {
+    const tool = tools.find((each) => /^(Write|write_file)$/.test(each))
+    return tool
+      ? { tool, input: { file_path, content: `${before}\n` } }
+      : patch(`*** Add File: ${name}.txt\n+${before}`)
+  }
+  const tool = tools.find((each) => /^(Edit|edit|replace)$/.test(each))
+  const input = {
+    file_path,
+    old_string: before,
+    new_string: after,
+    ...(tool === 'replace' && { instruction: 'Italic' }),
+  }
+  return tool ? { tool, input } : patch(`*** Update File: ${name}.txt\n@@\n-${before}\n+${after}`)
+}
 
 /** The text that the model streams for `say <name> <count>`. */
 export const words = (name: string, count: number): string =>
@@ -270,20 +295,18 @@ export class MockModel {
     const id = `${++this.#requests}`
     const shell = turn.tools.find((tool) => api.shells.test(tool))
     // A request without a shell tool is for a title or a summary, and may quote the prompt.
-    const [, touch, name = 'ok', count = 1] = (shell && SCRIPT.exec(turn.text)) || []
-    const mustCall = shell !== undefined && touch !== undefined && !turn.hasRun
+    const [, action, name = 'ok', count = 1] = (shell && SCRIPT.exec(turn.text)) || []
+    const mustCall = shell !== undefined && action !== undefined && !turn.hasRun
     const send: Send = (data, event) => {
       const text = typeof data === 'string' ? data : JSON.stringify(data)
       res.write(`${event ? `event: ${event}\n` : ''}data: ${text}\n\n`)
     }
     res.writeHead(200, { 'content-type': 'text/event-stream' })
     api.begin(send, id)
-    const writer = touch === 'write ' && turn.tools.find((tool) => /^(Write|write_file)$/.test(tool))
-    const input = writer
-      ? { file_path: `${this.cwd}/${name}.txt`, content: `<b>${name}</b>\n` }
-      : { command: `touch ${name}.txt`, description: 'Make a file' }
-    if (mustCall) api.call(send, id, writer || shell, input, this.escalates)
-    else {
+    if (mustCall) {
+      const { tool, input } = toolCall(action, name, this.cwd, turn.tools, shell)
+      api.call(send, id, tool, input, this.escalates)
+    } else {
       for (let n = 1; n <= Number(count) && !res.destroyed; n++) {
         while (n > (this.#holds.get(name) ?? Infinity)) await once(this.#events, 'hold')
         api.word(send, id, `${n > 1 ? ' ' : ''}${name}${n}`)

@@ -18,6 +18,7 @@ async function bundleRecipe(version: number) {
     bundle: true,
     format: 'esm',
     write: false,
+    nodePaths: [join(import.meta.dirname, '../node_modules')],
     logLevel: 'error',
   })
   return outputFiles[0]?.text ?? ''

@@ -2,69 +2,52 @@
 
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Browser } from 'playwright-core'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
-import { link, usePackedProject } from '../package/support/project.ts'
-import { conversationOf, eventually, playScenes, send, startGuidePage, statusOf } from './acp-page.ts'
-import { describeOnNode24, temporaryFolder } from './support.ts'
+import { describe, expect, test } from 'vitest'
+import { conversationOf, describeGuidePage, eventually, playScenes, send, statusOf } from './acp-page.ts'
 
-describeOnNode24("the ACP guide's page", () => {
-  describeInBrowser('in Chromium', () => {
-    const project = usePackedProject()
-    let browser: Browser
-    beforeAll(async () => {
-      await link(project(), 'express', 'ws', '@agentclientprotocol/sdk')
-      browser = await launchBrowser()
+describeGuidePage('turns', (startPage) => {
+  describe.each([1, 2])('in version %i', (version) => {
+    const start = () => startPage(version)
+
+    test('allows, rejects, stops, and survives reloads and a restart', async () => playScenes(await start()))
+
+    test('a dialog takes no click at the moment when it appears', async () => {
+      const tab = await (await start()).openTab()
+      await tab.getByLabel('Mode').selectOption('default')
+      await tab.evaluate(() =>
+        new MutationObserver(() => {
+          const button = document.querySelector('[role=dialog] button')
+          if (button) document.body.dataset.atFirst ??= getComputedStyle(button).pointerEvents
+        }).observe(document.body, { childList: true, subtree: true }),
+      )
+      await send(tab, 'touch say cat')
+      await tab.getByRole('button', { name: 'Allow' }).click()
+      await statusOf(tab).toBe('Done.')
+      expect(await tab.getAttribute('body', 'data-at-first')).toBe('none')
     })
-    afterAll(() => browser?.close())
 
-    describe.each([1, 2])('in version %i', (version) => {
-      const args = [join(import.meta.dirname, 'acp-page-agent.mjs')]
-      const start = async () =>
-        startGuidePage(project(), browser, { version, cwd: await temporaryFolder(), command: 'node', args })
+    test('says why initialize has failed', async () => {
+      const { cwd, openTab } = await start()
+      await writeFile(join(cwd, 'keyless'), '')
+      await statusOf(await openTab()).toMatch(/no API key.*Reload/)
+    })
 
-      test('allows, rejects, stops, and survives reloads and a restart', async () =>
-        playScenes(await start()))
+    test('recovers from an exit and a failed load, and forgets the session at logout', async () => {
+      const { cwd, openTab } = await start()
+      const tab = await openTab()
+      await send(tab, 'say <i>')
+      await statusOf(tab).toBe('Done.')
+      await writeFile(join(cwd, 'locked'), '')
+      await send(tab, 'exit')
+      await tab.getByRole('button', { name: 'Reload' }).click()
+      await statusOf(tab).toContain('could not be opened: locked')
+      await rm(join(cwd, 'locked'))
+      await tab.getByRole('button', { name: 'Retry' }).click()
+      await eventually(() => conversationOf(tab)).toEqual(['say <i>', '<i>1 <i>2 <i>3'])
 
-      test('a dialog takes no click at the moment when it appears', async () => {
-        const tab = await (await start()).openTab()
-        await tab.getByLabel('Mode').selectOption('default')
-        await tab.evaluate(() =>
-          new MutationObserver(() => {
-            const button = document.querySelector('[role=dialog] button')
-            if (button) document.body.dataset.atFirst ??= getComputedStyle(button).pointerEvents
-          }).observe(document.body, { childList: true, subtree: true }),
-        )
-        await send(tab, 'touch say cat')
-        await tab.getByRole('button', { name: 'Allow' }).click()
-        await statusOf(tab).toBe('Done.')
-        expect(await tab.getAttribute('body', 'data-at-first')).toBe('none')
-      })
-
-      test('says why initialize has failed', async () => {
-        const { cwd, openTab } = await start()
-        await writeFile(join(cwd, 'keyless'), '')
-        await statusOf(await openTab()).toMatch(/no API key.*Reload/)
-      })
-
-      test('recovers from an exit and a failed load, and forgets the session at logout', async () => {
-        const { cwd, openTab } = await start()
-        const tab = await openTab()
-        await send(tab, 'say <i>')
-        await statusOf(tab).toBe('Done.')
-        await writeFile(join(cwd, 'locked'), '')
-        await send(tab, 'exit')
-        await tab.getByRole('button', { name: 'Reload' }).click()
-        await statusOf(tab).toContain('could not be opened: locked')
-        await rm(join(cwd, 'locked'))
-        await tab.getByRole('button', { name: 'Retry' }).click()
-        await eventually(() => conversationOf(tab)).toEqual(['say <i>', '<i>1 <i>2 <i>3'])
-
-        await tab.evaluate("import('/client.js').then(({ logOut }) => logOut())")
-        await statusOf(tab).toContain('not connected')
-        expect([await tab.evaluate(() => sessionStorage.length), await conversationOf(tab)]).toEqual([0, []])
-      })
+      await tab.evaluate("import('/client.js').then(({ logOut }) => logOut())")
+      await statusOf(tab).toContain('not connected')
+      expect([await tab.evaluate(() => sessionStorage.length), await conversationOf(tab)]).toEqual([0, []])
     })
   })
 })

@@ -1,15 +1,16 @@
 /** The page of docs/guides/acp.md, built as the guide says, and the scenes that it must pass with any agent. */
 
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, writeFile } from 'node:fs/promises'
+import { cp, mkdtemp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'
-import type { Browser, Page } from 'playwright-core'
-import { expect, onTestFinished } from 'vitest'
-import { expectReadable } from '../demo/browser.ts'
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
+import { describeInBrowser, expectReadable, launchBrowser } from '../demo/browser.ts'
+import { link, usePackedProject } from '../package/support/project.ts'
 import { recipeFile } from '../support/manual/printed.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
-import { serve } from './support.ts'
+import { describeOnNode24, serve, temporaryFolder } from './support.ts'
 
 interface PageSetup {
   readonly version: number
@@ -17,7 +18,10 @@ interface PageSetup {
   readonly command: string
   readonly args: readonly string[]
   readonly env?: Record<string, string>
+  readonly device?: BrowserContextOptions
 }
+
+export const PAGE_LIBRARIES = ['express', 'ws', 'diff', '@agentclientprotocol/sdk']
 
 const WAIT_MS = 60_000
 export const eventually = <Value>(read: () => Promise<Value>) => expect.poll(read, { timeout: WAIT_MS })
@@ -26,41 +30,47 @@ export const eventually = <Value>(read: () => Promise<Value>) => expect.poll(rea
 export async function startGuidePage(
   project: { directory: string },
   browser: Browser,
-  { version, cwd, command, args, env }: PageSetup,
+  { version, cwd, command, args, env, device }: PageSetup,
 ) {
   const folder = await mkdtemp(join(project.directory, 'page-'))
   const proxy = await chaosProxy(0)
   const spawn = `...${JSON.stringify([command, args])}, { signal, ...${JSON.stringify({ env, cwd })} }`
-  const files = {
-    'server.mjs': recipeFile('acp/page-server.mjs')
+  const recipe = join(folder, 'acp')
+  await cp(join(project.directory, 'node_modules/resumable-bus/examples/recipes/acp'), recipe, {
+    recursive: true,
+  })
+  const edited = {
+    'page-server.mjs': recipeFile('acp/page-server.mjs')
       .replace(/'npx', .*?\}/, () => spawn)
       .replaceAll(':3000', `:${proxy.port}`),
-    'client.ts': recipeFile(`acp/client-v${version}.ts`).replace('/home/me/project', cwd),
-    'view.ts': recipeFile('acp/view.ts'),
-    'public/index.html': recipeFile('acp/index.html'),
+    [`client-v${version}.ts`]: recipeFile(`acp/client-v${version}.ts`).replace('/home/me/project', cwd),
   }
-  await mkdir(join(folder, 'public'))
-  for (const [name, text] of Object.entries(files)) await writeFile(join(folder, name), text)
+  for (const [name, text] of Object.entries(edited)) await writeFile(join(recipe, name), text)
+  await cp(join(recipe, 'index.html'), join(folder, 'public/index.html'))
   await build({
     absWorkingDir: folder,
-    entryPoints: ['client.ts'],
+    entryPoints: [`acp/client-v${version}.ts`],
     bundle: true,
     format: 'esm',
     outfile: 'public/client.js',
   })
-  let server = await serve(folder, ['server.mjs'])
+  let server = await serve(folder, ['acp/page-server.mjs'])
   proxy.target = server.port
   // Only the tabs of one context share the browser's connection limit.
-  const context = await browser.newContext()
+  const context = await browser.newContext(device)
   const errors: Error[] = []
   context.on('weberror', (error) => errors.push(error.error())).setDefaultTimeout(WAIT_MS)
   onTestFinished(() => context.close())
+  const address = `http://127.0.0.1:${proxy.port}/`
   return {
     cwd,
+    recipe,
+    port: proxy.port,
+    url: address,
     context,
     errors,
     unlistedOrigin: server.url,
-    async openTab(url = `http://127.0.0.1:${proxy.port}`): Promise<Page> {
+    async openTab(url = address): Promise<Page> {
       const tab = await context.newPage()
       await tab.goto(url)
       return tab
@@ -70,10 +80,33 @@ export async function startGuidePage(
       await server.exited
     },
     async startServer() {
-      server = await serve(folder, ['server.mjs'])
+      server = await serve(folder, ['acp/page-server.mjs'])
       proxy.target = server.port
     },
   }
+}
+
+export type GuidePage = Awaited<ReturnType<typeof startGuidePage>>
+type StartPage = (version: number, options?: Partial<PageSetup>) => Promise<GuidePage>
+
+/** Tests of the page in Chromium, with the scripted agent. */
+export function describeGuidePage(title: string, tests: (start: StartPage) => void): void {
+  describeOnNode24(`the ACP guide's page: ${title}`, () => {
+    describeInBrowser('in Chromium', () => {
+      const project = usePackedProject()
+      let browser: Browser
+      beforeAll(async () => {
+        await link(project(), ...PAGE_LIBRARIES)
+        browser = await launchBrowser()
+      })
+      afterAll(() => browser?.close())
+      const agent = { command: 'node', args: [join(import.meta.dirname, 'acp-page-agent.mjs')] }
+      tests(async (version, options) => {
+        const cwd = options?.cwd ?? (await temporaryFolder())
+        return startGuidePage(project(), browser, { ...agent, ...options, version, cwd })
+      })
+    })
+  })
 }
 
 export const statusOf = (tab: Page) => eventually(() => tab.locator('main [role=status]').textContent())
@@ -89,7 +122,7 @@ export async function send(tab: Page, text: string): Promise<void> {
  * The agent follows the prompts of test/agents/model.ts, and never gets past the first word of `say endless`. It starts in a mode
  * in which it does not ask, and asks in the mode `default`. Ends the server.
  */
-export async function playScenes(app: Awaited<ReturnType<typeof startGuidePage>>): Promise<void> {
+export async function playScenes(app: GuidePage): Promise<void> {
   const exists = (name: string) => existsSync(join(app.cwd, `${name}.txt`))
   const option = (tab: Page, name: RegExp) => tab.getByRole('dialog').getByRole('button', { name })
   const [ALLOW, REJECT] = [/^(Allow|Yes)$/, /^(Reject|No)$/]

@@ -9,7 +9,7 @@ import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { recipeFile } from '../support/manual/printed.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
-import { startGuidePage } from './acp-page.ts'
+import { PAGE_LIBRARIES, startGuidePage } from './acp-page.ts'
 import { describeOnNode24, serve } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
@@ -20,7 +20,7 @@ describeOnNode24('the apps of the guides', () => {
     const project = usePackedProject()
     let browser: Browser
     beforeAll(async () => {
-      await link(project(), 'fastify', 'express', 'ws', '@agentclientprotocol/sdk')
+      await link(project(), 'fastify', ...PAGE_LIBRARIES)
       await mkdir(join(project().directory, 'public'))
       browser = await launchBrowser()
     })

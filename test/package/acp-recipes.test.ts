@@ -1,5 +1,6 @@
-/** The recipes of the ACP guides for terminal logins and WebSocket upgrades, as printed. */
+/** The recipes of the ACP guides for the relay, terminal logins and WebSocket upgrades, as printed. */
 
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -12,7 +13,7 @@ import { copyPrograms, link, run, usePackedProject } from './support/project.ts'
 
 const INITIALIZE = { jsonrpc: '2.0', id: 1, method: 'initialize', params: { protocolVersion: 1 } }
 
-describe('the relay, when an editor runs it for a terminal login', () => {
+describe('the relay', () => {
   const project = usePackedProject()
   beforeAll(async () => {
     await link(project(), '@agentclientprotocol/sdk')
@@ -24,11 +25,47 @@ describe('the relay, when an editor runs it for a terminal login', () => {
   test.each([
     { name: 'with arguments', flags: [], args: ['auth', 'login'], says: /bridge's machine.*auth login/s },
     { name: 'without arguments', flags: IN_TERMINAL, args: [], says: /bridge's machine/ },
-  ])('says where to log in, and fails: $name', async ({ flags, args, says }) => {
-    const port = await portOf(createServer().listen(0, '127.0.0.1'))
-    const command = [...flags, 'relay.mjs', `http://127.0.0.1:${port}/acp`, ...args]
-    const result = await run(project(), process.execPath, command).catch((error) => error)
-    expect(result).toMatchObject({ code: 2, stdout: '', stderr: expect.stringMatching(says) })
+  ])(
+    'says where to log in, and fails, when it is run for a terminal login $name',
+    async ({ flags, args, says }) => {
+      const port = await portOf(createServer().listen(0, '127.0.0.1'))
+      const command = [...flags, 'relay.mjs', `http://127.0.0.1:${port}/acp`, ...args]
+      const result = await run(project(), process.execPath, command).catch((error) => error)
+      expect(result).toMatchObject({ code: 2, stdout: '', stderr: expect.stringMatching(says) })
+    },
+  )
+
+  function initialize(port: number, params: object, env = {}) {
+    const args = ['relay.mjs', `http://127.0.0.1:${port}/acp`]
+    const relay = spawn(process.execPath, args, { cwd: project().directory, env })
+    onTestFinished(() => void relay.kill('SIGKILL'))
+    relay.stdin.write(`${JSON.stringify({ ...INITIALIZE, params })}\n`)
+    return relay
+  }
+
+  test.each([
+    [1, 'clientCapabilities'],
+    [2, 'capabilities'],
+  ])('hides the capabilities of version %i only with ACP_SHARED=1', async (protocolVersion, name) => {
+    const echo: Transformer = {
+      transform: ({ id, params }, output) =>
+        output.enqueue({ jsonrpc: '2.0', id, result: { protocolVersion, _meta: params[name] } }),
+    }
+    const bridge = acp.createAcpBridge({ connectAgent: () => new TransformStream(echo) })
+    onTestFinished(() => bridge.close())
+    const port = await portOf(createServer(node.toNodeHandler(bridge.handleRequest)).listen(0, '127.0.0.1'))
+    const params = { protocolVersion, [name]: { elicitation: { form: {} } } }
+    const seenByAgent = async (env: object) =>
+      JSON.parse((await once(initialize(port, params, env).stdout, 'data'))[0]).result._meta
+    expect(await seenByAgent({})).toHaveProperty('elicitation')
+    expect(await seenByAgent({ ACP_SHARED: '1' })).not.toHaveProperty('elicitation')
+  })
+
+  test('says why it cannot reach the bridge', async () => {
+    const server = createServer().listen(0, '127.0.0.1')
+    const port = await portOf(server)
+    await once(server.close(), 'close')
+    expect(`${await once(initialize(port, INITIALIZE.params).stderr, 'data')}`).toContain('ECONNREFUSED')
   })
 })
 

@@ -14,7 +14,7 @@ const project = usePackedProject()
 const WANTED = [
   /^dist\/[a-z-]+\.(js|cjs|d\.ts|d\.cts)$/,
   /^dist\/[\w-]+-[\w-]{8}\.(js|cjs|d\.cts)$/,
-  /^docs\/([a-z-]+\/)?([a-z-]+|README)\.(md|svg)$/,
+  /^docs\/([a-z-]+\/)?([a-z-]+|README)\.(md|svg|png)$/,
   /^examples\/recipes\/([a-z-]+\/)?[\w.+-]+\.(ts|tsx|mjs|svelte|vue|html|yaml|md)$/,
   /^examples\/board\/presence\.mjs$/,
   // The manual links to these.

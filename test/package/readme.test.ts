@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { copyFile, mkdir, writeFile } from 'node:fs/promises'
+import { copyFile, cp, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import ts from 'typescript'
@@ -28,6 +28,7 @@ const FRAMEWORKS = [
   'drizzle-orm',
   'libsql',
   'ws',
+  'diff',
   '@agentclientprotocol/sdk',
   '@modelcontextprotocol/sdk',
   '@modelcontextprotocol/client',
@@ -103,6 +104,10 @@ beforeAll(async () => {
   // The dashboard and the components of this page both import the jobs.ts at its top.
   for (const file of DASHBOARD)
     await copyFile(join(ROOT, 'examples/recipes/dashboard', file), besideJobs(file))
+  // The ACP page's clients import the other files of their folder.
+  await cp(join(ROOT, 'examples/recipes/acp'), join(project().directory, 'docs-guides-acp-md'), {
+    recursive: true,
+  })
   await writeFile(besideJobs('jobs.ts'), printedWith('guides/live-state.md', '// jobs.ts'))
 })
 

@@ -1,4 +1,5 @@
 // Connects an editor that speaks ACP over stdio to a bridge: ACP_TOKEN=<token> node relay.mjs <url>
+// With ACP_SHARED=1, the editor shares its agent with the user's pages.
 // Manual: docs/guides/acp-sessions.md
 import { randomUUID } from 'node:crypto'
 import { Readable, Writable } from 'node:stream'
@@ -35,11 +36,18 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () =>
 // During an outage, a pending write would keep the relay running after the editor has quit.
 process.stdin.once('end', () => setTimeout(() => stop.abort(), 1000).unref())
 
+/** `fetch` says only "fetch failed", and has the reason in `cause`. */
+function describe(/** @type {unknown} */ error) {
+  const { cause } = /** @type {{ cause?: { message?: string, code?: string } }} */ (error)
+  const reason = cause?.message || cause?.code
+  return reason ? `${error} (${reason.trim()})` : `${error}`
+}
+
 const token = process.env.ACP_TOKEN
 const bridge = createAcpHttpStream(url, {
   headers: token ? { authorization: `Bearer ${token}` } : {},
   signal: stop.signal,
-  onRetry: ({ error }) => console.error(`Reconnecting: ${error ?? 'the stream has ended'}`),
+  onRetry: ({ error }) => console.error(`Reconnecting: ${describe(error ?? 'the stream has ended')}`),
 })
 const editor = ndJsonStream(
   Writable.toWeb(process.stdout),
@@ -52,6 +60,15 @@ const trackRequests = new TransformStream({
   transform(message, output) {
     if (message.method && message.id !== undefined) pending.add(message.id)
     output.enqueue(message)
+  },
+})
+
+// A client with `fs` or `terminal` gets an agent of its own. With any other capability, the agent could ask what a page cannot show.
+const hideCapabilities = new TransformStream({
+  transform(message, output) {
+    if (message.method !== 'initialize' || process.env.ACP_SHARED !== '1') return output.enqueue(message)
+    const inVersion2 = message.params?.capabilities && { capabilities: {} }
+    output.enqueue({ ...message, params: { ...message.params, clientCapabilities: {}, ...inVersion2 } })
   },
 })
 
@@ -72,6 +89,7 @@ const showNotices = new TransformStream({
 
 editor.readable
   .pipeThrough(trackRequests)
+  .pipeThrough(hideCapabilities)
   .pipeTo(bridge.writable)
   .catch(() => {}) // a failure also ends the other direction
 try {
@@ -79,7 +97,9 @@ try {
 } catch (error) {
   const { status } = /** @type {{ status?: number }} */ (error)
   const message =
-    status === 401 || status === 403 ? `The bridge denied access (${status}). Check ACP_TOKEN.` : `${error}`
+    status === 401 || status === 403
+      ? `The bridge denied access (${status}). Check ACP_TOKEN.`
+      : describe(error)
   console.error(message)
   process.exitCode = 1
   const writer = editor.writable.getWriter()

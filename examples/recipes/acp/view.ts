@@ -1,37 +1,23 @@
 // Manual: docs/guides/acp.md
-// All of the page's DOM, for both protocol versions. Whatever the agent sends is inserted as text, never as HTML.
+// The page's layout: the conversation, the notices and the toolbar.
+import { add } from './dom.js'
+import { showOutput, type ToolCall, terminals } from './tool-view.js'
 
+export type { ToolCall }
 export type Role = 'user' | 'agent'
 export type Turn = { state: string; stopReason?: string | null; error?: { message: string } | null }
-export type ToolCall = {
-  toolCallId?: string | null
-  title?: string | null
-  status?: string | null
-  rawInput?: unknown
-  locations?: { path: string }[] | null
-  content?: object[] | null
-}
 type Choice = { value: string; name: string }
-type Outcome = { outcome: 'selected'; optionId: string } | { outcome: 'cancelled' }
-
-function add<Tag extends keyof HTMLElementTagNameMap>(
-  parent: Node,
-  tag: Tag,
-  properties: Partial<HTMLElementTagNameMap[Tag]> = {},
-) {
-  const element = parent.appendChild(document.createElement(tag))
-  Object.assign(element, properties)
-  return element
-}
 
 const main = document.createElement('main')
 document.body.prepend(main) // before the form, so that Tab and Enter in the prompt cannot reach a dialog
+export const nav = add(main, 'nav')
 const conversation = add(add(main, 'div', { className: 'scroller' }), 'div')
 const log = add(conversation, 'div', { role: 'log' })
-const dialogs = add(conversation, 'div', { ariaLive: 'polite' })
+export const dialogs = add(conversation, 'div', { ariaLive: 'polite' })
 const status = add(main, 'div', { role: 'status' })
 const notices = {
   history: add(status, 'p'),
+  request: add(status, 'p', { className: 'request' }),
   turn: add(status, 'p'),
   mode: add(status, 'p'),
   session: add(status, 'p'),
@@ -39,10 +25,13 @@ const notices = {
 }
 const toolbar = add(main, 'div')
 const picker = add(toolbar, 'select', { ariaLabel: 'Mode', hidden: true })
-const stop = add(toolbar, 'button', { textContent: 'Stop', disabled: true })
+export const stop = add(toolbar, 'button', { textContent: 'Stop', disabled: true })
 const entries = new Map<string, HTMLElement>()
-const openDialogs = new Set<() => void>()
 let mode = ''
+let onEntry = () => {}
+
+/** What the agent has said about each tool call so far. */
+export const calls = new Map<string, ToolCall>()
 
 /** Replaces the notice of this kind. Without a text, removes it. */
 export function notify(kind: keyof typeof notices, text = '', button?: string, onclick = () => {}) {
@@ -51,24 +40,46 @@ export function notify(kind: keyof typeof notices, text = '', button?: string, o
 }
 
 export function clear() {
-  entries.clear()
+  for (const each of [entries, calls, terminals]) each.clear()
   log.replaceChildren()
+}
+
+/** Calls `listener` whenever a message or a tool call is added. */
+export function onMessage(listener: () => void) {
+  onEntry = listener
 }
 
 function entryOf(className: Role | 'tool', id?: string | null) {
   const known = entries.get(`${className} ${id ?? ''}`)
   // Without an ID, a chunk continues only the last message.
-  const entry = known && (id || known === log.lastChild) ? known : add(log, 'p', { className })
+  if (known && (id || known === log.lastChild)) return known
+  const entry = add(log, className === 'tool' ? 'details' : 'p', { className })
   entries.set(`${className} ${id ?? ''}`, entry)
+  onEntry()
   return entry
 }
 
 export const appendText = (role: Role, id: string | null | undefined, text: string) =>
   entryOf(role, id).append(text)
 export const setText = (role: Role, id: string, text: string) => entryOf(role, id).replaceChildren(text)
+export const hasMessage = (role: Role, id: string) => entries.has(`${role} ${id}`)
 
-export function showToolCall({ toolCallId, title, status }: ToolCall) {
-  entryOf('tool', toolCallId).textContent = `${title ?? 'Tool'} (${status?.replace('_', ' ') ?? 'pending'})`
+/** The output can be large, so it is rendered only while the user has opened the call. */
+export function showToolCall(call: ToolCall & { toolCallId: string }) {
+  calls.set(call.toolCallId, call)
+  const entry = entryOf('tool', call.toolCallId) as HTMLDetailsElement
+  const [summary = add(entry, 'summary'), output = add(entry, 'div')] = Array.from(entry.children)
+  summary.textContent = `${call.title ?? 'Tool'} (${call.status?.replace('_', ' ') ?? 'pending'})`
+  const render = () => (entry.open ? showOutput(output, call) : output.replaceChildren())
+  entry.ontoggle = render
+  render()
+}
+
+export function showTerminalOutput(terminalId: string, bytes: Uint8Array, how: 'append' | 'replace') {
+  const chunks = (how === 'append' && terminals.get(terminalId)) || []
+  chunks.push(bytes)
+  terminals.set(terminalId, chunks)
+  for (const entry of Array.from(log.querySelectorAll('[open]'))) entry.dispatchEvent(new Event('toggle'))
 }
 
 export const isRunning = () => !stop.disabled
@@ -81,14 +92,6 @@ export function showTurn({ state, stopReason, error }: Turn) {
     notify('turn', stopReason === 'end_turn' ? 'Done.' : `The last turn ended: ${stopReason}.`)
   else if (isRunning()) notify('turn', 'The last turn may have been interrupted.')
   stop.disabled = state === 'idle'
-}
-
-/** Stop also cancels the open permission requests, as ACP requires. */
-export function onStop(cancel: () => void) {
-  stop.onclick = () => {
-    cancel()
-    for (const dismiss of openDialogs) dismiss()
-  }
 }
 
 export function showMode(current: string) {
@@ -112,46 +115,4 @@ export function offerModes(
       notify('mode', `The mode was not changed: ${error.message}`)
     })
   }
-}
-
-/** The files of a call, and its whole input, so that the user sees everything that they allow. */
-function describe({ rawInput, locations, content }: ToolCall) {
-  const textOf = (value: unknown) => (typeof value === 'string' ? value : JSON.stringify(value, null, 2))
-  const input = Object.entries(typeof rawInput === 'string' ? { input: rawInput } : (rawInput ?? {}))
-  const fields = input.length > 0 ? input : (content ?? []).flatMap(Object.entries)
-  const lines = fields.map(([name, value]) => `${name}: ${textOf(value)}`).join('\n')
-  const paths = (locations ?? []).map(({ path }) => path).filter((path) => !lines.includes(path))
-  return [...paths, lines].join('\n')
-}
-
-/** When a dialog comes or goes, another one may move under the pointer. */
-const pauseClicks = () => dialogs.animate({ pointerEvents: ['none', 'none'], opacity: [0.4, 1] }, 500)
-
-/** The dialog does not take the focus, so typing cannot choose an option. It disappears when `signal` aborts. */
-export function askPermission(
-  call: ToolCall,
-  options: { optionId: string; name: string }[],
-  signal: AbortSignal,
-) {
-  return new Promise<Outcome>((resolve) => {
-    const dialog = add(dialogs, 'section', { role: 'dialog', ariaLabel: 'Permission request' })
-    const cancel = () => close({ outcome: 'cancelled' })
-    function close(outcome: Outcome) {
-      dialog.remove()
-      pauseClicks()
-      openDialogs.delete(cancel)
-      resolve(outcome)
-    }
-    add(dialog, 'strong', { textContent: call.title ?? 'Allow this?' })
-    add(dialog, 'pre', { textContent: describe(call) })
-    for (const { optionId, name } of options) {
-      // The second click of a double click would land on the next dialog.
-      add(dialog, 'button', { textContent: name }).onclick = ({ detail }) =>
-        detail > 1 || close({ outcome: 'selected', optionId })
-    }
-    pauseClicks()
-    openDialogs.add(cancel)
-    signal.addEventListener('abort', cancel)
-    if (signal.aborted) cancel()
-  })
 }

@@ -1,0 +1,64 @@
+// Manual: docs/guides/acp.md
+// Shows what a tool call is about to do, and its output.
+import { type Diff, showDiff } from './diff-view.js'
+import { add } from './dom.js'
+
+export type ToolCall = {
+  toolCallId?: string | null
+  title?: string | null
+  status?: string | null
+  rawInput?: unknown
+  rawOutput?: unknown
+  locations?: { path: string }[] | null
+  content?: object[] | null
+}
+type Content = Diff & { type?: string; content?: { type: string; text?: string }; terminalId?: string }
+
+/** The output of each terminal so far. It stays in bytes, since a chunk can end inside a character. */
+export const terminals = new Map<string, Uint8Array[]>()
+
+// biome-ignore lint/suspicious/noControlCharactersInRegex: these are a terminal's escape sequences
+const ESCAPE_SEQUENCES = /\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[ -/]*[0-~])/g
+
+/** The files of a call, its whole input and its diffs, so that the user sees everything that they allow. */
+export function showInput(parent: Node, { rawInput, locations, content }: ToolCall) {
+  const input = textOfFields(rawInput)
+  const rest = document.createElement('div')
+  add(rest, 'pre', { textContent: input })
+  showContent(rest, content, (text) => (input.includes(text) ? '' : text))
+  const paths = (locations ?? []).map(({ path }) => path).filter((path) => !rest.textContent?.includes(path))
+  add(parent, 'pre', { textContent: paths.join('\n') })
+  parent.appendChild(rest)
+}
+
+export function showOutput(parent: Element, { content, rawOutput }: ToolCall) {
+  const withoutColors = (text: string) => text.replace(ESCAPE_SEQUENCES, '')
+  parent.replaceChildren()
+  showContent(parent, content, withoutColors)
+  if (!parent.textContent)
+    add(parent, 'pre', { textContent: withoutColors(textOfFields(rawOutput)) || 'No output.' })
+}
+
+function showContent(parent: Node, content: ToolCall['content'], format: (text: string) => string) {
+  for (const item of (content ?? []) as Content[]) {
+    if (item.type === 'diff') showDiff(parent, item)
+    else add(parent, 'pre', { textContent: format(textOfContent(item)) })
+  }
+}
+
+function textOfContent(item: Content): string {
+  if (item.type !== 'terminal')
+    return item.content?.text ?? textOfFields(item.content?.type === 'image' ? '[image]' : item)
+  const decoder = new TextDecoder()
+  return (terminals.get(item.terminalId ?? '') ?? [])
+    .map((bytes) => decoder.decode(bytes, { stream: true }))
+    .join('')
+}
+
+/** Strings keep their line breaks and quotes, which JSON would escape. */
+function textOfFields(value: unknown): string {
+  if (typeof value !== 'object') return `${value ?? ''}`
+  return Object.entries(value ?? {})
+    .map(([name, field]) => `${name}: ${typeof field === 'string' ? field : JSON.stringify(field, null, 2)}`)
+    .join('\n')
+}

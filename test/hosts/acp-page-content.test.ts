@@ -1,0 +1,103 @@
+/** What the page of docs/guides/acp.md shows of a request and of a tool's output, and how it takes a prompt. */
+
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { createPatch } from 'diff'
+import { describe, expect, test } from 'vitest'
+import { conversationOf, describeGuidePage, eventually, send, statusOf } from './acp-page.ts'
+import { PHONE } from './acp-phone.ts'
+
+const file = (word: string, length: number) =>
+  Array.from({ length }, (_, line) => `${word}${line}\n`).join('')
+
+describeGuidePage('content', (startPage) => {
+  async function play(version: number, script: object) {
+    const { cwd, openTab } = await startPage(version)
+    await writeFile(join(cwd, 'script.json'), JSON.stringify(script))
+    const tab = await openTab()
+    await send(tab, 'play')
+    return tab
+  }
+
+  describe.each([1, 2])('in version %i', (version) => {
+    function diff(path: string, oldText: string, newText: string) {
+      if (version === 1) return { type: 'diff', path, oldText, newText }
+      const text = createPatch(path, oldText, newText).replace(/^.*?(?=@@)/s, `--- ${path}\n+++ ${path}\n`)
+      return { type: 'diff', changes: [{ operation: 'modify', path }], patch: { format: 'git_patch', text } }
+    }
+
+    test('a dialog marks only the changed lines, and shows the whole input as text', async () => {
+      const long = file('line', 2000)
+      const content = [
+        diff('/far-apart', long, long.replace('line5\n', '<b>\n').replace('line1990\n', '++ two\n')),
+        diff('/crlf', file('x', 50).replaceAll('\n', '\r\n'), file('x', 50).replace('x25', 'y')),
+      ]
+      const tab = await play(version, { toolCall: { content, rawInput: { command: file('step', 60) } } })
+      const dialog = tab.getByRole('dialog')
+      expect(await dialog.textContent()).toMatch(/step59\n.*far-apart.*crlf.*endings change from CRLF to LF/s)
+      expect(await dialog.locator('.removed').allTextContents()).toEqual([
+        '-line5\n',
+        '-line1990\n',
+        '-x25\n',
+      ])
+      expect(await dialog.locator('.added').allTextContents()).toEqual(['+<b>\n', '+++ two\n', '+y\n'])
+      expect(await dialog.textContent()).not.toContain('line1000')
+      const hidden = (boxes: Element[]) =>
+        boxes.filter((box) => box.scrollHeight > box.clientHeight + 1).length
+      expect(await dialog.locator('pre, div').evaluateAll(hidden)).toBe(0)
+
+      const title = dialog.locator('strong')
+      const isInView = async () => ((await title.boundingBox())?.y ?? -1) >= 0
+      expect(await isInView()).toBe(false)
+      await tab.getByRole('button', { name: 'Show' }).click()
+      await eventually(isInView).toBe(true)
+    })
+
+    test("a tap on a call shows its terminal's output without colors, also after a reload", async () => {
+      const call = { toolCallId: 'call', title: 'Test', content: [{ type: 'terminal', terminalId: 't' }] }
+      const parts = ['\x1b[3', '2m<u>✓', '\x1b(B\x1b[m done']
+      const bytes = Buffer.from(parts.join(''))
+      const base64 = (start: number, end?: number) => bytes.subarray(start, end).toString('base64')
+      const inCodexExtension = parts.map((data) => ({
+        sessionUpdate: 'tool_call_update',
+        toolCallId: 'call',
+        _meta: { terminal_output_delta: { terminal_id: 't', data } },
+      }))
+      const inTerminal = [
+        { sessionUpdate: 'terminal_update', terminalId: 't', output: { data: btoa('replaced') } },
+        { sessionUpdate: 'terminal_update', terminalId: 't', output: { data: base64(0, 9) } },
+        { sessionUpdate: 'terminal_output_chunk', terminalId: 't', data: base64(9) },
+      ]
+      const updates = [
+        { sessionUpdate: version === 1 ? 'tool_call' : 'tool_call_update', ...call },
+        ...(version === 1 ? inCodexExtension : inTerminal),
+      ]
+      const tab = await play(version, { updates })
+      for (const _ of ['live', 'reloaded']) {
+        await statusOf(tab).toBe('Done.')
+        await tab.getByText('Test').click()
+        await eventually(() => tab.locator('.tool pre').textContent()).toBe('<u>✓ done')
+        await tab.reload()
+      }
+    })
+  })
+
+  test('a dialog shows both texts if they differ too much to compare', async () => {
+    const [oldText, newText] = [`same\n${file('old', 600)}`, `same\n${file('new', 600)}`]
+    const tab = await play(1, { toolCall: { content: [{ type: 'diff', path: '/all', oldText, newText }] } })
+    await eventually(() => tab.locator('.removed, .added').allTextContents()).toEqual([
+      oldText.replace(/^(?=.)/gm, '-'),
+      newText.replace(/^(?=.)/gm, '+'),
+    ])
+  })
+
+  test('on a touch screen, Enter starts a new line, and sending clears the input at once', async () => {
+    const tab = await (await startPage(1, { device: PHONE })).openTab()
+    const prompt = tab.getByLabel('Prompt')
+    await tab.getByLabel('Mode').waitFor()
+    await prompt.pressSequentially('Please\nsay endless')
+    await tab.getByRole('button', { name: 'Send' }).tap()
+    await eventually(() => conversationOf(tab)).toEqual(['Please\nsay endless', 'endless1'])
+    expect(await prompt.inputValue()).toBe('')
+  })
+})
