@@ -68,7 +68,7 @@ if keyed then
   if has_duplicates then return ids end
 end
 
--- The bytes of all events that were published since the stream was last empty. Only differences between entries matter.
+-- The bytes that were published since the count restarted, as it does in an empty stream and at an entry of a writer without a limit.
 local total = 0
 if cap ~= '0' then
   local newest = redis.call('XREVRANGE', key, '+', '-', 'COUNT', 1)[1]
@@ -121,18 +121,21 @@ if announces then
 end
 
 -- Trims the oldest events until the rest is within the byte limit. This batch stays, since other processes may have to read it.
--- Reading an entry copies it, so the pages start small.
-local count = 2
-while cap ~= '0' and total > tonumber(cap) do
-  local oldest = redis.call('XRANGE', key, '-', '+', 'COUNT', count)
-  local keep = 1
-  while keep < #oldest
-    and tonumber(string.sub(oldest[keep][1], 3)) < first_id
-    and total - (tonumber(oldest[keep][2][6]) or 0) > tonumber(cap)
-  do keep = keep + 1 end
-  if keep > 1 then redis.call('XTRIM', key, 'MINID', oldest[keep][1]) end
-  if keep < #oldest or #oldest < count then break end
-  count = math.min(count * 2, 64)
+if cap ~= '0' and total > tonumber(cap) then
+  -- Returns the ID of the first event from `id` on, if that event is excess. A count of `total` or more predates a restart of the count.
+  local function excess_from(id)
+    local entry = redis.call('XRANGE', key, string.format('0-%.0f', id), string.format('0-%.0f', first_id - 1), 'COUNT', 1)[1]
+    local before = entry and (tonumber(entry[2][6]) or 0)
+    return before and (before >= total or total - before > tonumber(cap)) and tonumber(string.sub(entry[1], 3))
+  end
+  -- Reading an entry copies it, and there may be a million. So the steps double until one goes too far, and then halve.
+  local last_excess, step, is_doubling = excess_from(0), 1, true
+  while last_excess and step >= 1 do
+    local found = excess_from(last_excess + step)
+    last_excess, is_doubling = found or last_excess, found and is_doubling
+    step = is_doubling and step * 2 or step / 2
+  end
+  if last_excess then redis.pcall('XTRIM', key, 'MINID', string.format('0-%.0f', last_excess + 1)) end
 end
 
 -- Once in 128 events, since a publisher without readers may never sync.
