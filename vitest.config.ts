@@ -13,6 +13,9 @@ const scripts = {
 /** Folders whose tests use the built package. */
 const BUILT_TESTS = 'test/{package,runtimes,demo,hosts,agents}/**'
 
+/** It reads only the source, so `npm run docs` needs neither a build nor the tests' libraries. */
+const DOCS_TEST = 'test/package/tables.test.ts'
+
 /** Files that start Redis or PostgreSQL, without their extension. */
 const SERVER_TESTS = [
   'test/backends/{redis,postgres}/**/*',
@@ -134,7 +137,8 @@ export default defineConfig({
         exclude: [...NOT_UNIT_TESTS, `${HEAVY_TESTS}{,.clock}.test.ts`],
       }),
       ...withClockProject('unit-heavy', heavy, { ...LIBRARIES, exclude: NOT_UNIT_TESTS }),
-      project('package', { ...BUILT, include: ['test/package/**/*.test.ts'] }),
+      project('package', { ...BUILT, include: ['test/package/**/*.test.ts'], exclude: [DOCS_TEST] }),
+      project('docs', { include: [DOCS_TEST] }),
       ...withClockProject('server', server, { ...SERVER_GROUP, exclude: [BUILT_TESTS] }),
       project('valkey', {
         ...SERVER_GROUP,

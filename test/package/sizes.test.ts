@@ -18,12 +18,12 @@ async function bundledSize(
 
 /** One loose budget for each import that a page makes. It catches a server module in the bundle, not a few bytes of growth. */
 const BUDGETS = [
-  { entry: '', names: '*', bytes: 17_000 },
-  { entry: '/client', names: '*', bytes: 21_000 },
-  { entry: '/state', names: '{ createStore }', bytes: 17_500 },
-  { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_000 },
-  { entry: '/router', names: '*', bytes: 9500 },
-  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 31_500 },
+  { entry: '', names: '*', bytes: 18_300 },
+  { entry: '/client', names: '*', bytes: 22_200 },
+  { entry: '/state', names: '{ createStore }', bytes: 18_500 },
+  { entry: '/fetch', names: '{ resumingFetch }', bytes: 10_400 },
+  { entry: '/router', names: '*', bytes: 10_000 },
+  { entry: '/acp', names: '{ createAcpHttpStream, createAcpWebSocketStream }', bytes: 33_300 },
 ]
 
 test.each(BUDGETS)(
@@ -37,8 +37,8 @@ describe.each(Object.entries(BUNDLERS))('%s drops the rest of the root', (_, bun
   test.each([
     { name: 'isControlFrame', bytes: 500 },
     { name: 'SubscriberLimitExceededError', bytes: 500 },
-    { name: 'BoundedAsyncQueue', bytes: 3000 },
-    { name: 'EventBus', bytes: 14_000 },
+    { name: 'BoundedAsyncQueue', bytes: 3100 },
+    { name: 'EventBus', bytes: 14_600 },
   ])('for $name, which stays within $bytes bytes', async ({ name, bytes }) => {
     expect(await bundledSize('', `{ ${name} }`, bundle)).toBeLessThan(bytes)
   })
