@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Pool } from 'pg'
-import { type BusEvent, type BusLike, followBus } from 'resumable-bus'
+import { type BusEvent, type BusLike, type FollowedItem, followBus } from 'resumable-bus'
 
 /** A claim that has not been renewed for this long belongs to a process that has crashed. */
 const CLAIM_MS = 30_000
@@ -12,7 +12,7 @@ export interface SharedTask {
   /** The worker's row in the table `cursors`. Use each name with only one bus. */
   name: string
   handle(event: BusEvent): Promise<void>
-  /** Makes up for events that are no longer retained, for example by reindexing your tables. */
+  /** Makes up for lost events, for example by reindexing your tables. Must cover all events up to its start. */
   rebuild(): Promise<void>
 }
 
@@ -48,13 +48,25 @@ async function follow(bus: BusLike, task: SharedTask, owner: string, signal: Abo
   const release = () => update('owner = null', 'owner = $3', owner).catch(console.error)
   const save = (cursor: string) => update('cursor = $3, owner = null', 'true', cursor)
 
+  let rebuiltTo = 0 // a full log deletes further events during a rebuild, which already covers them
+  async function work(frame: FollowedItem['frame']) {
+    if (frame.id !== undefined) {
+      rebuiltTo = 0 // a later gap is a new loss
+      await task.handle(frame)
+    } else if (frame.type === 'state_resync_required') {
+      const { reason, earliestAvailableId } = frame.data
+      if (reason === 'ring_evicted' && earliestAvailableId - 1 <= rebuiltTo) return
+      rebuiltTo = bus.lastEventId
+      await task.rebuild()
+    }
+  }
+
   for await (const { cursor, frame } of followBus(bus, { cursor: saved, signal })) {
     if (frame.type === 'replay_complete' && cursor === saved) continue
     if (!(await claim())) return false
     const renewal = setInterval(renew, CLAIM_MS / 6)
     try {
-      if (frame.id !== undefined) await task.handle(frame)
-      else if (frame.type === 'state_resync_required') await task.rebuild()
+      await work(frame)
     } catch (error) {
       await release() // another process, such as one with a fix, need not wait for the claim
       throw error

@@ -25,7 +25,6 @@ interface Recipe {
 
 const type = 'note'
 const endStreams = (app: App) => app.logout.endStreams('ann')
-const announceChange = (app: App, userId = 'ann') => app.bus.publish({ type: 'changed', data: { userId } })
 
 const channels =
   (prefix: string): Recipe['mount'] =>
@@ -58,24 +57,6 @@ const RECIPES = {
   },
   'channels: an inbox': { target: () => '/recipe#inbox', mount: channels('inbox') },
   'channels: a room': { target: (user) => `/recipe#${user}`, revoke: endStreams, mount: channels('room') },
-  'channels: revoking access': {
-    target: () => '/recipe#chat',
-    revoke: announceChange,
-    mount(app) {
-      const chat = new EventBus()
-      const { serveChats } = app.run(printedWith('guides/channels.md', 'serveChats'))
-      const access = {
-        accessChanges: app.bus,
-        chatOf: async (user: string) => (app.rooms[user]?.length ? chat : undefined),
-      }
-      app.guard().all('/recipe', (req, res) => {
-        const { id, signal } = app.userOf(req)
-        signal.onabort = () => announceChange(app, id)
-        return serveChats(id, req, res, access)
-      })
-      return (user, text) => chat.publish({ type, data: { to: [user], text } })
-    },
-  },
   'live state: one store per login': {
     target: (user) => `/recipe?user=${user}`,
     mount({ route }) {

@@ -6,6 +6,7 @@ import { range } from '../support/bus/frames.ts'
 import { importPrinted } from '../support/manual/printed.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
 import { until } from '../support/until.ts'
+import { testRebuilds } from './worker-rebuild.ts'
 
 const { runWorker } = importPrinted<{
   runWorker(bus: root.BusLike, task: Task, signal: AbortSignal): Promise<void>
@@ -77,6 +78,8 @@ describe('the worker recipe', () => {
     await runWorker(bus, task, never)
     expect(task.done).toEqual(['rebuild', ...range(91, 100)])
   })
+
+  testRebuilds((bus, task) => runWorker(bus, Object.assign(new Task(), task), never))
 
   test('stops at an event that fails, and starts with it next time', async () => {
     const bus = new root.EventBus()

@@ -13,7 +13,6 @@ import { CODE, fencesOf, readPages } from './support/readme.ts'
 /** Subscriptions that may keep the default, as `file: call`. Long calls are shortened to their first line. */
 const EXCEPTIONS = [
   // These read one frame, or none.
-  'examples/recipes/revoke-access.ts: accessChanges.subscribe({ filter: ({ data }) => data.userId === userId })',
   "src/extensions/registry/registry.ts: rooms.get('kitchen').subscribe()",
   'src/util/error-code.ts: bus.subscribe()',
   // It reads a bus that has ended, and a replay bypasses the queue.

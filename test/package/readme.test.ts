@@ -76,6 +76,7 @@ const HOST_FILES = [
   'docs-guides-live-state-md/JobList.svelte',
   'docs-guides-live-state-md/JobList.vue',
   'docs-integrations-frameworks-md/main.ts',
+  'docs-production-security-md/access-changes.ts',
   'docs-production-security-md/agents.ts',
   'docs-production-security-md/as-user.ts',
   'docs-production-security-md/bridge.ts',

@@ -29,3 +29,8 @@ export function untilLogout(req: Express.Request, connection: Writable) {
 export function endStreams(userId: string | number | undefined) {
   for (const [stream, id] of streams) if (id === userId?.toString()) stream.abort()
 }
+
+/** For when this process may have missed a logout. The clients reconnect, and each route checks access again. */
+export function endAllStreams() {
+  for (const stream of streams.keys()) stream.abort()
+}
