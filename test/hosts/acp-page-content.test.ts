@@ -82,6 +82,34 @@ describeGuidePage('content', (startPage) => {
     })
   })
 
+  test("in version 1, it shows Codex's deletion of a file, and the output of its commands that only read", async () => {
+    const content = [{ type: 'diff', path: '/gone', oldText: 'a\n', newText: '', _meta: { kind: 'delete' } }]
+    const _meta = { terminal_output_delta: { terminal_id: 'read', data: 'the text' } }
+    const updates = [
+      { sessionUpdate: 'tool_call', toolCallId: 'read', title: 'Read', rawOutput: { exit_code: 0 }, _meta },
+    ]
+    const tab = await play(1, { toolCall: { content }, updates })
+    expect(await tab.getByRole('dialog').textContent()).toContain('delete /gone')
+    await tab.getByRole('button', { name: 'Allow' }).click()
+    await tab.getByText('Read').click()
+    await eventually(() => tab.locator('.tool pre').textContent()).toBe('the text')
+  })
+
+  test('an open call follows its output, without rendering each chunk', async () => {
+    const call = { sessionUpdate: 'tool_call_update', toolCallId: 'call' }
+    const chunk = { sessionUpdate: 'terminal_output_chunk', terminalId: 't', data: btoa('line\n') }
+    const content = [{ type: 'terminal', terminalId: 't' }]
+    const tab = await play(2, { toolCall: { content }, updates: [call, ...Array(1000).fill(chunk)] })
+    await tab.locator('.tool summary').click()
+    await tab.getByText('No output.').waitFor()
+    await tab.evaluate(
+      "window.renders = 0; document.querySelector('.tool').addEventListener('toggle', () => renders++)",
+    )
+    await tab.getByRole('button', { name: 'Allow' }).click()
+    await eventually(() => tab.locator('.tool > div').textContent()).toBe('line\n'.repeat(1000))
+    expect(await tab.evaluate('renders')).toBeLessThan(500)
+  })
+
   test('a dialog shows both texts if they differ too much to compare', async () => {
     const [oldText, newText] = [`same\n${file('old', 600)}`, `same\n${file('new', 600)}`]
     const tab = await play(1, { toolCall: { content: [{ type: 'diff', path: '/all', oldText, newText }] } })

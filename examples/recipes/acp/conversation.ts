@@ -11,6 +11,7 @@ import {
   saveFolder,
   sessionInAddress,
   setAddress,
+  storage,
 } from './sessions.js'
 import * as view from './view.js'
 
@@ -35,7 +36,7 @@ type App = {
 const RESOURCE_NOT_FOUND = -32002
 
 export const stream = createAcpWebSocketStream('/acp', {
-  state: sessionStorage,
+  state: storage, // sessionStorage
   onRetry: () => view.notify('connection', 'Reconnecting…'),
   onOpen: () => view.notify('connection'),
 })
@@ -107,7 +108,7 @@ export async function whenOpen() {
 /** Call this at logout, or the next user's page tries to open this session. */
 export function logOut() {
   client.connection.close()
-  sessionStorage.clear()
+  storage.clear()
   setAddress(null)
   clearList()
   view.clear()

@@ -8,6 +8,8 @@ export type Diff = {
   path?: string
   oldText?: string | null
   newText?: string
+  /** Only this says that Codex deletes a file, rather than its content. */
+  _meta?: { kind?: string } | null
   changes?: { operation: string; path?: string; oldPath?: string }[]
   patch?: { text: string } | null
 }
@@ -16,11 +18,11 @@ export type Diff = {
 const MAX_EDIT_LENGTH = 1000
 const CLASSES: Record<string, string> = { '+': 'added', '-': 'removed' }
 
-export function showDiff(parent: Node, { path = '', oldText, newText, changes = [], patch }: Diff) {
+export function showDiff(parent: Node, { path = '', oldText, newText, _meta, changes = [], patch }: Diff) {
   const files = changes.map(
     ({ operation, oldPath, path }) => `${operation} ${oldPath ? `${oldPath} → ` : ''}${path}`,
   )
-  add(parent, 'p', { textContent: files.join('\n') || path })
+  add(parent, 'p', { textContent: files.join('\n') || `${_meta?.kind ?? ''} ${path}`.trim() })
   const lines = patch ? linesOfPatch(patch.text, changes.length) : compare(oldText ?? '', newText ?? '')
   const box = add(parent, 'pre', { className: 'diff' })
   let block: HTMLElement | undefined

@@ -9,6 +9,9 @@ export type ListSessions = (params: {
 
 export const METHOD_NOT_FOUND = -32601
 
+/** With `localStorage`, a new tab would continue the last conversation too. */
+export const storage = sessionStorage
+
 /** An ID, `''` for a new session, or `null` for the tab's last one. */
 export const sessionInAddress = () => new URLSearchParams(location.search).get('session')
 
@@ -40,14 +43,14 @@ export async function* listAll(list: ListSessions, cwd: string) {
   }
 }
 
-export const saveFolder = (sessionId: string, cwd: string) => sessionStorage.setItem(`cwd ${sessionId}`, cwd)
+export const saveFolder = (sessionId: string, cwd: string) => storage.setItem(`cwd ${sessionId}`, cwd)
 
 /**
  * An agent works in whatever folder a load names. So the folder is never guessed while the agent has a list, and never taken from
  * the address, which anyone can write. Resolves with undefined if the agent does not list the session.
  */
 export async function folderOf(sessionId: string, list: ListSessions, pageCwd: string) {
-  const saved = sessionStorage.getItem(`cwd ${sessionId}`)
+  const saved = storage.getItem(`cwd ${sessionId}`)
   if (saved) return saved
   try {
     for await (const session of listAll(list, pageCwd))

@@ -31,12 +31,18 @@ export function showInput(parent: Node, { rawInput, locations, content }: ToolCa
   parent.appendChild(rest)
 }
 
-export function showOutput(parent: Element, { content, rawOutput }: ToolCall) {
+export function showOutput(parent: Element, { toolCallId, content, rawOutput }: ToolCall) {
   const withoutColors = (text: string) => text.replace(ESCAPE_SEQUENCES, '')
   parent.replaceChildren()
   showContent(parent, content, withoutColors)
-  if (!parent.textContent)
-    add(parent, 'pre', { textContent: withoutColors(textOfFields(rawOutput)) || 'No output.' })
+  if (parent.textContent) return
+  const text = textOfTerminal(toolCallId) || textOfFields(rawOutput) || 'No output.'
+  add(parent, 'pre', { textContent: withoutColors(text) })
+}
+
+/** For a command that only reads, Codex lists no terminal, and writes to one with the call's ID. */
+export function usesTerminal({ toolCallId, content }: ToolCall, terminalId: string) {
+  return toolCallId === terminalId || (content ?? []).some((item: Content) => item.terminalId === terminalId)
 }
 
 function showContent(parent: Node, content: ToolCall['content'], format: (text: string) => string) {
@@ -47,12 +53,14 @@ function showContent(parent: Node, content: ToolCall['content'], format: (text: 
 }
 
 function textOfContent(item: Content): string {
-  if (item.type !== 'terminal')
-    return item.content?.text ?? textOfFields(item.content?.type === 'image' ? '[image]' : item)
+  if (item.type === 'terminal') return textOfTerminal(item.terminalId)
+  return item.content?.text ?? (item.content?.type === 'image' ? '[image]' : textOfFields(item))
+}
+
+function textOfTerminal(terminalId?: string | null): string {
   const decoder = new TextDecoder()
-  return (terminals.get(item.terminalId ?? '') ?? [])
-    .map((bytes) => decoder.decode(bytes, { stream: true }))
-    .join('')
+  const chunks = terminals.get(terminalId ?? '') ?? []
+  return chunks.map((bytes) => decoder.decode(bytes, { stream: true })).join('')
 }
 
 /** Strings keep their line breaks and quotes, which JSON would escape. */

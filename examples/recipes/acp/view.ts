@@ -1,7 +1,7 @@
 // Manual: docs/guides/acp.md
 // The page's layout: the conversation, the notices and the toolbar.
 import { add } from './dom.js'
-import { showOutput, type ToolCall, terminals } from './tool-view.js'
+import { showOutput, type ToolCall, terminals, usesTerminal } from './tool-view.js'
 
 export type { ToolCall }
 export type Role = 'user' | 'agent'
@@ -27,6 +27,7 @@ const toolbar = add(main, 'div')
 const picker = add(toolbar, 'select', { ariaLabel: 'Mode', hidden: true })
 export const stop = add(toolbar, 'button', { textContent: 'Stop', disabled: true })
 const entries = new Map<string, HTMLElement>()
+const outdated = new Set<HTMLElement>()
 let mode = ''
 let onEntry = () => {}
 
@@ -64,22 +65,31 @@ export const appendText = (role: Role, id: string | null | undefined, text: stri
 export const setText = (role: Role, id: string, text: string) => entryOf(role, id).replaceChildren(text)
 export const hasMessage = (role: Role, id: string) => entries.has(`${role} ${id}`)
 
-/** The output can be large, so it is rendered only while the user has opened the call. */
 export function showToolCall(call: ToolCall & { toolCallId: string }) {
   calls.set(call.toolCallId, call)
   const entry = entryOf('tool', call.toolCallId) as HTMLDetailsElement
   const [summary = add(entry, 'summary'), output = add(entry, 'div')] = Array.from(entry.children)
   summary.textContent = `${call.title ?? 'Tool'} (${call.status?.replace('_', ' ') ?? 'pending'})`
-  const render = () => (entry.open ? showOutput(output, call) : output.replaceChildren())
-  entry.ontoggle = render
-  render()
+  entry.ontoggle = () => (entry.open ? showOutput(output, call) : output.replaceChildren())
+  refreshOutput(call.toolCallId)
 }
 
 export function showTerminalOutput(terminalId: string, bytes: Uint8Array, how: 'append' | 'replace') {
   const chunks = (how === 'append' && terminals.get(terminalId)) || []
   chunks.push(bytes)
   terminals.set(terminalId, chunks)
-  for (const entry of Array.from(log.querySelectorAll('[open]'))) entry.dispatchEvent(new Event('toggle'))
+  for (const [id, call] of calls) if (usesTerminal(call, terminalId)) refreshOutput(id)
+}
+
+/** The output can be large and arrive line by line, so it is rendered only while the call is open, and a few times a second. */
+function refreshOutput(toolCallId: string) {
+  const entry = entries.get(`tool ${toolCallId}`)
+  if (!entry?.hasAttribute('open') || outdated.has(entry)) return
+  outdated.add(entry)
+  setTimeout(() => {
+    outdated.delete(entry)
+    entry.dispatchEvent(new Event('toggle'))
+  }, 250)
 }
 
 export const isRunning = () => !stop.disabled
