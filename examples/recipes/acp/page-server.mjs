@@ -1,4 +1,5 @@
 // Manual: docs/guides/acp.md
+// Anyone who reaches this server can run commands as you. Keep it on 127.0.0.1, with no proxy, until `authorize` checks your own login.
 import express from 'express'
 import { createAcpBridge } from 'resumable-bus/acp'
 import { spawnAgent, toNodeHandler, toNodeUpgradeHandler } from 'resumable-bus/node'
