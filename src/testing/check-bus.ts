@@ -77,13 +77,26 @@ export async function checkBus(createBus: BusFactory, parameters: BusParameters 
   const { maxAgeMs, advanceTime } = readOptions(check('parameters', parameters, 'object'), AGE_RULES)
   if (advanceTime && !maxAgeMs) throw invalidArgument('maxAgeMs must be set to use advanceTime')
   async function run(scenario: ModelScenario, trial: Trial): Promise<void> {
+    // These scenarios also publish to a bus without any subscriber.
+    if (scenario.ending === 'discard') {
+      await runOnNewBus(scenario, trial, false)
+      // A path of an earlier release may name a failure that needs the bystander.
+      if (!parameters.path) return
+      trial.steps.length = 0
+    }
+    await runOnNewBus(scenario, trial, true)
+  }
+  async function runOnNewBus(scenario: ModelScenario, trial: Trial, hasBystander: boolean): Promise<void> {
     const { ringSize, maxQueued } = scenario
     trial.step(`create a bus with ringSize ${ringSize} and maxQueued ${maxQueued}`)
     const bus = await createBus({ ringSize, maxQueued, ...(maxAgeMs && { maxAgeMs }) })
     if (typeof bus?.subscribe !== 'function') throw wrongType('the result of createBus', 'a bus', bus)
     trial.defer(() => bus.close({ drain: false }))
     const model = new BusModel(bus.epoch, ringSize, maxQueued)
-    await new BusRun(bus, model, trial, new ModelTime(advanceTime), maxAgeMs ?? Infinity).run(scenario)
+    await new BusRun(bus, model, trial, new ModelTime(advanceTime), maxAgeMs ?? Infinity).run(
+      scenario,
+      hasBystander,
+    )
   }
   await assertProperty(
     {
@@ -115,9 +128,9 @@ class BusRun {
     this.#maxAgeMs = maxAgeMs
   }
 
-  async run(scenario: ModelScenario): Promise<void> {
+  async run(scenario: ModelScenario, hasBystander: boolean): Promise<void> {
     try {
-      await this.#run(scenario)
+      await this.#run(scenario, hasBystander)
     } catch (error) {
       // The steps took so long that events may have expired before the model expected it, so the mismatch proves nothing.
       const oldestAgeMs = this.#time.now.most - (this.#publishedAt[0]?.most ?? Infinity)
@@ -125,12 +138,13 @@ class BusRun {
     }
   }
 
-  async #run({ steps, ending }: ModelScenario): Promise<void> {
+  async #run({ steps, ending }: ModelScenario, hasBystander: boolean): Promise<void> {
     expectMembers('a new bus', this.#bus, { lastEventId: 0, ended: false, closed: false })
     // Nothing that the other subscriber does may affect this one.
-    const bystander = this.#subscribe({ maxQueued: AMPLE_QUEUE })
+    const bystander = hasBystander && this.#subscribe({ maxQueued: AMPLE_QUEUE })
     for (const step of steps) await this.#take(step)
     await this.#finish(ending)
+    if (!bystander) return
     await expectFrames(
       bystander,
       [...(ending === 'discard' ? [] : this.#model.events), undefined],

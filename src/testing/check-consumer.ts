@@ -1,4 +1,4 @@
-import { type Arbitrary, constantFrom, integer, nat, option, record, sample } from 'fast-check'
+import { type Arbitrary, constantFrom, integer, nat, option, record } from 'fast-check'
 import type { EventBus } from '../core/bus.ts'
 import type { PublishInput } from '../core/event.ts'
 import type { SseStreamOptions } from '../server/web/index.ts'
@@ -6,6 +6,7 @@ import { check, wrongType } from '../util/check.ts'
 import { optionOf } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { streamFetch, withOtherRoutes } from './consumer-fetch.ts'
+import { assertWithRestarts, type ConsumerScenario, type EventList } from './consumer-scenarios.ts'
 import { ConsumerServer } from './consumer-server.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
 import { assertProperty, type CheckParameters, type Trial } from './property.ts'
@@ -35,7 +36,7 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
   overflow?: boolean | undefined
   /**
    * Also restarts the server into a new epoch, whose IDs begin at 1. The consumer must get every event of the new bus. It may keep
-   * those of the old one, unless the server sends snapshots. Default: false, since a numeric cursor is right on a persistent bus.
+   * those of the old one, unless the server sends snapshots. Default: false.
    */
   strict?: boolean | undefined
   /**
@@ -51,20 +52,7 @@ export interface ConsumerSubject<Events extends readonly PublishInput[], Result>
     | undefined
 }
 
-type EventList = readonly PublishInput[]
 type AnyConsumer = ConsumerSubject<EventList, unknown>
-
-interface ConsumerScenario {
-  readonly faults: readonly Fault[]
-  readonly events: EventList
-  /** How many of the events are published after the first connection has opened. */
-  readonly liveCount: number
-  readonly chunkBytes: number
-  /** Only with `overflow`. */
-  readonly ringSize?: number | undefined
-  /** Only with `strict`. The server restarts after the first request. `percent` is the share of a list that the old bus gets. */
-  readonly restart?: { readonly percent: number; readonly otherEvents: EventList } | null
-}
 
 const SUBJECT_RULES = {
   events: {},
@@ -82,8 +70,6 @@ const RETRY_BLOCK_BYTES = 'retry: 1\n\n'.length
 const SPARE_REQUESTS = 5
 /** A consumer may restart after each event, and once before it has saved its cursor. */
 const REQUESTS_PER_EVENT = 2
-/** The fixed restarts use the longest of this many generated lists. */
-const SAMPLES = 30
 
 /**
  * Checks that a consumer of an SSE stream computes the right result despite disconnects, gateway errors and split
@@ -124,10 +110,25 @@ export async function checkConsumer<Events extends readonly PublishInput[], Resu
     ...(overflow && { ringSize: integer({ min: 1, max: 3 }) }),
     ...(strict && { restart: option(record({ percent: nat(99), otherEvents: events }), { freq: 2 }) }),
   })
-  const run = (scenario: ConsumerScenario, trial: Trial) =>
-    runConsumer(subject as unknown as AnyConsumer, scenario, trial)
-  const examples = (seed: number) => (strict ? fixedRestarts(scenarios, seed) : [])
-  await assertProperty({ name: 'checkConsumer', scenarios, examples, run }, parameters)
+  check('parameters', parameters, 'object')
+  warnOfMisplacedOptions(subject, parameters)
+  const property = {
+    name: 'checkConsumer',
+    scenarios,
+    run: (scenario: ConsumerScenario, trial: Trial) =>
+      runConsumer(subject as unknown as AnyConsumer, scenario, trial),
+  }
+  await (strict ? assertWithRestarts(property, parameters) : assertProperty(property, parameters))
+}
+
+/** Not an error, since a suite may share its parameters with `checkEndpoint`, which takes `strict` there. */
+function warnOfMisplacedOptions(subject: object, parameters: object): void {
+  for (const name of ['strict', 'overflow']) {
+    if (Reflect.get(parameters, name) !== true || Reflect.get(subject, name) !== undefined) continue
+    console.warn(
+      `resumable-bus: checkConsumer ignores \`${name}\` in its parameters. Set it beside \`consume\`, to true or false.`,
+    )
+  }
 }
 
 /** A client would wait seconds after a stall, and after any fault that comes before it has read `retry:`. */
@@ -137,29 +138,6 @@ function quickFaultPlans(): Arbitrary<Fault[]> {
     if (first.kind === 'status') return [{ kind: 'reset', afterBytes: RETRY_BLOCK_BYTES }, first, ...rest]
     return [{ ...first, afterBytes: first.afterBytes + RETRY_BLOCK_BYTES }, ...rest]
   })
-}
-
-/**
- * Restarts that random scenarios rarely have. A cursor without its epoch loses events only if the new bus has reached its ID, and a
- * consumer that compares IDs fails only if it has not.
- */
-async function fixedRestarts(
-  scenarios: Arbitrary<ConsumerScenario>,
-  seed: number,
-): Promise<ConsumerScenario[]> {
-  const lengthOf = ({ events }: ConsumerScenario) => events?.length
-  // Asynchronous in fast-check 5.
-  const longest = (await sample(scenarios, { seed, numRuns: SAMPLES })).sort(
-    (a, b) => lengthOf(b) - lengthOf(a),
-  )
-  return [50, 30, 80].map((percent, index) => ({
-    ...(longest[index] as ConsumerScenario),
-    faults: [],
-    liveCount: 0,
-    // The recovery from an overflow would hide the loss.
-    ...(index === 0 && { ringSize: undefined }),
-    restart: { percent, otherEvents: (longest[index + 1] as ConsumerScenario).events },
-  }))
 }
 
 /**
@@ -235,7 +213,7 @@ async function checkResult(
   if (isEqual(result, expected)) return
   const detail =
     optional.length > 0
-      ? '\nThe result must have every event of the new bus, and may also have those of the old one. Does the cursor keep its epoch?'
+      ? '\nThe result must have every event of the new bus, and may also have those of the old one. Does the cursor keep its epoch, and does the consumer forget the old IDs?'
       : describeDifference(result, expected)
   throw new Violation('mismatch', `expected ${show(expected)}, got ${show(result)}${detail}`)
 }

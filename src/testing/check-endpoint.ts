@@ -2,14 +2,13 @@ import { type Arbitrary, array, boolean, constant, pre, record } from 'fast-chec
 import type { EventBus } from '../core/bus.ts'
 import type { AnyEvents, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
-import { plainOptions } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
 import { EndpointSubject } from './endpoint-subject.ts'
 import type { RequestHandler } from './faulty-fetch.ts'
 import type { EndpointHandler } from './handlers.ts'
 import { checkExpectations, type StreamExpectations } from './invariants.ts'
-import { assertProperty, type CheckParameters, PARAMETER_RULES, type Trial } from './property.ts'
+import { assertOnce, assertProperty, type CheckParameters, type Trial } from './property.ts'
 import { type BusScenario, boundaryScenarios, busScenarios, checkArbitrary } from './scenarios.ts'
 import { STRICT_CHECKS } from './strict-checks.ts'
 
@@ -119,15 +118,21 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
       : events,
   })
   for (const { run, ...strict } of selected ? [selected] : STRICT_CHECKS) {
-    await assertProperty(
+    await assertOnce(
       {
         name: 'checkEndpoint',
         strict,
         scenarios,
         run: ({ events }, trial) => run({ ...contextOf(events, trial), isStrict: true }),
       },
-      // The steps are fixed, so there is nothing to repeat or shrink.
-      { ...plainOptions(parameters, PARAMETER_RULES), numRuns: 1, path: '', endOnFailure: true },
+      parameters,
+    )
+  }
+  // Not a failure, since the handler may be one that a framework calls.
+  if (subject.thrown) {
+    console.warn(
+      'resumable-bus: the handler threw during checkEndpoint. That ends a node:http process, unless a framework catches the error.',
+      subject.thrown.error,
     )
   }
   // Not a failure, since a feed without snapshots may share its `state` with the tests of other routes.

@@ -75,7 +75,9 @@ export class EndpointClient {
         `event ${frame.id} of the new bus arrived, and no state_resync_required announced the restart`,
       )
     }
-    if (frame) this.#addToAudit(frame)
+    // Some libraries give every message an ID. The current cursor moves nothing.
+    const repeatsCursor = frame?.type === 'stream_ended' && block.id !== undefined && block.id === this.cursor
+    if (frame) this.#addToAudit(repeatsCursor ? { ...frame, id: undefined } : frame)
     else if (Number.isInteger(id)) this.audit.position.id ??= id
     if (block.id !== undefined) this.cursor = block.id || undefined
     return frame

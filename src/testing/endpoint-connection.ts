@@ -24,6 +24,7 @@ export class EndpointConnection {
   failure: { readonly cause: unknown } | undefined
   /** The status is 204, which tells `EventSource` to stop. */
   hasNoContent = false
+  isCompressed = false
   #reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   #pending: Promise<Response> | undefined
   readonly #parser: BlockParser
@@ -49,6 +50,7 @@ export class EndpointConnection {
 
   #open(response: Response): void {
     this.hasNoContent = response.status === 204
+    this.isCompressed = (response.headers.get('content-encoding') ?? 'identity') !== 'identity'
     const objection = this.hasNoContent ? undefined : whyNoEventStream(response)
     if (objection)
       throw new Violation(

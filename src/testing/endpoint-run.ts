@@ -12,7 +12,7 @@ import { EndpointConnection } from './endpoint-connection.ts'
 import type { EndpointSubject, Route } from './endpoint-subject.ts'
 import type { StreamExpectations } from './invariants.ts'
 import type { Exchange } from './node-server.ts'
-import { nextTurn, type Trial, waitAtMost } from './property.ts'
+import { isHang, nextTurn, type Trial, waitAtMost } from './property.ts'
 import { type BusStep, sampleEvent } from './scenarios.ts'
 import { countOf, show } from './values.ts'
 import { Violation } from './violation.ts'
@@ -79,6 +79,8 @@ export class EndpointRun {
   readonly #trial: Trial
   #route!: Route
   #connection: EndpointConnection | undefined
+  /** That of the latest request, even after a disconnect. */
+  #lastConnection: EndpointConnection | undefined
   #disconnected = new AbortController()
 
   static async start(context: RunContext, settings: BusSettings): Promise<EndpointRun> {
@@ -103,8 +105,16 @@ export class EndpointRun {
     trial.step(`create a bus with ringSize ${settings.ringSize} and maxQueued ${settings.maxQueued}`)
     this.bus = new ObservedBus({ ...busOptionsFor(trial), ...settings })
     this.client = new EndpointClient(this.bus, this.bus.published, 0, expectations)
-    trial.explain = (error) => this.client.explain(error)
+    trial.explain = (error) => this.#explain(error)
     trial.defer(() => this.stop())
+  }
+
+  #explain(error: unknown): unknown {
+    const explained = this.client.explain(error)
+    if (!isHang(explained) || !this.#lastConnection?.isCompressed) return explained
+    const cause = 'the response is compressed, which can hold events back in a buffer'
+    const remedy = 'Send `Cache-Control: no-transform`, or flush after each event'
+    return new Violation('hung', `${cause}. ${remedy}\nIf it is flushed: ${explained.message}`)
   }
 
   get isConnected(): boolean {
@@ -191,6 +201,7 @@ export class EndpointRun {
     await begun
     // The response if it is there, or else its promise: a Node handler may send its headers only with the first event.
     this.#connection = new EndpointConnection((await Promise.race([response, undefined])) ?? response)
+    this.#lastConnection = this.#connection
   }
 
   /** Calls the handler, and disconnects before it can continue after its first `await`. */
@@ -204,6 +215,7 @@ export class EndpointRun {
     const verb = this.#connection ? 'reconnect' : 'connect'
     this.#trial.step(`${verb} ${cursor === undefined ? 'as a new client' : `with Last-Event-ID ${cursor}`}`)
     this.disconnect()
+    this.#lastConnection = undefined
     this.#disconnected = new AbortController()
     const headers = { accept: 'text/event-stream', ...(cursor !== undefined && { 'last-event-id': cursor }) }
     const prepared = this.#route(headers, this.#disconnected.signal)

@@ -18,6 +18,8 @@ export type Route = (
 export class EndpointSubject {
   /** In any scenario so far. */
   hasSentSnapshot = false
+  /** The first error of a Node handler. */
+  thrown: { readonly error: unknown } | undefined
   readonly #createHandler: (bus: EventBus) => unknown
   /** Detected once for all scenarios. */
   #kind: { readonly node: NodeModules | undefined } | undefined
@@ -41,7 +43,9 @@ export class EndpointSubject {
     if (!node) return fetchRoute(handler as RequestHandler)
     // The handler's `close` listeners run after the last disconnect, and must do so before the check returns.
     trial.defer(nextTurn)
-    return nodeRoute(node, handler as NodeHandler)
+    return nodeRoute(node, handler as NodeHandler, (error) => {
+      this.thrown ??= { error }
+    })
   }
 }
 
@@ -59,9 +63,9 @@ function fetchRoute(handler: RequestHandler): Route {
   }
 }
 
-function nodeRoute(node: NodeModules, handler: NodeHandler): Route {
+function nodeRoute(node: NodeModules, handler: NodeHandler, onThrow: (error: unknown) => void): Route {
   return async (headers, signal) => {
-    const { handle } = await sendToNode(node, headers, signal)
+    const { handle } = await sendToNode(node, headers, signal, onThrow)
     return () => handle(handler)
   }
 }

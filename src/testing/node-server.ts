@@ -44,11 +44,12 @@ export async function loadNodeModules(): Promise<NodeModules | undefined> {
   }
 }
 
-/** Sends `GET /events` to a new server. `signal` disconnects. */
+/** Sends `GET /events` to a new server. `signal` disconnects, and `onThrow` gets the handler's error. */
 export async function sendToNode(
   node: NodeModules,
   headers: Record<string, string>,
   signal: AbortSignal,
+  onThrow?: (error: unknown) => void,
 ): Promise<ParsedRequest> {
   const [clientSocket, serverSocket] = socketPair(node)
   const server = node.http.createServer()
@@ -80,6 +81,7 @@ export async function sendToNode(
       await handler(req, res)
     } catch (error) {
       thrown = { error }
+      onThrow?.(error)
       serverSocket.destroy()
     }
   }
@@ -149,7 +151,10 @@ function responseOf(
   explain: (error: unknown) => unknown,
 ): Response {
   const { statusCode: status = 200, headers } = message
-  const init = { status, headers: headers['content-type'] ? { 'content-type': headers['content-type'] } : {} }
+  const init = { status, headers: new Headers() }
+  for (const name of ['content-type', 'content-encoding'] as const) {
+    if (headers[name]) init.headers.set(name, headers[name])
+  }
   message.on('error', () => {})
   if (STATUSES_WITHOUT_BODY.includes(status)) return new Response(null, init)
   const isCompressed = headers['content-encoding'] === 'gzip'

@@ -41,6 +41,8 @@ const MIN_SHRINK_TIMEOUT_MS = 50
 const MAX_TIMER_MS = 2 ** 31 - 1
 const MAX_PATIENCE_MS = 5000
 const MAX_REPORTED_STEPS = 40
+/** The timeout is counted in slices, so that a blocked event loop, as at a breakpoint, uses only one. */
+const TIMEOUT_SLICES = 10
 
 /** One execution of a scenario. */
 export class Trial {
@@ -107,16 +109,16 @@ export class Trial {
     this.slowestMs = Math.max(this.slowestMs, RealDate.now() - this.#lastStepAt)
     this.#lastStepAt = RealDate.now()
     clearRealTimeout(this.#timer)
-    this.#timer = setRealTimeout(
-      () =>
-        this.fail(
-          new Violation(
-            'hung',
-            'the last step did not finish. If the subject is just slow, raise `timeout`. If it needs timers, use real ones',
-          ),
-        ),
-      this.#timeoutMs,
-    )
+    this.#failAfter(TIMEOUT_SLICES)
+  }
+
+  #failAfter(slices: number): void {
+    if (slices > 0) {
+      this.#timer = setRealTimeout(() => this.#failAfter(slices - 1), this.#timeoutMs / TIMEOUT_SLICES)
+      return
+    }
+    const advice = 'If the subject is just slow, raise `timeout`. If it needs timers, use real ones'
+    this.fail(new Violation('hung', `the last step did not finish. ${advice}`))
   }
 }
 
@@ -132,13 +134,21 @@ export function nextTurn(): Promise<false> {
   return new Promise((resolve) => afterTurn(() => resolve(false)))
 }
 
-interface Property<Scenario> {
+export interface Property<Scenario> {
   readonly name: string
   readonly scenarios: Arbitrary<Scenario>
-  readonly examples?: (seed: number) => readonly Scenario[] | Promise<readonly Scenario[]>
+  readonly examples?: () => readonly Scenario[]
   /** For the report of a strict check: its rule, and the `path` that selects it. */
   readonly strict?: { readonly rule: string; readonly path: string }
   run(scenario: Scenario, trial: Trial): Promise<void>
+}
+
+export function seedOf(parameters: CheckParameters): number {
+  return (
+    readOptions(parameters, PARAMETER_RULES).seed ??
+    readConfigureGlobal().seed ??
+    Math.floor(Math.random() * 2 ** 31)
+  )
 }
 
 export async function assertProperty<Scenario>(
@@ -149,7 +159,7 @@ export async function assertProperty<Scenario>(
     throw invalidArgument('parameters must be an object')
   const checked = readOptions(parameters, PARAMETER_RULES)
   const timeoutMs = Math.min(checked.timeout ?? readConfigureGlobal().timeout ?? 1500, MAX_TIMER_MS)
-  const seed = checked.seed ?? readConfigureGlobal().seed ?? Math.floor(Math.random() * 2 ** 31)
+  const seed = seedOf(parameters)
   let numRuns = 0
   let failure: { steps: string[]; error: unknown; hasHung?: boolean; scenario?: Scenario } | undefined
   let slowestMs = 0
@@ -179,7 +189,7 @@ export async function assertProperty<Scenario>(
     ...plainOptions(parameters, PARAMETER_RULES),
     seed,
     timeout: undefined,
-    examples: (await examples(seed)).map((example) => [example]),
+    examples: examples().map((example) => [example]),
   }
   let path: string | undefined
   // Not `check`, which fast-check 5 lacks. So only the message has the path.
@@ -207,6 +217,19 @@ export async function assertProperty<Scenario>(
   throw createError(code, report.join('\n'), { cause, seed, path, steps, scenario })
 }
 
-function isHang(error: unknown): boolean {
+/** Runs a strict check. Its steps are fixed, so there is nothing to repeat or shrink. */
+export function assertOnce<Scenario>(
+  property: Property<Scenario>,
+  parameters: CheckParameters,
+): Promise<void> {
+  return assertProperty(property, {
+    ...plainOptions(parameters, PARAMETER_RULES),
+    numRuns: 1,
+    path: '',
+    endOnFailure: true,
+  })
+}
+
+export function isHang(error: unknown): error is Violation {
   return error instanceof Violation && error.code === 'hung'
 }

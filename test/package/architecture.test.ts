@@ -103,6 +103,7 @@ describe('the source', () => {
   test('uses the console only to report what would otherwise fail silently', () => {
     expect(files.filter((file) => file.freeNames.has('console')).map((file) => file.path)).toEqual([
       'server/session/registry.ts',
+      'testing/check-consumer.ts',
       'testing/check-endpoint.ts',
       'util/ignored-start.ts',
       'util/misspelled-options.ts',
