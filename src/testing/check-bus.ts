@@ -80,13 +80,17 @@ export async function checkBus(createBus: BusFactory, parameters: BusParameters 
     // These scenarios also publish to a bus without any subscriber.
     if (scenario.ending === 'discard') {
       await runOnNewBus(scenario, trial, false)
-      // A path of an earlier release may name a failure that needs the bystander.
+      // A path of an earlier release may name a failure that needs the bystander from the start.
       if (!parameters.path) return
       trial.steps.length = 0
     }
     await runOnNewBus(scenario, trial, true)
   }
-  async function runOnNewBus(scenario: ModelScenario, trial: Trial, hasBystander: boolean): Promise<void> {
+  async function runOnNewBus(
+    scenario: ModelScenario,
+    trial: Trial,
+    startsWithBystander: boolean,
+  ): Promise<void> {
     const { ringSize, maxQueued } = scenario
     trial.step(`create a bus with ringSize ${ringSize} and maxQueued ${maxQueued}`)
     const bus = await createBus({ ringSize, maxQueued, ...(maxAgeMs && { maxAgeMs }) })
@@ -95,7 +99,7 @@ export async function checkBus(createBus: BusFactory, parameters: BusParameters 
     const model = new BusModel(bus.epoch, ringSize, maxQueued)
     await new BusRun(bus, model, trial, new ModelTime(advanceTime), maxAgeMs ?? Infinity).run(
       scenario,
-      hasBystander,
+      startsWithBystander,
     )
   }
   await assertProperty(
@@ -128,9 +132,9 @@ class BusRun {
     this.#maxAgeMs = maxAgeMs
   }
 
-  async run(scenario: ModelScenario, hasBystander: boolean): Promise<void> {
+  async run(scenario: ModelScenario, startsWithBystander: boolean): Promise<void> {
     try {
-      await this.#run(scenario, hasBystander)
+      await this.#run(scenario, startsWithBystander)
     } catch (error) {
       // The steps took so long that events may have expired before the model expected it, so the mismatch proves nothing.
       const oldestAgeMs = this.#time.now.most - (this.#publishedAt[0]?.most ?? Infinity)
@@ -138,13 +142,18 @@ class BusRun {
     }
   }
 
-  async #run({ steps, ending }: ModelScenario, hasBystander: boolean): Promise<void> {
+  async #run({ steps, ending }: ModelScenario, startsWithBystander: boolean): Promise<void> {
     expectMembers('a new bus', this.#bus, { lastEventId: 0, ended: false, closed: false })
     // Nothing that the other subscriber does may affect this one.
-    const bystander = hasBystander && this.#subscribe({ maxQueued: AMPLE_QUEUE })
+    let bystander = startsWithBystander ? this.#subscribe({ maxQueued: AMPLE_QUEUE }) : undefined
     for (const step of steps) await this.#take(step)
+    if (!bystander) {
+      // The ending must discard the queue of every subscriber.
+      this.#trial.step('add a second subscriber')
+      bystander = this.#subscribe({ maxQueued: AMPLE_QUEUE })
+      await this.#take({ kind: 'publish', count: 1 })
+    }
     await this.#finish(ending)
-    if (!bystander) return
     await expectFrames(
       bystander,
       [...(ending === 'discard' ? [] : this.#model.events), undefined],

@@ -6,7 +6,12 @@ import { check, wrongType } from '../util/check.ts'
 import { optionOf } from '../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { streamFetch, withOtherRoutes } from './consumer-fetch.ts'
-import { assertWithRestarts, type ConsumerScenario, type EventList } from './consumer-scenarios.ts'
+import {
+  assertWithRestarts,
+  type ConsumerScenario,
+  type EventList,
+  GENERATED_BURST,
+} from './consumer-scenarios.ts'
 import { ConsumerServer } from './consumer-server.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
 import { assertProperty, type CheckParameters, type Trial } from './property.ts'
@@ -105,7 +110,7 @@ export async function checkConsumer<Events extends readonly PublishInput[], Resu
   const scenarios = record<ConsumerScenario>({
     faults: checkArbitrary('faults', faults ?? quickFaultPlans()),
     events: checkArbitrary('events', events),
-    liveCount: nat(5),
+    liveCount: nat(GENERATED_BURST),
     chunkBytes: constantFrom(Infinity, 1, 7, 64),
     ...(overflow && { ringSize: integer({ min: 1, max: 3 }) }),
     ...(strict && { restart: option(record({ percent: nat(99), otherEvents: events }), { freq: 2 }) }),

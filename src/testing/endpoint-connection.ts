@@ -50,7 +50,7 @@ export class EndpointConnection {
 
   #open(response: Response): void {
     this.hasNoContent = response.status === 204
-    this.isCompressed = (response.headers.get('content-encoding') ?? 'identity') !== 'identity'
+    this.isCompressed = /gzip|deflate|br|zstd/i.test(response.headers.get('content-encoding') ?? '')
     const objection = this.hasNoContent ? undefined : whyNoEventStream(response)
     if (objection)
       throw new Violation(

@@ -99,6 +99,35 @@ describe('checkConsumer', () => {
     }
   })
 
+  test('has published one event when the consumer reloads in the live restart', async () => {
+    const counts: number[] = []
+    const subject = {
+      events: fc.array(fc.record({ type: fc.constant('number') }), { minLength: 10 }),
+      strict: true,
+      respond: (_: Request, published: readonly unknown[]) => void counts.push(published.length),
+      async consume(fetch: typeof globalThis.fetch) {
+        for (const _ of ['old', 'new']) await fetch('/events')
+        await fetch('/items')
+        return counts.at(-1)
+      },
+      expected: () => 1,
+    }
+    await checkConsumer(subject, { ...quick, path: 'strict:restart-live' })
+  })
+
+  test('gives a consumer more time for the burst of the live restart', async () => {
+    const consume = async (fetch: typeof globalThis.fetch) => {
+      const items = await collecting('push')(fetch)
+      // More timers in a row than the timeout has slices, each as long as a slice.
+      for (let slice = 0; slice < 15; slice++) await new Promise((resolve) => setTimeout(resolve, 5))
+      return items
+    }
+    await checkConsumer(
+      { ...numbers, consume, strict: true },
+      { seed: 1, path: 'strict:restart-live', timeout: 50 },
+    )
+  })
+
   test.each(['strict', 'overflow'])(
     'warns of %s in its parameters, unless the subject sets it',
     async (name) => {
@@ -138,6 +167,13 @@ describe('checkBus', () => {
       wrapping(() => ({})),
       runs,
     )
+  })
+
+  test('discards with two subscribers', async () => {
+    const draining = wrapping((bus) => ({
+      close: (how) => bus.close(bus.subscriberCount > 1 ? undefined : how),
+    }))
+    await expect(checkBus(draining, runs)).rejects.toMatchObject({ code: 'mismatch' })
   })
 
   test('keeps a path whose failure only the bystander sees', () =>
@@ -206,7 +242,7 @@ describe('checkEndpoint', () => {
       return pipeline(blocks(bus, req, res), createGzip(flush ? { flush } : {}), res).catch(() => {})
     }
     const silent = () => (_: IncomingMessage, res: ServerResponse) =>
-      res.writeHead(200, HEADERS).flushHeaders()
+      res.writeHead(200, { ...HEADERS, 'content-encoding': 'none' }).flushHeaders()
     const impatient = { seed: 1, timeout: 500, endOnFailure: true }
     await expect(checkEndpoint(route(), impatient)).rejects.toThrow(/hung: the response is compressed/)
     await expect(checkEndpoint(silent, impatient)).rejects.toThrow(/hung: the last step/)
