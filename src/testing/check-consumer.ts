@@ -10,7 +10,7 @@ import {
   assertWithRestarts,
   type ConsumerScenario,
   type EventList,
-  GENERATED_BURST,
+  MAX_LIVE_EVENTS,
 } from './consumer-scenarios.ts'
 import { ConsumerServer } from './consumer-server.ts'
 import { type Fault, faultyFetch } from './faulty-fetch.ts'
@@ -110,7 +110,7 @@ export async function checkConsumer<Events extends readonly PublishInput[], Resu
   const scenarios = record<ConsumerScenario>({
     faults: checkArbitrary('faults', faults ?? quickFaultPlans()),
     events: checkArbitrary('events', events),
-    liveCount: nat(GENERATED_BURST),
+    liveCount: nat(MAX_LIVE_EVENTS),
     chunkBytes: constantFrom(Infinity, 1, 7, 64),
     ...(overflow && { ringSize: integer({ min: 1, max: 3 }) }),
     ...(strict && { restart: option(record({ percent: nat(99), otherEvents: events }), { freq: 2 }) }),

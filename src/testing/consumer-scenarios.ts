@@ -11,7 +11,6 @@ import {
   PARAMETER_RULES,
   type Property,
   seedOf,
-  timeoutOf,
 } from './property.ts'
 
 export type EventList = readonly PublishInput[]
@@ -32,10 +31,7 @@ export interface ConsumerScenario {
 const SAMPLES = 30
 /** A `path` counts these too, so another one would change the meaning of every saved path. */
 const PERCENTS = [50, 30, 80]
-/** The most events that arrive live in a generated scenario. */
-export const GENERATED_BURST = 5
-/** The same after the last fixed restart. Too few to cause a `slow_client_warning`. */
-const LONG_BURST = 100
+export const MAX_LIVE_EVENTS = 5
 
 const LIVE_RESTART = {
   rule: 'After a restart, live events have IDs that the old bus has used too. None may be dropped as a duplicate.',
@@ -64,13 +60,13 @@ export async function assertWithRestarts(
     })
     if (path || numRuns < fixed.length) return
   }
-  const last = fixed.at(-1) as ConsumerScenario
-  // `respond` may rely on a first event, which the other scenarios always give it if the lists are long.
-  const liveCount = Math.max(0, Math.min(last.events.length - 1, LONG_BURST))
-  // A slow consumer shows no progress while it works through a burst.
-  const timeout = timeoutOf(parameters) * (LONG_BURST / GENERATED_BURST)
-  const examples = () => [{ ...last, ringSize: undefined, liveCount }]
-  await assertOnce({ ...property, strict: LIVE_RESTART, examples }, { ...parameters, timeout })
+  await assertOnce({ ...property, strict: LIVE_RESTART, examples: () => [liveRestart(fixed)] }, parameters)
+}
+
+/** The old bus gets the longest list except for its last event, so it has already used the IDs that arrive live on the new one. */
+function liveRestart([longest, next]: readonly ConsumerScenario[]): ConsumerScenario {
+  const restart = { percent: 99.999, otherEvents: (longest as ConsumerScenario).events }
+  return { ...(next as ConsumerScenario), ringSize: undefined, liveCount: MAX_LIVE_EVENTS, restart }
 }
 
 /**

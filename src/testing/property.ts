@@ -143,10 +143,6 @@ export interface Property<Scenario> {
   run(scenario: Scenario, trial: Trial): Promise<void>
 }
 
-export function timeoutOf(parameters: CheckParameters): number {
-  return readOptions(parameters, PARAMETER_RULES).timeout ?? readConfigureGlobal().timeout ?? 1500
-}
-
 export function seedOf(parameters: CheckParameters): number {
   return (
     readOptions(parameters, PARAMETER_RULES).seed ??
@@ -161,7 +157,8 @@ export async function assertProperty<Scenario>(
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
     throw invalidArgument('parameters must be an object')
-  const timeoutMs = Math.min(timeoutOf(parameters), MAX_TIMER_MS)
+  const { timeout } = readOptions(parameters, PARAMETER_RULES)
+  const timeoutMs = Math.min(timeout ?? readConfigureGlobal().timeout ?? 1500, MAX_TIMER_MS)
   const seed = seedOf(parameters)
   let numRuns = 0
   let failure: { steps: string[]; error: unknown; hasHung?: boolean; scenario?: Scenario } | undefined

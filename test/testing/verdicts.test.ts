@@ -99,35 +99,6 @@ describe('checkConsumer', () => {
     }
   })
 
-  test('has published one event when the consumer reloads in the live restart', async () => {
-    const counts: number[] = []
-    const subject = {
-      events: fc.array(fc.record({ type: fc.constant('number') }), { minLength: 10 }),
-      strict: true,
-      respond: (_: Request, published: readonly unknown[]) => void counts.push(published.length),
-      async consume(fetch: typeof globalThis.fetch) {
-        for (const _ of ['old', 'new']) await fetch('/events')
-        await fetch('/items')
-        return counts.at(-1)
-      },
-      expected: () => 1,
-    }
-    await checkConsumer(subject, { ...quick, path: 'strict:restart-live' })
-  })
-
-  test('gives a consumer more time for the burst of the live restart', async () => {
-    const consume = async (fetch: typeof globalThis.fetch) => {
-      const items = await collecting('push')(fetch)
-      // More timers in a row than the timeout has slices, each as long as a slice.
-      for (let slice = 0; slice < 15; slice++) await new Promise((resolve) => setTimeout(resolve, 5))
-      return items
-    }
-    await checkConsumer(
-      { ...numbers, consume, strict: true },
-      { seed: 1, path: 'strict:restart-live', timeout: 50 },
-    )
-  })
-
   test.each(['strict', 'overflow'])(
     'warns of %s in its parameters, unless the subject sets it',
     async (name) => {
