@@ -60,7 +60,9 @@ export async function assertWithRestarts(
     })
     if (path || numRuns < fixed.length) return
   }
-  await assertOnce({ ...property, strict: LIVE_RESTART, examples: () => [liveRestart(fixed)] }, parameters)
+  // With new lists, since `expected` may have changed those that it has seen.
+  const live = liveRestart(await fixedRestarts(property.scenarios, parameters.seed))
+  await assertOnce({ ...property, strict: LIVE_RESTART, examples: () => [live] }, parameters)
 }
 
 /** The old bus gets the longest list except for its last event, so it has already used the IDs that arrive live on the new one. */

@@ -99,6 +99,17 @@ describe('checkConsumer', () => {
     }
   })
 
+  test('gives each restart a list that `expected` has not seen', async () => {
+    const expected = vi.fn(numbers.expected)
+    const respond = () => undefined
+    await checkConsumer(
+      { ...numbers, expected, respond, consume: collecting('push'), strict: true },
+      { ...quick, numRuns: 3 },
+    )
+    const lists = expected.mock.calls.map(([events]) => events.at(-1))
+    expect(new Set(lists).size).toBe(4)
+  })
+
   test.each(['strict', 'overflow'])(
     'warns of %s in its parameters, unless the subject sets it',
     async (name) => {
