@@ -47,6 +47,8 @@ const token = process.env.ACP_TOKEN
 const bridge = createAcpHttpStream(url, {
   headers: token ? { authorization: `Bearer ${token}` } : {},
   signal: stop.signal,
+  // By default, the delay grows to 30 s, and a retry could miss the end of the bridge's grace period.
+  maxRetryMs: 5000,
   onRetry: ({ error }) => console.error(`Reconnecting: ${describe(error ?? 'the stream has ended')}`),
 })
 const editor = ndJsonStream(
