@@ -2,7 +2,7 @@ import { evictOldest } from '../../util/evict-oldest.ts'
 import { type Message, sessionOf } from './messages.ts'
 import { updateIn } from './protocol.ts'
 
-/** Beyond this, the child that has gone longest without a `subagent_update` is forgotten. */
+/** Beyond this, the child that has gone longest without an announcement is forgotten. */
 const MAX_CHILDREN = 10_000
 
 /**
@@ -14,9 +14,8 @@ export class Subagents {
 
   /** To be called with each call from the agent. */
   observe(call: Message): void {
-    const update = updateIn(call)
-    if (update?.sessionUpdate !== 'subagent_update') return
-    const [parent, child] = [sessionOf(call), update.sessionId]
+    const child = childAnnouncedBy(call)
+    const parent = sessionOf(call)
     if (parent === undefined || typeof child !== 'string') return
     this.#roots.delete(child)
     this.#roots.set(child, this.rootOf(parent))
@@ -27,4 +26,11 @@ export class Subagents {
   rootOf(sessionId: string): string {
     return this.#roots.get(sessionId) ?? sessionId
   }
+}
+
+function childAnnouncedBy(call: Message): unknown {
+  const update = updateIn(call)
+  if (update?.sessionUpdate === 'subagent_update') return update.sessionId
+  // Not in the schemas, but Claude and Codex send it to some editors.
+  return update?.sessionUpdate === 'subagent_spawned' ? update.subagentSessionId : undefined
 }
