@@ -34,7 +34,13 @@ interface RecoveryTerms {
   readonly laterPrompts?: unknown
 }
 
-export type Terms = InitializeTerms & RecoveryTerms
+/** From the bridge, to a client that reopens a session by itself. */
+interface UpdateTerms {
+  /** In a `session/update` of a tool call: the ID of the permission request about it, which follows. */
+  readonly requestId?: unknown
+}
+
+export type Terms = InitializeTerms & RecoveryTerms & UpdateTerms
 
 /** The terms in `params` or a result. */
 export function termsIn(value: unknown): Terms | undefined {

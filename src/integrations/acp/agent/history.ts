@@ -1,14 +1,15 @@
 /* What the bridge retains of one session, and how it is replayed to a client. */
 
-import { type Fields, listOf, type Message, ownNotification } from '../messages.ts'
+import { type Fields, listOf, type Message, ownNotification, sessionOf } from '../messages.ts'
 import { updateNotification } from '../protocol.ts'
+import { withTerms } from '../terms.ts'
 import { type UpdateRule, updateRuleOf } from '../updates.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import { HISTORY } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { CurrentValues } from './current-values.ts'
 import type { Participants, Replay } from './participants.ts'
-import { PermissionSubjects } from './permission-subjects.ts'
+import { PermissionSubjects, requestedToolCallId } from './permission-subjects.ts'
 import type { SessionUpdate } from './stored-updates.ts'
 import { Transcript, type TranscriptBudget } from './transcript.ts'
 
@@ -188,6 +189,21 @@ export class SessionHistory {
         })
         if (entity) this.#send(client, entity)
       }
+    }
+  }
+
+  /** Sends the tool call that a permission request is about, marked with the request's ID. Codex has the diff only there. */
+  sendToolCallOf(request: Message, client: ClientConnection): void {
+    const toolCallId = requestedToolCallId(request)
+    if (toolCallId === undefined) return
+    const sessionId = sessionOf(request) as string
+    const childId = sessionId === this.#sessionId ? undefined : sessionId
+    for (const { update } of this.#transcript.toolCall(toolCallId, childId)) {
+      const message = updateNotification(sessionId, update)
+      client.send(
+        { ...message, params: withTerms(message.params, { requestId: request.id }) },
+        this.#sessionId,
+      )
     }
   }
 

@@ -326,9 +326,18 @@ export class SessionOpener {
       session.history.sendCurrentValues(client)
       const outcome = this.#host.agent.outcomes.get(session.id)
       for (const message of session.turns.snapshot(promptIds, outcome)) client.send(message, session.id)
+      if (isAutomatic(request.message)) this.#sendRequestedToolCalls(client)
       session.deliverAgentRequests()
       if (!respondsFirst) respond()
     })
+  }
+
+  /** An automatic reopen shows the user no history, so they would be asked about a tool call that they have not seen. */
+  #sendRequestedToolCalls(client: ClientConnection): void {
+    const { id, history } = this.#session
+    for (const { message, recipients } of this.#host.agentRequests.about(id)) {
+      if (!recipients.has(client)) history.sendToolCallOf(message, client)
+    }
   }
 }
 

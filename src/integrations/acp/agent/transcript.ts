@@ -11,7 +11,7 @@
  */
 
 import { type Fields, fieldsOf } from '../messages.ts'
-import { type EntityType, type UpdateRule, updateRuleOf } from '../updates.ts'
+import { type EntityType, TOOL_CALL, type UpdateRule, updateRuleOf } from '../updates.ts'
 import type { ProtocolVersion } from '../versions.ts'
 import { FoldedUpsert, type SessionUpdate, StoredChunk } from './stored-updates.ts'
 
@@ -104,6 +104,12 @@ export class Transcript {
       childId,
       update: Object.fromEntries(Object.entries(fields).filter(([name]) => name !== streamed)),
     }
+  }
+
+  /** The updates that replay the fields and the content of one tool call. */
+  toolCall(id: string, childId: string | undefined): SessionUpdate[] {
+    const entity = this.#entityOf(childId, TOOL_CALL, id)
+    return entity ? [entity.position, ...entity.chunks].flatMap((position) => this.at(position) ?? []) : []
   }
 
   /** Returns the change if it went into an existing record. Ignores an update that cannot be serialized. */

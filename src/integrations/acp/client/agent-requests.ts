@@ -1,4 +1,5 @@
 import { fieldsOf, keyOf, type Message, notification } from '../messages.ts'
+import { termsIn, withTerms } from '../terms.ts'
 
 interface AgentRequest {
   readonly id: unknown
@@ -22,6 +23,8 @@ export class IncomingRequests {
   /** By the key of `localId`. Includes canceled requests, since their dialogs may still be open. */
   readonly #awaitingUser = new Map<string, AgentRequest>()
   #aliasCount = 0
+  /** The updates that wait for their permission requests, by session. */
+  readonly #heldUpdates = new Map<string | undefined, Message[]>()
   /** The request of each response, for as long as a connection retains the response. */
   readonly #byResponse = new WeakMap<Message, AgentRequest>()
   readonly #deliver: (message: Message) => void
@@ -54,7 +57,21 @@ export class IncomingRequests {
     const request = { id, localId, session, json, isUnconfirmed: false, isCancelled: false }
     this.#requests.set(key, request)
     this.#awaitingUser.set(keyOf(localId), request)
+    for (const update of this.#heldUpdates.get(session) ?? []) {
+      if (termsIn(update.params)?.requestId !== id) continue
+      this.#deliver({ ...update, params: withTerms(update.params, undefined) })
+    }
     this.#deliver({ ...message, id: localId })
+  }
+
+  /**
+   * Takes an update that precedes a permission request while a session reopens. It is delivered only if that request is, since it
+   * could change a dialog that is already open. The ID alone does not tell, because agents reuse IDs.
+   */
+  holdUpdate(update: Message, session: string): void {
+    const held = this.#heldUpdates.get(session) ?? []
+    held.push(update)
+    this.#heldUpdates.set(session, held)
   }
 
   /** Delivers a `$/cancel_request` that has arrived. The next request may reuse the ID. */
@@ -89,6 +106,7 @@ export class IncomingRequests {
 
   /** The responses among `unacknowledged` may be lost too. The bridge sends the requests that are still pending again. */
   connectionLost(unacknowledged: readonly Message[]): void {
+    this.#heldUpdates.clear()
     // Of several requests with one ID, only the newest can be pending.
     for (const message of [...unacknowledged].reverse()) {
       const request = this.#byResponse.get(message)
@@ -99,11 +117,13 @@ export class IncomingRequests {
 
   /** The session's stream has expired. Reopening the session sends the requests that are still pending again. */
   streamLost(session: string): void {
+    this.#heldUpdates.delete(session)
     for (const request of this.#requests.values()) request.isUnconfirmed ||= request.session === session
   }
 
   /** To be called when the bridge has resent the pending requests of this session. */
   cancelUnconfirmed(session: string): void {
+    this.#heldUpdates.delete(session)
     for (const request of [...this.#requests.values()]) {
       if (request.isUnconfirmed && request.session === session) this.#cancel(request)
     }

@@ -12,6 +12,7 @@ import {
 } from '../messages.ts'
 import { ruleOf, updateIn } from '../protocol.ts'
 import { Subagents } from '../subagents.ts'
+import { termsIn } from '../terms.ts'
 import { retentionOf } from '../updates.ts'
 import { HISTORY, LOGGED_OUT } from '../wire.ts'
 import type { IncomingRequests } from './agent-requests.ts'
@@ -57,6 +58,7 @@ export class Inbox {
     if (isResponse(message) && keyOf(message.id) !== '' && message.id !== null) this.#receiveResponse(message)
     else if (isRequest(message)) agentRequests.receive(message, session)
     else if (message.method === '$/cancel_request') agentRequests.receiveCancellation(message)
+    else if (session !== undefined && precedesRequest(message)) agentRequests.holdUpdate(message, session)
     else this.#receiveNotification(message, session)
   }
 
@@ -143,6 +145,10 @@ export class Inbox {
       .filter((request) => !request.onResponse && ruleOf(request).effect === 'open')
       .some((request) => connector.version.historyRequestedBy(request) !== 'none')
   }
+}
+
+function precedesRequest({ params }: Message): boolean {
+  return termsIn(params)?.requestId !== undefined
 }
 
 /** The history and its two markers. Current values are not: a turn may have ended while the client was offline. */
