@@ -50,6 +50,7 @@ const bridge = createAcpHttpStream(url, {
   // By default, the delay grows to 30 s, and a retry could miss the end of the bridge's grace period.
   maxRetryMs: 5000,
   onRetry: ({ error }) => console.error(`Reconnecting: ${describe(error ?? 'the stream has ended')}`),
+  onError: (error) => console.error(describe(error)),
 })
 const editor = ndJsonStream(
   Writable.toWeb(process.stdout),

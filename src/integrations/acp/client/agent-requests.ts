@@ -94,9 +94,19 @@ export class IncomingRequests {
     if (!request) return this.#requests.has(key) ? undefined : written
     this.#awaitingUser.delete(key)
     if (this.#requests.get(keyOf(request.id)) !== request) return undefined
-    request.response = { ...written, id: request.id }
-    this.#byResponse.set(request.response, request)
+    this.#setResponse(request, { ...written, id: request.id })
     return request.isUnconfirmed ? undefined : request.response
+  }
+
+  /** If the request arrives again, it gets `replacement`. */
+  replaceResponse(response: Message, replacement: Message): void {
+    const request = this.#byResponse.get(response)
+    if (request) this.#setResponse(request, replacement)
+  }
+
+  #setResponse(request: AgentRequest, response: Message): void {
+    request.response = response
+    this.#byResponse.set(response, request)
   }
 
   sent(response: Message): void {

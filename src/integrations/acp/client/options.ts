@@ -44,7 +44,8 @@ export interface AcpHttpStreamOptions
    */
   onOpen?: SseOptions['onOpen']
   /**
-   * Called for each unreadable message, which is skipped. Fatal errors fail the stream instead. Default: a line is printed.
+   * Called for each unreadable message, which is skipped, and for each response that the server refuses as too large. Fatal
+   * errors fail the stream instead. Default: a line is printed.
    */
   onError?: ((error: Error) => void) | undefined
   /**

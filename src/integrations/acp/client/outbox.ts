@@ -9,6 +9,8 @@
  * - A notification is sent again. The bridge drops a `session/cancel` that would cancel newer work.
  */
 
+import { reportSkipped } from '../../../client/internal.ts'
+import { createError } from '../../../util/errors.ts'
 import { after, sleep } from '../../../util/timer.ts'
 import { errorResponse, isRequest, isResponse, type Message, sessionOf } from '../messages.ts'
 import { withTerms } from '../terms.ts'
@@ -27,6 +29,8 @@ import type { Delivery } from './transport.ts'
 
 /** Further writes wait for the reconnect. */
 const MAX_HELD_CALLS = 1000
+
+const RESPONSE_TOO_LARGE = "the client's response exceeds the size limit of the bridge or its proxy (413)"
 
 interface OutboxParts {
   readonly cancellations: Cancellations
@@ -125,10 +129,20 @@ export class Outbox {
     const { agentRequests, connector } = this.#parts
     // On the next connection, the ID may belong to another request.
     if (connector.connection?.isLost) return
+    let sent = response
     try {
       await this.#sendOneWay(response, session)
+    } catch (error) {
+      if (!isHttpError(error) || error.status !== 413) throw error
+      sent = errorResponse(response.id, RESPONSE_TOO_LARGE, { code: 'too_large', status: error.status })
+      agentRequests.replaceResponse(response, sent)
+      reportSkipped(
+        this.#context.settings.onError,
+        createError('too_large', RESPONSE_TOO_LARGE, { cause: error }),
+      )
+      await this.#sendOneWay(sent, session)
     } finally {
-      agentRequests.sent(response)
+      agentRequests.sent(sent)
     }
   }
 
