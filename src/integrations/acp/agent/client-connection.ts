@@ -22,7 +22,7 @@ export interface ClientConnection {
    * connection has ended, or if the client gets an error instead because it can have no more sessions.
    */
   respond(response: Message, sessionId: string | undefined): boolean
-  /** Whether the client has opened the session's stream. Stays true while it is disconnected. */
+  /** Whether the client has opened the session's stream. Stays true while it is disconnected, until that stream expires. */
   hasOpened(sessionId: string): boolean
   /** How often the session's stream has told the client that it missed messages. */
   gapCount(sessionId: string): number

@@ -232,8 +232,10 @@ export class LiveSession implements OpenedSession {
         this.#queue.push(request)
         continue
       }
-      if (request.isPrompt && this.#host.agent.clients.has(request.client))
-        this.participants.add(request.client)
+      const { client } = request
+      // A participant whose stream has expired would get the agent's requests canceled as undeliverable.
+      const isReachable = this.#host.agent.clients.has(client) && client.hasOpened(this.id)
+      if (request.isPrompt && isReachable) this.participants.add(client)
       const wasRead = request.isPrompt ? this.#startTurn(request) : this.open(request)
       void wasRead.then((isTrue) => isTrue || request.fail('agent_gone', AGENT_GONE))
     }

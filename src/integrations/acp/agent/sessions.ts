@@ -90,6 +90,15 @@ export class Sessions implements SessionHost {
     return session
   }
 
+  /** Whether the bridge has the session, or the agent can open stored ones. */
+  canReopen(sessionId: string): boolean {
+    return this.get(sessionId)?.isLive || this.#agentStoresSessions
+  }
+
+  get #agentStoresSessions(): boolean {
+    return this.agent.canReplay || this.agent.supports('session/resume')
+  }
+
   /** To be called after each successful response. `client` is undefined if the request had timed out. */
   succeeded(request: Message, response: Message, client: ClientConnection | undefined): void {
     const { effect } = ruleOf(request)
@@ -327,7 +336,7 @@ export class Sessions implements SessionHost {
     if (this.agent.peer.state !== 'open') return false
     if (ending === 'closed') return true
     if (ending === 'stopped' || !this.agent.supports('session/close')) return false
-    return ending === 'moved' || this.agent.canReplay || this.agent.supports('session/resume')
+    return ending === 'moved' || this.#agentStoresSessions
   }
 
   #closeInAgent(sessionId: string): void {

@@ -10,6 +10,7 @@ import { AGENT_GONE } from '../agent/client-request.ts'
 import { isRequest, isResponse, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
+import { termsIn } from '../terms.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
 import { Connection, type ConnectionOptions, type Rejection } from './connection.ts'
 import { accepted, textResponse, unknownConnection } from './http.ts'
@@ -21,6 +22,7 @@ import type { AcpStream, StreamChange } from './stream.ts'
 const NO_STALL_TIMEOUT = 0
 
 export const alreadyInitialized = () => textResponse(400, 'Already initialized')
+const sessionExpired = () => textResponse(409, SESSION_EXPIRED)
 const tooManyRequests = () => textResponse(429, 'Too many requests')
 
 const RESPONSES: Readonly<Record<Rejection, () => Response>> = {
@@ -40,6 +42,7 @@ export class HttpConnection extends Connection {
   protected readonly sessions: SessionStreams
   /** A retried POST may arrive after the response to its request, and must not run twice. */
   readonly #acceptedIds = new RecentIds()
+  #clientReopens = false
 
   constructor(options: ConnectionOptions) {
     super(options, NO_STALL_TIMEOUT)
@@ -56,6 +59,7 @@ export class HttpConnection extends Connection {
 
   /** Resolves with the agent's response. Rejects if there is none, or if the connection closes first. */
   initialize(message: Message): Promise<Message> {
+    this.#clientReopens = termsIn(message.params)?.reopens === true
     return this.open(message, () => this.#startGrace())
   }
 
@@ -70,6 +74,11 @@ export class HttpConnection extends Connection {
   async post(message: Message, sessionId: string | undefined): Promise<Response> {
     if (!this.#matchesHeader(message, sessionId)) {
       return textResponse(400, 'Missing or mismatched Acp-Session-Id')
+    }
+    const isNewRequest = isRequest(message) && !this.isDuplicate(keyOf(message.id))
+    if (isNewRequest && sessionId !== undefined && this.#awaitsNewStream(sessionId)) {
+      this.sessions.reportEnd(sessionId)
+      return sessionExpired()
     }
     const rejection = this.admit(message, sessionId)
     if (rejection) return this.#reject(message, rejection)
@@ -139,15 +148,28 @@ export class HttpConnection extends Connection {
 
   #requestedStream(sessionId: string, cursor: Cursor | undefined): AcpStream | Response {
     const stream = this.sessions.get(sessionId)
-    if (cursor && stream) return stream
+    if (cursor && stream) {
+      const resumesEarlierStream = (cursor.epoch ?? stream.epoch) !== stream.epoch
+      return resumesEarlierStream && this.#willReopen(sessionId) ? sessionExpired() : stream
+    }
     const isResuming = cursor && !isStart(cursor)
     // The client is told once that the stream has ended, and may then start another.
-    const hasEnded = cursor && this.sessions.forgetEnd(sessionId)
-    if (this.state === 'draining' || isResuming || hasEnded) return textResponse(409, SESSION_EXPIRED)
+    const hasEnded = cursor && this.sessions.reportEnd(sessionId)
+    if (this.state === 'draining' || isResuming || hasEnded) return sessionExpired()
     return (this.sessions.reserve(sessionId) && this.sessions.get(sessionId)) || RESPONSES.too_many_sessions()
   }
 
   // Streams
+
+  /** Whether a 409 makes the client reopen the session. Otherwise, it would only fail a request that may succeed. */
+  #willReopen(sessionId: string): boolean {
+    return this.#clientReopens && this.state === 'open' && this.agent.sessions.canReopen(sessionId)
+  }
+
+  /** Only the client's GET may replace an expired stream. If a message did, the client would never learn what it has lost. */
+  #awaitsNewStream(sessionId: string): boolean {
+    return this.sessions.hasEnded(sessionId) && this.#willReopen(sessionId)
+  }
 
   hasOpened(sessionId: string): boolean {
     return this.sessions.get(sessionId)?.wasOpened ?? false
@@ -162,7 +184,7 @@ export class HttpConnection extends Connection {
   }
 
   protected streamForAgent(sessionId: string): AcpStream | undefined {
-    return this.sessions.getForAgent(sessionId)
+    return this.#awaitsNewStream(sessionId) ? undefined : this.sessions.getForAgent(sessionId)
   }
 
   protected override onStreamChange(change: StreamChange, sessionId: string | undefined): void {

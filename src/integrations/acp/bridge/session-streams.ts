@@ -14,8 +14,10 @@ export class SessionStreams extends SessionSlots {
   readonly #create: (sessionId: string) => AcpStream
   /** Released sessions are in the order of their release. */
   readonly #streams = new Map<string, AcpStream>()
-  /** Sessions whose streams have ended. Late messages from the agent do not start a new stream. */
+  /** Sessions that have had a stream end. */
   readonly #ended = new RecentIds()
+  /** Those whose client has not been told. Late messages from the agent do not start a new stream. */
+  readonly #unreported = new RecentIds()
 
   constructor(limits: BridgeSettings['limits'], create: (sessionId: string) => AcpStream) {
     super(limits)
@@ -56,7 +58,7 @@ export class SessionStreams extends SessionSlots {
   /** The stream for a message from the agent, which may name a session before the client does. */
   getForAgent(sessionId: string): AcpStream | undefined {
     const stream = this.#streams.get(sessionId)
-    if (stream || this.#ended.has(sessionId)) return stream
+    if (stream || this.#unreported.has(sessionId)) return stream
     return this.reserve(sessionId) ? this.#streams.get(sessionId) : undefined
   }
 
@@ -65,11 +67,17 @@ export class SessionStreams extends SessionSlots {
     this.#streams.delete(sessionId)
     this.release(sessionId)
     this.#ended.add(sessionId)
+    this.#unreported.add(sessionId)
   }
 
-  /** Forgets that the stream of a session has ended. Returns whether it had. */
-  forgetEnd(sessionId: string): boolean {
-    return this.#ended.delete(sessionId)
+  /** The stream of the session has ended, and no other has started. */
+  hasEnded(sessionId: string): boolean {
+    return !this.#streams.has(sessionId) && this.#ended.has(sessionId)
+  }
+
+  /** To be called when the client is told that the stream has ended. Returns whether there was an end to report. */
+  reportEnd(sessionId: string): boolean {
+    return this.#unreported.delete(sessionId)
   }
 
   #evictReleased(): void {

@@ -118,6 +118,7 @@ export class Connector {
       ...termsIn(params),
       connection: this.#saved.connection,
       client: this.#clientName,
+      reopens: true,
       ...(this.#connection && !this.#listener.isUserWaiting() && { reconnect: true }),
     }
     return { ...this.#initializeRequest, params: withTerms(params, terms) }

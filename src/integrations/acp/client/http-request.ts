@@ -15,7 +15,7 @@ import {
 } from '../../../client/internal.ts'
 import { hasCode } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
-import { JSON_TYPE } from '../wire.ts'
+import { JSON_TYPE, SESSION_EXPIRED } from '../wire.ts'
 import type { ClientSettings } from './options.ts'
 
 interface Accepted {
@@ -53,6 +53,10 @@ export const wasNeverSent = (error: unknown): boolean => {
 /** Looks at the code, since another bundle of this package has another class. */
 export function isHttpError(error: unknown): error is SseHttpError {
   return hasCode(error, 'sse_http_error')
+}
+
+export function isStreamExpired(error: unknown): boolean {
+  return isHttpError(error) && error.status === 409 && error.body === SESSION_EXPIRED
 }
 
 interface OutgoingRequest {

@@ -17,6 +17,7 @@ import { connectionIdHidden, explainConnectError } from './errors.ts'
 import { type EventStreamOptions, openEventStream } from './event-stream.ts'
 import {
   isHttpError,
+  isStreamExpired,
   type RequestRules,
   retryAlways,
   sendUntilAccepted,
@@ -85,6 +86,8 @@ interface SessionStream {
   readonly whenOpen: Promise<void>
   /** Resolves when the last message was read. */
   readonly whenRead: Promise<unknown>
+  /** Ends the stream as if its own request had failed with this error. */
+  readonly fail: (error: unknown) => void
 }
 
 class ClientHttpConnection implements Connection {
@@ -123,6 +126,8 @@ class ClientHttpConnection implements Connection {
   /** Retries until the bridge acknowledges the message, even if it may have it already: the bridge deduplicates. */
   async send(message: Message, session: string | undefined, delivery: Delivery = {}): Promise<void> {
     const isWithinLimit = limitHttpRetries(delivery.maxHttpRetries)
+    // By the time of a refusal, another stream may have replaced this one.
+    const stream = session === undefined ? undefined : this.#sessions.get(session)
     let isRetry = false
     const mayRetry = (error: unknown) => {
       isRetry = true
@@ -148,6 +153,12 @@ class ClientHttpConnection implements Connection {
       await sendUntilAccepted(request, this.#settings, rules)
     } catch (error) {
       if (isUnknownConnection(error)) this.#lose(error)
+      else if (isStreamExpired(error)) {
+        delivery.pausedOn = this
+        // The stream's own retry may be `maxRetryMs` away.
+        stream?.fail(error)
+        await stream?.whenRead
+      }
       throw error
     }
   }
@@ -162,7 +173,11 @@ class ClientHttpConnection implements Connection {
     const wasClosed = this.#closedAt.delete(session)
     const isWithinLimit = limitHttpRetries(maxHttpRetries)
     let hasOpened = false
-    let openError: unknown
+    let failure: unknown
+    const fail = (error: unknown): void => {
+      failure = error
+      events.close()
+    }
     let resolveOpened = () => {}
     const opened = new Promise<void>((resolve) => {
       resolveOpened = resolve
@@ -174,12 +189,10 @@ class ClientHttpConnection implements Connection {
         resolveOpened()
       },
       onRetry(error) {
-        if (hasOpened || isWithinLimit(error)) return
-        openError = error
-        events.close()
+        if (!hasOpened && !isWithinLimit(error)) fail(error)
       },
     })
-    const whenRead = this.#read(events, session).then((error = openError) => {
+    const whenRead = this.#read(events, session).then((error = failure) => {
       this.#sessions.delete(session)
       // Before that, `whenOpen` reports the error.
       if (hasOpened && this.#state === 'open') this.#listener.onSessionEnd(session, error)
@@ -192,7 +205,7 @@ class ClientHttpConnection implements Connection {
     })
     const whenOpen = Promise.race([opened, failed])
     whenOpen.catch(() => {})
-    this.#sessions.set(session, { events, whenOpen, whenRead })
+    this.#sessions.set(session, { events, whenOpen, whenRead, fail })
     return whenOpen
   }
 

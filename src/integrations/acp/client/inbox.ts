@@ -20,6 +20,7 @@ import type { AgentSetup } from './agent-setup.ts'
 import type { Cancellations } from './cancellations.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
+import { isStreamExpired } from './http-request.ts'
 import type { ModeGuard } from './mode-guard.ts'
 import { hasInvalidParams, isSessionGone } from './open-errors.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
@@ -80,14 +81,16 @@ export class Inbox {
   }
 
   #succeeded(request: PendingRequest, response: Message): void {
-    const { connector, sessions, setup } = this.#parts
+    const { connector, reopener, sessions, setup } = this.#parts
     const { params, session } = request
     const { effect } = ruleOf(request)
     setup.succeeded(request)
     const created = sessionInResult(response)
     if (created !== undefined && created !== session && connector.connection?.canCarry(created)) {
       sessions.opened(created, params)
-      void connector.connection.openSession(created)
+      connector.connection.openSession(created).catch((error) => {
+        if (isStreamExpired(error)) reopener.reopen(created, true)
+      })
     }
     if (session === undefined || effect === 'create' || effect === 'inspect') return
     sessions.setInUse(session, true)
@@ -101,8 +104,10 @@ export class Inbox {
   }
 
   #failed(request: PendingRequest, { error }: Message): void {
-    const { connector, sessions } = this.#parts
+    const { connector, modeGuard, reopener, sessions } = this.#parts
     const { session, method } = request
+    // It may have failed only because it arrived before the session was open again.
+    if (request.lostStream || reopener.whenReopened(session)) modeGuard.observeLoss(request)
     if (session === undefined || ruleOf(request).effect !== 'open') return
     // The session is open, so only this request was wrong.
     if (sessions.isInUse(session) && hasInvalidParams(error)) return

@@ -81,7 +81,7 @@ export class ModeGuard {
   }
 
   /** Whether this is a prompt that must pass `admit` once its session has been opened again. */
-  guards({ method, session }: PendingRequest): boolean {
+  #guards({ method, session }: PendingRequest): boolean {
     const { sessions } = this.#parts
     return (
       method === 'session/prompt' &&
@@ -93,7 +93,7 @@ export class ModeGuard {
 
   /** Whether this is a prompt that may have to be refused. */
   isInDoubt(request: PendingRequest): boolean {
-    if (!this.guards(request)) return false
+    if (!this.#guards(request)) return false
     const { sessions } = this.#parts
     const session = request.session as string
     return sessions.modeOf(session).isLost || this.#expected.has(request) || !sessions.isInUse(session)

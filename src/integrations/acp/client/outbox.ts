@@ -20,7 +20,7 @@ import type { Cancellations } from './cancellations.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import { explainHttpError } from './errors.ts'
-import { isHttpError } from './http-request.ts'
+import { isHttpError, isStreamExpired } from './http-request.ts'
 import type { ModeGuard } from './mode-guard.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
 import type { Reopener } from './reopener.ts'
@@ -153,7 +153,8 @@ export class Outbox {
     const message = { jsonrpc: '2.0', id: `${AUTOMATIC_ID}${++this.#ownRequestCount}`, method, params }
     return new Promise((resolve) => {
       const request = requests.add(message, (response) => resolve(connection?.isLost ? undefined : response))
-      this.#sendRequest(message, request, { maxHttpRetries }).then((isDone) => {
+      const delivery: Delivery = { maxHttpRetries, mustPause: () => request.lostStream === true }
+      this.#sendRequest(message, request, delivery).then((isDone) => {
         if (!isDone) requests.fail(request, 'connection_lost')
       }, this.#context.end)
     })
@@ -169,7 +170,7 @@ export class Outbox {
   #prepareRequest(message: Message, request: PendingRequest): Attempt {
     const { cancellations, connector, modeGuard, requests, sessions } = this.#parts
     if (request.session !== undefined) sessions.used(request.session)
-    const delivery: Delivery = { mustPause: () => request.lostStream === true && modeGuard.guards(request) }
+    const delivery: Delivery = { mustPause: () => request.lostStream === true }
     return async () => {
       if (!requests.has(request)) return true
       const isInDoubt = modeGuard.isInDoubt(request)
@@ -235,13 +236,13 @@ export class Outbox {
     const { connector, requests, reopener } = this.#parts
     const { session } = request
     const connection = await connector.whenConnected()
-    const wasPaused = delivery.pausedOn === connection
+    const mayHaveLostResponse = request.lostStream && delivery.mayHaveArrived
     delivery.pausedOn = undefined
     try {
       if (session !== undefined) await connection.openSession(session, delivery.maxHttpRetries)
       request.lostStream = false
       await connection.send(message, session, delivery)
-      if (connection.isLost || ((request.lostStream || wasPaused) && delivery.mayHaveArrived)) {
+      if (connection.isLost || request.lostStream || mayHaveLostResponse) {
         // The acknowledgment arrived after the loss, so the response may not follow.
         delivery.mayHaveArrived = true
         // The bridge lists a prompt that it has when the session is opened, which may have happened before this one arrived.
@@ -252,7 +253,10 @@ export class Outbox {
       if (request.state === 'sending') request.state = 'accepted'
     } catch (error) {
       this.#context.throwIfEnded()
+      // The bridge refuses only a request that it has not seen, so the old stream had no response to it.
+      if (delivery.pausedOn && isStreamExpired(error)) request.lostStream = false
       if (connection.isLost || delivery.pausedOn) return false
+      if (isStreamExpired(error) && !request.onResponse && reopener.whenReopened(session)) return false
       if (!isHttpError(error) || isFatalStatus(error.status)) throw explainHttpError(error)
       const { status, body } = error
       requests.settle(request, errorResponse(message.id, error.message, { status, body }))

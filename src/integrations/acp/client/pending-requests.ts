@@ -129,7 +129,7 @@ export class PendingRequests {
     this.settle(request, errorResponse(id, FAILURE_MESSAGES[code], data))
   }
 
-  /** Spares the requests that the bridge does not have yet: when one arrives, the bridge starts a new stream for the session. */
+  /** Spares the requests that the bridge does not have yet: their responses will use a new stream. */
   failSession(session: string, code: FailureCode): void {
     for (const request of this.of(session)) if (request.state !== 'sending') this.fail(request, code)
   }

@@ -53,7 +53,7 @@ export interface Delivery {
   readonly maxHttpRetries?: number | undefined
   /** Creates what is sent in place of the message on each retry, and after a wait for a socket. */
   readonly lateMessage?: (() => Message) | undefined
-  /** Called before each retry of a POST. If it returns true, `send` sets `pausedOn` and rejects. */
+  /** Called before each retry of a POST. If it returns true, `send` sets `pausedOn` and rejects, as it does if the stream has expired. */
   readonly mustPause?: () => boolean
   /** The connection on which the message can be sent again without arriving twice. */
   pausedOn?: Connection | undefined
