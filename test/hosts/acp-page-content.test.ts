@@ -53,6 +53,20 @@ describeGuidePage('content', (startPage) => {
       await eventually(isInView).toBe(true)
     })
 
+    test("all of a call's paths are just above the buttons, once each", async () => {
+      const moved = { type: 'diff', changes: [{ operation: 'move', oldPath: '/old', path: '/new' }] }
+      const content = [
+        diff('/app.tsx', '', file('line', 60)),
+        diff('/unlisted', 'a\n', 'b\n'),
+        ...(version === 2 ? [moved] : []),
+      ]
+      const locations = [{ path: '/app.ts' }, { path: '/app.tsx' }]
+      const tab = await play(version, { toolCall: { content, locations } })
+      expect(await tab.locator('[role=dialog] > :has(+ button)').first().textContent()).toBe(
+        `/app.ts\n/app.tsx\n/unlisted${version === 2 ? '\n/old\n/new' : ''}`,
+      )
+    })
+
     test("a tap on a call shows its terminal's output without colors, also after a reload", async () => {
       const call = { toolCallId: 'call', title: 'Test', content: [{ type: 'terminal', terminalId: 't' }] }
       const parts = ['\x1b[3', '2m<u>✓', '\x1b(B\x1b[m done']
@@ -93,6 +107,19 @@ describeGuidePage('content', (startPage) => {
     await tab.getByRole('button', { name: 'Allow' }).click()
     await tab.getByText('Read').click()
     await eventually(() => tab.locator('.tool pre').textContent()).toBe('the text')
+  })
+
+  test('a diff notes a change of the last newline, but no missing newline in deleted text', async () => {
+    const note = '\\ No newline at end of file\n'
+    const edits = [
+      ['a', '', '-a\n'],
+      ['a\nb', 'a\n', ' a\n-b\n'],
+      ['a\n', 'a', `-a\n+a\n${note}`],
+      ['a', 'a\n', `-a\n${note}+a\n`],
+    ]
+    const content = edits.map(([oldText, newText]) => ({ type: 'diff', path: '/file', oldText, newText }))
+    const tab = await play(1, { toolCall: { content } })
+    await eventually(() => tab.locator('.diff').allTextContents()).toEqual(edits.map(([, , shown]) => shown))
   })
 
   test('an open call follows its output, without rendering each chunk', async () => {

@@ -43,6 +43,8 @@ function compare(oldText: string, newText: string): string[] {
   const lines = patch
     ? patch.hunks.flatMap(({ lines }, index) => (index === 0 ? lines : ['⋯', ...lines]))
     : [...marked('-', before), ...marked('+', after)]
+  // Text that is deleted from the end of an excerpt would get the note "\ No newline at end of file".
+  if (lines.at(-1)?.startsWith('\\') && lines.at(-2)?.startsWith('-')) lines.pop()
   const [from, to] = [lineEndingOf(oldText), lineEndingOf(newText)]
   return from && to && from !== to ? [`Line endings change from ${from} to ${to}.`, ...lines] : lines
 }

@@ -20,15 +20,18 @@ export const terminals = new Map<string, Uint8Array[]>()
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are a terminal's escape sequences
 const ESCAPE_SEQUENCES = /\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[ -/]*[0-~])/g
 
-/** The files of a call, its whole input and its diffs, so that the user sees everything that they allow. */
+/** The whole input of a call, its diffs and its files, so that the user sees everything that they allow. */
 export function showInput(parent: Node, { rawInput, locations, content }: ToolCall) {
   const input = textOfFields(rawInput)
-  const rest = document.createElement('div')
-  add(rest, 'pre', { textContent: input })
-  showContent(rest, content, (text) => (input.includes(text) ? '' : text))
-  const paths = (locations ?? []).map(({ path }) => path).filter((path) => !rest.textContent?.includes(path))
-  add(parent, 'pre', { textContent: paths.join('\n') })
-  parent.appendChild(rest)
+  add(parent, 'pre', { textContent: input })
+  showContent(parent, content, (text) => (input.includes(text) ? '' : text))
+  // The files come last, so that a long diff cannot separate them from the buttons.
+  const changed = (content ?? []).flatMap(({ path, changes = [] }: Content) => [
+    path,
+    ...changes.flatMap(({ oldPath, path }) => [oldPath, path]),
+  ])
+  const paths = new Set([...(locations ?? []).map(({ path }) => path), ...changed].filter(Boolean))
+  add(parent, 'pre', { className: 'paths', textContent: [...paths].join('\n') })
 }
 
 export function showOutput(parent: Element, { toolCallId, content, rawOutput }: ToolCall) {
