@@ -1,6 +1,7 @@
 /*
  * An agent for both protocol versions that follows the prompts of test/agents/model.ts. It stores its sessions, but not their modes.
  * The prompt `play` requests a permission for the `toolCall` of `script.json`, if there is one, and then sends its `updates`.
+ * It first waits at the script's `gate`. The `earlier` updates precede the request, and an `error` fails the turn.
  * Files in its folder make it fail: `keyless`, `locked`, and `lacks-load` or the like for any method.
  */
 
@@ -80,9 +81,20 @@ async function runTurn(session, text) {
     writeFileSync(fileOf(sessionId), `${JSON.stringify({ cwd, title: text })}\n`)
   say(session, 'user', text)
   if (text === 'play') {
-    const { toolCall, updates = [] } = JSON.parse(readFileSync('script.json', 'utf8'))
+    const {
+      gate,
+      earlier = [],
+      toolCall,
+      updates = [],
+      error,
+    } = JSON.parse(readFileSync('script.json', 'utf8'))
+    if (gate) await fetch(gate)
+    for (const update of earlier) record(session, update)
+    // The second request tells the test that the agent has sent all it can.
+    if (gate) setImmediate(() => fetch(gate).catch(() => {}))
     if (toolCall) await ask(session, { toolCallId: 'call', title: 'Play', ...toolCall })
     for (const update of updates) record(session, update)
+    if (error) throw new Error(error)
     return { stopReason: 'end_turn' }
   }
   const [, tool, name] = /(?:(\w+) )?say (\S+)/.exec(text)

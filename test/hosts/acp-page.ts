@@ -19,6 +19,7 @@ interface PageSetup {
   readonly args: readonly string[]
   readonly env?: Record<string, string>
   readonly device?: BrowserContextOptions
+  readonly sessionGraceMs?: number
 }
 
 export const PAGE_LIBRARIES = ['express', 'ws', 'diff', '@agentclientprotocol/sdk']
@@ -30,7 +31,7 @@ export const eventually = <Value>(read: () => Promise<Value>) => expect.poll(rea
 export async function startGuidePage(
   project: { directory: string },
   browser: Browser,
-  { version, cwd, command, args, env, device }: PageSetup,
+  { version, cwd, command, args, env, device, sessionGraceMs }: PageSetup,
 ) {
   const folder = await mkdtemp(join(project.directory, 'page-'))
   const proxy = await chaosProxy(0)
@@ -42,6 +43,7 @@ export async function startGuidePage(
   const edited = {
     'page-server.mjs': recipeFile('acp/page-server.mjs')
       .replace(/'npx', .*?\}/, () => spawn)
+      .replace('onDiagnostic:', `sessionGraceMs: ${sessionGraceMs}, $&`)
       .replaceAll(':3000', `:${proxy.port}`),
     [`client-v${version}.ts`]: recipeFile(`acp/client-v${version}.ts`).replace('/home/me/project', cwd),
   }
@@ -74,6 +76,16 @@ export async function startGuidePage(
       const tab = await context.newPage()
       await tab.goto(url)
       return tab
+    },
+    serverOutput: () => server.output(),
+    /** Drops what is sent from now on, without telling either side. */
+    silence: proxy.silence,
+    goOffline() {
+      proxy.target = 0
+      proxy.cut()
+    },
+    goOnline() {
+      proxy.target = server.port
     },
     async stopServer() {
       server.terminate()

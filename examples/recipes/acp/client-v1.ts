@@ -6,7 +6,7 @@ import {
   PROTOCOL_VERSION,
   type ToolCallUpdate,
 } from '@agentclientprotocol/sdk'
-import { followBridge, onBridge, sessionId, start, stream, whenOpen } from './conversation.js'
+import { followBridge, onBridge, sessionId, start, stream, whenLoaded, whenOpen } from './conversation.js'
 import { askPermission } from './dialog-view.js'
 import { METHOD_NOT_FOUND } from './sessions.js'
 import * as view from './view.js'
@@ -15,6 +15,7 @@ export { logOut } from './conversation.js'
 
 const cwd = '/home/me/project'
 let ownPrompt = '' // the ID of the message that this tab has added for its running prompt
+let turnError: view.Turn['error'] // of the last turn that the bridge has reported
 const showsOwnPrompt = () => ownPrompt !== '' && view.hasMessage('user', ownPrompt)
 
 const app = client({ name: 'page' })
@@ -32,7 +33,10 @@ app.onNotification('session/update', ({ params: { update } }) => {
   else if (kind === 'current_mode_update') view.showMode(update.currentModeId)
   else if (kind === 'config_option_update') showModes(update)
 })
-onBridge(app, 'turn', view.showTurn)
+onBridge(app, 'turn', (turn: view.Turn) => {
+  turnError = turn.error
+  view.showTurn(turn)
+})
 followBridge(app)
 
 const connection = app.connect(stream)
@@ -105,6 +109,8 @@ function showModes({ modes, configOptions }: LoadSessionResponse) {
 export async function ask(text: string) {
   await whenOpen()
   if (view.isRunning()) throw new Error('Wait for the end of the turn') // or the prompt would appear inside its reply
+  const countEqual = () => view.prompts().filter((prompt) => prompt === text).length
+  const equalBefore = countEqual() // an earlier "Go on" must not pass for this one
   // The sender is told of neither its prompt nor its turn.
   ownPrompt = `${Math.random()}`
   view.setText('user', ownPrompt, text)
@@ -119,6 +125,16 @@ export async function ask(text: string) {
     const error = thrown as Error & { data?: { code?: string } }
     const code = error.data?.code
     view.showTurn({ state: 'idle', error: code === 'connection_lost' ? null : error })
+    // The turn may have ended while the page was offline. Only a history that has replaced the view can tell.
+    if (
+      code === 'connection_lost' &&
+      (await whenLoaded()) &&
+      !showsOwnPrompt() &&
+      countEqual() > equalBefore
+    ) {
+      if (turnError && view.prompts().at(-1) === text) throw new Error(turnError.message)
+      return
+    }
     if (code === 'reopen_failed' || code === 'session_in_use') {
       if (showsOwnPrompt()) view.setText('user', ownPrompt, '')
       view.notify('turn', 'The prompt was not sent.')

@@ -105,6 +105,21 @@ export async function whenOpen() {
   await opened.catch(open) // retry after a temporary failure
 }
 
+/** Waits for the load that follows a lost connection. Resolves with false if it fails. */
+export async function whenLoaded() {
+  try {
+    for (let awaited: unknown; awaited !== opened; ) {
+      awaited = opened
+      await whenOpen()
+      // The SDK can settle a request before it handles earlier notifications, such as the one that starts the load.
+      await new Promise((resolve) => setTimeout(resolve))
+    }
+    return true
+  } catch {
+    return false
+  }
+}
+
 /** Call this at logout, or the next user's page tries to open this session. */
 export function logOut() {
   client.connection.close()

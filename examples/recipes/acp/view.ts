@@ -64,6 +64,7 @@ export const appendText = (role: Role, id: string | null | undefined, text: stri
   entryOf(role, id).append(text)
 export const setText = (role: Role, id: string, text: string) => entryOf(role, id).replaceChildren(text)
 export const hasMessage = (role: Role, id: string) => entries.has(`${role} ${id}`)
+export const prompts = () => Array.from(log.querySelectorAll('.user'), ({ textContent }) => textContent)
 
 export function showToolCall(call: ToolCall & { toolCallId: string }) {
   calls.set(call.toolCallId, call)
