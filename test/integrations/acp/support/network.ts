@@ -4,11 +4,16 @@ import type { AcpBridge, WebSocketConstructor } from '../../../../src/integratio
 import { reset } from '../../../support/acp/client.ts'
 import { SocketEnd } from '../../../support/acp/wires.ts'
 
+export const isSessionStream = ({ method = 'GET', headers }: RequestInit) =>
+  method === 'GET' && new Headers(headers).has('acp-session-id')
+
 export class Network {
   /** Bytes delivered to the page. */
   downloaded = 0
   /** Selects HTTP requests that fail although the network is up. */
   drops: (init: RequestInit) => boolean = () => false
+  /** Carries each other HTTP request, and may delay or lose it or its response. `arrive` passes it to the bridge. */
+  carry = (arrive: () => Promise<Response>, _init: RequestInit): Promise<Response> => arrive()
   #isDown = false
   /** How many more reads or frames may reach the page. */
   #credit = Infinity
@@ -40,7 +45,7 @@ export class Network {
   readonly fetch = async (url: string, init: RequestInit): Promise<Response> => {
     init.signal?.throwIfAborted()
     if (this.#isDown || this.drops(init)) return reset()
-    const response = await this.#server.bridge.handleRequest(new Request(url, init))
+    const response = await this.carry(() => this.#server.bridge.handleRequest(new Request(url, init)), init)
     if (!response.body || !response.headers.get('content-type')?.includes('event-stream')) return response
     const reader = response.body.getReader()
     if (this.#isDown) return reader.cancel().then(reset)

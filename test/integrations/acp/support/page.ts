@@ -20,6 +20,10 @@ export interface PageOptions {
   /** Version 1: the page adds its own prompts to its view, since the agent does not echo them. */
   showsOwnPrompts: boolean
   retryMs: number
+  /** Replaces options of the client's stream. */
+  stream?: Pick<acp.AcpHttpStreamOptions, 'retryMs' | 'maxRetryMs' | 'onError'>
+  /** Like an editor, it does not load the history after a resync. */
+  ignoresResync?: boolean
   clientCapabilities?: object
   /** Further parameters of `initialize`. */
   hello?: object
@@ -63,6 +67,7 @@ export class Page {
         getItem: (key: string) => storage.get(key) ?? null,
         setItem: (key: string, value: string) => void (this.#life.signal.aborted || storage.set(key, value)),
       },
+      ...options.stream,
     }
     const url = `http://host/acp${options.query ?? ''}`
     this.stream =
@@ -193,7 +198,8 @@ export class Page {
     if (method === 'session/update') this.view.apply(params.sessionId, params.update)
     else if (method === '_resumable_bus/history') this.view.clear()
     else if (method === '_resumable_bus/turn') this.#isTurnRunning = params.state === 'running'
-    else if (method === '_resumable_bus/state_resync_required') void this.open()
+    else if (method === '_resumable_bus/state_resync_required' && !this.options.ignoresResync)
+      void this.open()
     else if (method === '$/cancel_request') {
       const index = this.pendingRequests.findIndex(({ id }) => id === params.requestId)
       if (index >= 0) this.pendingRequests.splice(index, 1)
