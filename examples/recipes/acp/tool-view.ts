@@ -26,9 +26,9 @@ export function showInput(parent: Node, { rawInput, locations, content }: ToolCa
   add(parent, 'pre', { textContent: input })
   showContent(parent, content, (text) => (input.includes(text) ? '' : text))
   // The files come last, so that a long diff cannot separate them from the buttons.
-  const changed = (content ?? []).flatMap(({ path, changes = [] }: Content) => [
+  const changed = (content ?? []).flatMap(({ path, changes }: Content) => [
     path,
-    ...changes.flatMap(({ oldPath, path }) => [oldPath, path]),
+    ...(changes ?? []).flatMap(({ oldPath, path }) => [oldPath, path]),
   ])
   const paths = new Set([...(locations ?? []).map(({ path }) => path), ...changed].filter(Boolean))
   add(parent, 'pre', { className: 'paths', textContent: [...paths].join('\n') })

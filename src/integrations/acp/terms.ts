@@ -14,7 +14,10 @@ export interface InitializeTerms {
   readonly client?: unknown
   /** From the client: it reconnects by itself, so no work should end to make room for it. */
   readonly reconnect?: unknown
-  /** From the client: if a request gets the 409 of an expired stream, it reopens the session and sends the request again. */
+  /**
+   * From the client: if a request gets the 409 of an expired stream, it reopens the session and sends the request again. It also
+   * understands `UpdateTerms`.
+   */
   readonly reopens?: unknown
   /** From the bridge, only if the client has its previous agent: the IDs of pending agent requests that name no session. */
   readonly openRequests?: unknown

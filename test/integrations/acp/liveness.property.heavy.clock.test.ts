@@ -15,7 +15,7 @@ import { openWith } from './support/scenes.ts'
 import { StoringAgents } from './support/storing-agents.ts'
 
 /** In seconds: a request's timeout, the longest retry delay, the last retries within the grace period, its end, and the agent's. */
-const DEADLINES = [15, 30, 45, 52, 60, 600]
+const DEADLINES = [10, 30, 45, 52, 60, 600]
 const HEALING_SECONDS = 400
 const CLIENT = { ignoresResync: true, stream: { retryMs: undefined, maxRetryMs: undefined } }
 

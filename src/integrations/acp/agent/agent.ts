@@ -145,6 +145,7 @@ export class Agent implements AgentScope {
   async initialize(client: ClientConnection, message: Message): Promise<Initialized> {
     const { id, params } = message
     client.clientName = termsIn(params)?.client
+    client.reopens = termsIn(params)?.reopens === true
     this.#clients.add(client)
     this.requests.clientJoined(client, params)
     this.#router.sendCurrentValues(client)

@@ -9,6 +9,8 @@ import type { Message } from '../messages.ts'
 export interface ClientConnection {
   /** The same on all connections of one client, if it sends a name. The agent sets it. */
   clientName: unknown
+  /** The client has declared `reopens` (terms.ts). The agent sets it. */
+  reopens: boolean
   /** False while the client is disconnected or silent, but may still return. */
   readonly isAttached: boolean
   /** The client has only just sent `initialize`, and has yet to open its first stream. */

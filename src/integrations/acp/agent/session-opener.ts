@@ -326,7 +326,7 @@ export class SessionOpener {
       session.history.sendCurrentValues(client)
       const outcome = this.#host.agent.outcomes.get(session.id)
       for (const message of session.turns.snapshot(promptIds, outcome)) client.send(message, session.id)
-      if (isAutomatic(request.message)) this.#sendRequestedToolCalls(client)
+      if (client.reopens && isAutomatic(request.message)) this.#sendRequestedToolCalls(client)
       session.deliverAgentRequests()
       if (!respondsFirst) respond()
     })

@@ -66,6 +66,7 @@ export abstract class Connection implements ClientConnection {
   /** The user ID that `authorize` returned, if any. Nobody else may use the connection. */
   readonly owner: string | undefined
   clientName: unknown
+  reopens = false
   protected readonly context: BridgeContext
   /** Carries every message for which the transport has no session stream. */
   protected readonly ownStream: AcpStream

@@ -10,7 +10,6 @@ import { AGENT_GONE } from '../agent/client-request.ts'
 import { isRequest, isResponse, keyOf, type Message, sessionOf } from '../messages.ts'
 import { ruleOf } from '../protocol.ts'
 import { RecentIds } from '../recent-ids.ts'
-import { termsIn } from '../terms.ts'
 import { SESSION_EXPIRED } from '../wire.ts'
 import { Connection, type ConnectionOptions, type Rejection } from './connection.ts'
 import { accepted, textResponse, unknownConnection } from './http.ts'
@@ -42,7 +41,6 @@ export class HttpConnection extends Connection {
   protected readonly sessions: SessionStreams
   /** A retried POST may arrive after the response to its request, and must not run twice. */
   readonly #acceptedIds = new RecentIds()
-  #clientReopens = false
 
   constructor(options: ConnectionOptions) {
     super(options, NO_STALL_TIMEOUT)
@@ -59,7 +57,6 @@ export class HttpConnection extends Connection {
 
   /** Resolves with the agent's response. Rejects if there is none, or if the connection closes first. */
   initialize(message: Message): Promise<Message> {
-    this.#clientReopens = termsIn(message.params)?.reopens === true
     return this.open(message, () => this.#startGrace())
   }
 
@@ -163,7 +160,7 @@ export class HttpConnection extends Connection {
 
   /** Whether a 409 makes the client reopen the session. Otherwise, it would only fail a request that may succeed. */
   #willReopen(sessionId: string): boolean {
-    return this.#clientReopens && this.state === 'open' && this.agent.sessions.canReopen(sessionId)
+    return this.reopens && this.state === 'open' && this.agent.sessions.canReopen(sessionId)
   }
 
   /** Only the client's GET may replace an expired stream. If a message did, the client would never learn what it has lost. */

@@ -131,6 +131,15 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
   })
 
   if (setup.transport === 'HTTP') {
+    test('a client that does not declare reopens is not sent a tool call that it would drop', async () => {
+      const { page, ask } = await working()
+      page.network.carry = (arrive, init) => {
+        if (init.body) init.body = `${init.body}`.replace(',"reopens":true', '')
+        return arrive()
+      }
+      expect(landmarksIn(await sleep(page, () => ask('edit')))).toEqual(['request_permission'])
+    })
+
     test('the client ends if that error is refused too', async () => {
       const { agent, page } = await working()
       agent.request('_read', {})
