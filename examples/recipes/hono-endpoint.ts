@@ -27,4 +27,4 @@ export const createApp = (bus: BusLike) =>
     }),
   )
 
-await checkEndpoint((bus) => createApp(bus).fetch, { strict: true }) // in your tests
+await checkEndpoint((bus) => createApp(bus).fetch, { strict: true, backpressure: true }) // in your tests

@@ -3,6 +3,7 @@ import type { EventBus } from '../core/bus.ts'
 import type { AnyEvents, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
+import { BackpressureChecks } from './backpressure-checks.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
 import { EndpointSubject } from './endpoint-subject.ts'
 import type { RequestHandler } from './faulty-fetch.ts'
@@ -31,6 +32,11 @@ export interface EndpointParameters<Events = AnyEvents, State = unknown>
    * clients that the bus has ended. During a long replay or a burst, it must deliver every event or announce the gap. Default: false.
    */
   strict?: boolean | undefined
+  /**
+   * Adds the backpressure checks, with or without `strict`. For a client that stops reading, the route must wait, disconnect it or
+   * announce what it drops, rather than buffer without limit. `true` allows a `maxBufferedBytes` of 5,000,000. Default: false.
+   */
+  backpressure?: boolean | { maxBufferedBytes?: number | undefined } | undefined
 }
 
 interface EndpointScenario {
@@ -45,10 +51,11 @@ const ENDPOINT_RULES = {
   filter: { type: 'function' },
   state: { type: 'object' },
   strict: { type: 'boolean', default: false },
+  backpressure: {},
 } as const satisfies OptionRules<Omit<EndpointParameters, keyof CheckParameters>>
 
-/** A strict check runs once. It joins this many lists of events, so that some are likely to pass the filter. */
-const STRICT_LISTS = 20
+/** A fixed scenario runs once. It joins this many lists of events, so that some are likely to pass the filter. */
+const JOINED_LISTS = 20
 
 /**
  * Checks that an SSE route upholds the replay invariants through publishes, disconnects, and overflows of the queue and
@@ -77,7 +84,10 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
   parameters: EndpointParameters<NoInfer<Events>, State> = {},
 ): Promise<void> {
   check('createEndpoint', createEndpoint, 'function')
-  const { filter, state, strict } = readOptions(check('parameters', parameters, 'object'), ENDPOINT_RULES)
+  const { filter, state, strict, backpressure } = readOptions(
+    check('parameters', parameters, 'object'),
+    ENDPOINT_RULES,
+  )
   const expectations = checkExpectations({ filter, state })
   const events = checkArbitrary<EndpointScenario['events']>(
     'events',
@@ -90,7 +100,11 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
     pre(events?.length !== 0)
     return { subject, expectations, events, trial }
   }
-  const selected = STRICT_CHECKS.find(({ path }) => path === parameters.path)
+  const backpressureChecks = new BackpressureChecks(backpressure)
+  const selected = [...STRICT_CHECKS, ...backpressureChecks.all].find(({ path }) => path === parameters.path)
+  const checks = selected
+    ? [selected]
+    : [...(strict ? STRICT_CHECKS : []), ...(backpressure ? backpressureChecks.all : [])]
   if (!selected) {
     await assertProperty<EndpointScenario>(
       {
@@ -108,26 +122,32 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
       },
       parameters,
     )
-    if (!strict) return
   }
+  const isStrict = strict || STRICT_CHECKS.some((one) => one === selected)
   const scenarios = record({
     events: parameters.events
-      ? array(events, { minLength: STRICT_LISTS, maxLength: STRICT_LISTS }).map(
+      ? array(events, { minLength: JOINED_LISTS, maxLength: JOINED_LISTS }).map(
           (lists) => lists.flat() as PublishInput[],
         )
       : events,
   })
-  for (const { run, ...strict } of selected ? [selected] : STRICT_CHECKS) {
+  for (const { run, ...fixed } of checks) {
     await assertOnce(
       {
         name: 'checkEndpoint',
-        strict,
+        fixed,
         scenarios,
-        run: ({ events }, trial) => run({ ...contextOf(events, trial), isStrict: true }),
+        run: ({ events }, trial) => run({ ...contextOf(events, trial), isStrict }),
       },
       parameters,
     )
   }
+  if (backpressureChecks.whyUntested) {
+    console.warn(
+      `resumable-bus: checkEndpoint could not test backpressure: ${backpressureChecks.whyUntested}.`,
+    )
+  }
+  if (!isStrict) return
   // Not a failure, since the handler may be one that a framework calls.
   if (subject.thrown) {
     console.warn(

@@ -1,6 +1,6 @@
 /* The scenarios of `checkConsumer`, and the fixed restarts that `strict` adds to the generated ones. */
 
-import { type Arbitrary, readConfigureGlobal, sample } from 'fast-check'
+import { type Arbitrary, configureGlobal, readConfigureGlobal, sample } from 'fast-check'
 import type { PublishInput } from '../core/event.ts'
 import { plainOptions } from '../util/instance-options.ts'
 import type { Fault } from './faulty-fetch.ts'
@@ -62,7 +62,7 @@ export async function assertWithRestarts(
   }
   // With new lists, since `expected` may have changed those that it has seen.
   const live = liveRestart(await fixedRestarts(property.scenarios, parameters.seed))
-  await assertOnce({ ...property, strict: LIVE_RESTART, examples: () => [live] }, parameters)
+  await assertOnce({ ...property, fixed: LIVE_RESTART, examples: () => [live] }, parameters)
 }
 
 /** The old bus gets the longest list except for its last event, so it has already used the IDs that arrive live on the new one. */
@@ -81,9 +81,8 @@ async function fixedRestarts(
 ): Promise<ConsumerScenario[]> {
   const lengthOf = ({ events }: ConsumerScenario) => events?.length
   // Asynchronous in fast-check 5.
-  const longest = (await sample(scenarios, { seed, numRuns: SAMPLES })).sort(
-    (a, b) => lengthOf(b) - lengthOf(a),
-  )
+  const samples = await withoutAsyncHooks(() => sample(scenarios, { seed, numRuns: SAMPLES }))
+  const longest = samples.sort((a, b) => lengthOf(b) - lengthOf(a))
   return PERCENTS.map((percent, index) => ({
     ...(longest[index] as ConsumerScenario),
     faults: [],
@@ -92,4 +91,16 @@ async function fixedRestarts(
     ...(index === 0 && { ringSize: undefined }),
     restart: { percent, otherEvents: (longest[index + 1] as ConsumerScenario).events },
   }))
+}
+
+/** `sample` calls no hook, but it creates a synchronous property, which throws if there is an asynchronous one. */
+function withoutAsyncHooks<Result>(call: () => Result): Result {
+  const configured = readConfigureGlobal()
+  const { asyncBeforeEach: _, asyncAfterEach: __, ...others } = configured
+  configureGlobal(others)
+  try {
+    return call()
+  } finally {
+    configureGlobal(configured)
+  }
 }

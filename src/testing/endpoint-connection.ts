@@ -13,8 +13,10 @@ export interface WireBlock {
 /** A source that is always ready would keep timers, and so the timeout, from ever firing. */
 const MAX_CHUNKS = 100_000
 
-const CHANNELS_HINT =
-  'If the route serves channels, name one in the URL before you pass the request on: ?channels=[["<name>","<Last-Event-ID>"]]'
+const HINTS: Readonly<Record<number, string>> = {
+  400: 'If the route serves channels, name one in the URL before you pass the request on: ?channels=[["<name>","<Last-Event-ID>"]]',
+  404: 'The check requests GET /events. If your route has another path, change the URL before you pass the request on',
+}
 
 export class EndpointConnection {
   /** Blocks that have arrived and were not taken yet. A disconnect loses them. */
@@ -29,10 +31,11 @@ export class EndpointConnection {
   #pending: Promise<Response> | undefined
   readonly #parser: BlockParser
   #receiving: Promise<void> | undefined
-  #chunks = 0
+  #chunksLeft: number
 
   /** Takes a promise if the headers have not arrived yet. */
-  constructor(response: Response | Promise<Response>) {
+  constructor(response: Response | Promise<Response>, maxChunks = MAX_CHUNKS) {
+    this.#chunksLeft = maxChunks
     if ('then' in response) this.#pending = response
     else this.#open(response)
     const onBlock = (id: string | undefined, event: string | undefined, data: string) =>
@@ -52,11 +55,8 @@ export class EndpointConnection {
     this.hasNoContent = response.status === 204
     this.isCompressed = /gzip|deflate|br|zstd/i.test(response.headers.get('content-encoding') ?? '')
     const objection = this.hasNoContent ? undefined : whyNoEventStream(response)
-    if (objection)
-      throw new Violation(
-        'bad_response',
-        response.status === 400 ? `${objection}. ${CHANNELS_HINT}` : objection,
-      )
+    const hint = HINTS[response.status]
+    if (objection) throw new Violation('bad_response', hint ? `${objection}. ${hint}` : objection)
     this.#reader = response.body?.getReader()
     this.#pending = undefined
   }
@@ -64,7 +64,7 @@ export class EndpointConnection {
   async #receive(): Promise<void> {
     if (this.#pending) this.#open(await this.#pending)
     while (this.blocks.length === 0 && !this.hasEnded) {
-      if (++this.#chunks > MAX_CHUNKS) throw new Violation('hung', 'the response never stops writing')
+      if (--this.#chunksLeft < 0) throw new Violation('hung', 'the response never stops writing')
       // A body that fails is a disconnect like any other.
       const chunk = await this.#reader?.read().catch((error) => {
         this.failure = { cause: error?.cause ?? error }

@@ -1,17 +1,15 @@
 /* One bus, the route under test and one client, with the actions that scenarios are made of. */
 
 import { isLastFrame } from '../client/frames/last-frame.ts'
-import { EventBus } from '../core/bus.ts'
-import type { SubscribeOptions, Subscription } from '../core/bus-like.ts'
-import type { BusEvent, Frame, PublishInput } from '../core/event.ts'
-import type { PublishArgument } from '../core/publish-options.ts'
+import type { BusEvent, PublishInput } from '../core/event.ts'
 import { invalidArgument } from '../util/errors.ts'
 import { busOptionsFor } from './bus-options.ts'
 import { EndpointClient } from './endpoint-client.ts'
-import { EndpointConnection } from './endpoint-connection.ts'
+import { EndpointConnection, type WireBlock } from './endpoint-connection.ts'
 import type { EndpointSubject, Route } from './endpoint-subject.ts'
 import type { StreamExpectations } from './invariants.ts'
 import type { Exchange } from './node-server.ts'
+import { ObservedBus } from './observed-bus.ts'
 import { isHang, nextTurn, type Trial, waitAtMost } from './property.ts'
 import { type BusStep, sampleEvent } from './scenarios.ts'
 import { countOf, show } from './values.ts'
@@ -25,11 +23,18 @@ export interface RunContext {
   readonly trial: Trial
   /** The client stops for good at `stream_ended` or a 204, as real ones do, so neither may come early. */
   readonly isStrict?: boolean
+  /** Further request headers. */
+  readonly headers?: Readonly<Record<string, string>>
+  /** Replaces the `text` of the default events. */
+  readonly sampleText?: string
+  /** Replaces the limit on the chunks of one response. */
+  readonly maxChunks?: number
 }
 
 interface BusSettings {
   readonly ringSize: number
   readonly maxQueued: number
+  readonly maxRingBytes?: number
   readonly epoch?: string
 }
 
@@ -44,37 +49,11 @@ const MAX_FRUITLESS = 2
 /** A long replay that needs only microtasks would starve concurrent checks, which would then fail as hung. */
 const BLOCKS_PER_TURN = 500
 
-/** Records every event, also those that the route publishes, and shows when the route reads the head for a snapshot. */
-class ObservedBus extends EventBus {
-  readonly published: BusEvent[] = []
-  onHeadRead: (() => void) | undefined
-  /** The number of `subscribe` calls. */
-  subscriptions = 0
-
-  override get lastEventId(): number {
-    this.onHeadRead?.()
-    return super.lastEventId
-  }
-
-  override subscribe(options?: SubscribeOptions): Subscription<Frame> {
-    this.subscriptions++
-    return super.subscribe(options)
-  }
-
-  override publish<Ignored = never>(
-    input: PublishInput,
-    options?: PublishArgument<Ignored>,
-  ): BusEvent | undefined {
-    const event = super.publish(input, options)
-    // By ID, since a nested publish returns first.
-    if (event) this.published[event.id - 1] = event
-    return event
-  }
-}
-
 export class EndpointRun {
   readonly bus: ObservedBus
   client: EndpointClient
+  /** Called with each event that the client reads, until its next disconnect. */
+  onEvent: ((event: BusEvent, block: WireBlock) => void) | undefined
   readonly #context: RunContext
   readonly #trial: Trial
   #route!: Route
@@ -164,14 +143,7 @@ export class EndpointRun {
     for (let fruitless = 0; ; ) {
       const before = client.audit.position.id
       const connection = this.#connection
-      for (let blocks = 1; this.#connection; blocks++) {
-        if (blocks % BLOCKS_PER_TURN === 0) await nextTurn()
-        if (client.isBehind) await this.#connection.receive()
-        else if (client.audit.position.id === undefined) {
-          if (!(await waitAtMost(FIRST_ID_PATIENCE_MS, this.#connection.receive()))) break
-        } else if (!(await this.#isReadable())) break
-        this.#readBlock()
-      }
+      await this.readResponse()
       fruitless = client.audit.position.id === before ? fruitless + 1 : 0
       if (!client.isBehind) break
       if (fruitless > MAX_FRUITLESS) {
@@ -184,23 +156,43 @@ export class EndpointRun {
     if (client.isBehind || this.bus.ended) client.audit.finish()
   }
 
-  publish(count: number, when = ''): void {
-    const { events } = this.#context
-    this.#trial.step(`publish ${countOf(count, 'event')}${when}`)
-    for (let left = count; left > 0; left--) {
-      const { length } = this.bus.published
-      const input = events ? (events[length % events.length] as PublishInput) : sampleEvent(length + 1)
-      const event = this.bus.publish(input)
-      if (this.bus.ended) throw new Violation('mismatch', 'the endpoint ended or closed the bus')
-      if (!event) throw invalidArgument(`events has an input that publish refuses: ${show(input)}`)
+  /** Reads until the client has caught up, or the response ends. */
+  async readResponse(): Promise<void> {
+    const client = this.client
+    for (let blocks = 1; this.#connection; blocks++) {
+      if (blocks % BLOCKS_PER_TURN === 0) await nextTurn()
+      if (client.isBehind) await this.#connection.receive()
+      else if (client.audit.position.id === undefined) {
+        if (!(await waitAtMost(FIRST_ID_PATIENCE_MS, this.#connection.receive()))) break
+      } else if (!(await this.#isReadable())) break
+      this.#readBlock()
     }
+  }
+
+  publish(count: number, when = ''): void {
+    this.#trial.step(`publish ${countOf(count, 'event')}${when}`)
+    for (let left = count; left > 0; left--) this.publishNext()
+  }
+
+  /** Publishes one event without recording a step. */
+  publishNext(): BusEvent {
+    const { events, sampleText } = this.#context
+    const { length } = this.bus.published
+    const input = events
+      ? (events[length % events.length] as PublishInput)
+      : sampleEvent(length + 1, sampleText)
+    const event = this.bus.publish(input)
+    if (this.bus.ended) throw new Violation('mismatch', 'the endpoint ended or closed the bus')
+    if (!event) throw invalidArgument(`events has an input that publish refuses: ${show(input)}`)
+    return event
   }
 
   async connect(isRacing = false): Promise<void> {
     const { response, begun } = await this.#request(isRacing)
     await begun
     // The response if it is there, or else its promise: a Node handler may send its headers only with the first event.
-    this.#connection = new EndpointConnection((await Promise.race([response, undefined])) ?? response)
+    const arrived = await Promise.race([response, undefined])
+    this.#connection = new EndpointConnection(arrived ?? response, this.#context.maxChunks)
     this.#lastConnection = this.#connection
   }
 
@@ -217,7 +209,11 @@ export class EndpointRun {
     this.disconnect()
     this.#lastConnection = undefined
     this.#disconnected = new AbortController()
-    const headers = { accept: 'text/event-stream', ...(cursor !== undefined && { 'last-event-id': cursor }) }
+    const headers = {
+      accept: 'text/event-stream',
+      ...this.#context.headers,
+      ...(cursor !== undefined && { 'last-event-id': cursor }),
+    }
     const prepared = this.#route(headers, this.#disconnected.signal)
     const exchange = (typeof prepared === 'function' ? prepared : await prepared)()
     afterCall?.()
@@ -237,6 +233,7 @@ export class EndpointRun {
   disconnect(): void {
     this.#disconnected.abort()
     this.#connection = undefined
+    this.onEvent = undefined
   }
 
   /** Reads until the condition holds or the response ends, but no longer than the trial's patience. */
@@ -256,6 +253,19 @@ export class EndpointRun {
     }
   }
 
+  /** Reads until the client has caught up, the response ends, or it brings no event for `quietMs`. */
+  async readUntilQuiet(quietMs: number): Promise<void> {
+    for (let blocks = 1, idle = 0; idle < MAX_BLOCKS_WITHOUT_ID && this.client.isBehind; blocks++) {
+      if (blocks % BLOCKS_PER_TURN === 0) await nextTurn()
+      const connection = this.#connection
+      if (!connection) return
+      if (connection.blocks.length === 0 && !(await waitAtMost(quietMs, connection.receive()))) return
+      idle = connection.blocks[0]?.id === undefined ? idle + 1 : 0
+      this.#trial.noteProgress()
+      this.#readBlock()
+    }
+  }
+
   /** Whether a block or the end of the response arrives soon. */
   async #isReadable(): Promise<boolean> {
     if (!this.#connection) return false
@@ -270,7 +280,9 @@ export class EndpointRun {
     const before = position.id ?? 0
     const block = this.#connection?.blocks.shift()
     if (this.#connection?.hasNoContent) this.client.knowsOfEnd = true
-    const type = block && this.client.take(block)?.type
+    const { id, type } = (block && this.client.take(block)) ?? {}
+    const event = this.bus.published[Number(id) - 1]
+    if (block && event && event.type === type) this.onEvent?.(event, block)
     if (type === 'snapshot') this.#context.subject.hasSentSnapshot = true
     if (!block || isLastFrame(type ?? '')) this.disconnect()
     if ((position.id ?? 0) > before) this.#trial.noteProgress()

@@ -1,9 +1,6 @@
 /* The time of one scenario of `checkBus`, which passes through a fake clock, in real time, or both. */
 
-import { waitAtMost } from './property.ts'
-
-// Taken at import, before a test fakes the clock.
-const { now: realNow } = Date
+import { realNow, waitAtMost } from './property.ts'
 
 /** Bounds on the milliseconds that have passed for the bus. */
 export interface Moment {

@@ -26,6 +26,7 @@ export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter
 
 // Taken at import, so that a subject that hangs still fails when a test has faked the clock.
 const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout, Date: RealDate } = globalThis
+export const { now: realNow } = RealDate
 
 /** The others belong to fast-check, and differ between its versions. */
 export const PARAMETER_RULES = {
@@ -40,6 +41,7 @@ const MIN_SHRINK_TIMEOUT_MS = 50
 /** A longer timer would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 const MAX_PATIENCE_MS = 5000
+export const POLL_MS = 2
 const MAX_REPORTED_STEPS = 40
 /** The timeout is counted in slices, so that a blocked event loop, as at a breakpoint, uses only one. */
 const TIMEOUT_SLICES = 10
@@ -130,6 +132,10 @@ export function waitAtMost(ms: number, promise: Promise<unknown>): Promise<boole
   })
 }
 
+export function pause(): Promise<boolean> {
+  return waitAtMost(POLL_MS, new Promise(() => {}))
+}
+
 export function nextTurn(): Promise<false> {
   return new Promise((resolve) => afterTurn(() => resolve(false)))
 }
@@ -138,8 +144,8 @@ export interface Property<Scenario> {
   readonly name: string
   readonly scenarios: Arbitrary<Scenario>
   readonly examples?: () => readonly Scenario[]
-  /** For the report of a strict check: its rule, and the `path` that selects it. */
-  readonly strict?: { readonly rule: string; readonly path: string }
+  /** For the report of a fixed scenario: its rule, and the `path` that selects it, which starts with its parameter's name. */
+  readonly fixed?: { readonly rule: string; readonly path: string }
   run(scenario: Scenario, trial: Trial): Promise<void>
 }
 
@@ -152,7 +158,7 @@ export function seedOf(parameters: CheckParameters): number {
 }
 
 export async function assertProperty<Scenario>(
-  { name, scenarios, examples = () => [], strict, run }: Property<Scenario>,
+  { name, scenarios, examples = () => [], fixed, run }: Property<Scenario>,
   parameters: CheckParameters,
 ): Promise<void> {
   if (typeof parameters !== 'object' || parameters === null)
@@ -194,7 +200,7 @@ export async function assertProperty<Scenario>(
   let path: string | undefined
   // Not `check`, which fast-check 5 lacks. So only the message has the path.
   await assert(property, settings as unknown as Parameters<[Scenario]>).catch((error) => {
-    path = strict?.path ?? /\bpath: "([\d:]+)"/.exec(error?.message)?.[1]
+    path = fixed?.path ?? /\bpath: "([\d:]+)"/.exec(error?.message)?.[1]
     if (failure) return
     const hint = 'If it skipped too many scenarios, check for `fc.pre` or empty `events`'
     throw createError('invalid_argument', `${name}: fast-check stopped. ${hint}.\n${error?.message}`, {
@@ -207,9 +213,9 @@ export async function assertProperty<Scenario>(
   const isLate = numRuns > Math.min(DEFAULT_NUM_RUNS, readConfigureGlobal().numRuns ?? Infinity)
   const repeat = isLate ? `{ seed: ${seed}, numRuns: ${numRuns} }` : `{ seed: ${seed} }`
   const report = [
-    `${name} failed ${strict ? 'a strict check' : `on run ${numRuns}`}. Repeat it with ${repeat}`,
+    `${name} failed ${fixed ? `a ${fixed.path.split(':')[0]} check` : `on run ${numRuns}`}. Repeat it with ${repeat}`,
     ...(path ? [`Run only this scenario with { seed: ${seed}, path: '${path}', endOnFailure: true }`] : []),
-    ...(strict ? [strict.rule] : []),
+    ...(fixed ? [fixed.rule] : []),
     ...steps.slice(0, MAX_REPORTED_STEPS).map((step, index) => `  ${index + 1}. ${step}`),
     `${code}: ${(error as Error | undefined)?.message ?? show(error)}`,
   ]
@@ -217,7 +223,7 @@ export async function assertProperty<Scenario>(
   throw createError(code, report.join('\n'), { cause, seed, path, steps, scenario })
 }
 
-/** Runs a strict check. Its steps are fixed, so there is nothing to repeat or shrink. */
+/** Runs a fixed scenario, which has nothing to repeat or shrink. */
 export function assertOnce<Scenario>(
   property: Property<Scenario>,
   parameters: CheckParameters,

@@ -181,8 +181,8 @@ export function historyScenarios(): ModelScenario[] {
 }
 
 /** The text has a line break and multi-byte characters, which careless encoders damage. */
-export function sampleEvent(n: number): { type: string; data: unknown } {
-  return { type: 'message', data: { n, text: 'é\n🙂' } }
+export function sampleEvent(n: number, text = 'é\n🙂'): { type: string; data: unknown } {
+  return { type: 'message', data: { n, text } }
 }
 
 export function checkArbitrary<T>(name: string, value: Arbitrary<T>): Arbitrary<T> {

@@ -2,11 +2,11 @@
 
 import { idIn } from './endpoint-client.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
-import { nextTurn, waitAtMost } from './property.ts'
+import { nextTurn, pause } from './property.ts'
 import { countOf } from './values.ts'
 import { Violation } from './violation.ts'
 
-interface StrictCheck {
+export interface FixedCheck {
   /** Heads the report of a failure. */
   readonly rule: string
   /** As the `path` parameter, selects this check alone. */
@@ -22,10 +22,9 @@ const BUS = { ringSize: 20_000, maxQueued: 256 }
 const MISSED_EVENTS = 300
 /** A route may keep a few shared subscriptions, but not one for each client. */
 const CLIENTS = 5
-const POLL_MS = 2
 const MAX_RECONNECTS = 3
 
-export const STRICT_CHECKS: readonly StrictCheck[] = [
+export const STRICT_CHECKS: readonly FixedCheck[] = [
   // First, since a silent cap could also fail one of the others, under the wrong rule.
   {
     rule: 'A long replay or a burst must arrive in full, unless state_resync_required or a snapshot covers the rest.',
@@ -149,13 +148,13 @@ async function checkUnsubscribe(context: RunContext): Promise<void> {
   /** A handler may subscribe after it has responded, or not at all. */
   async function untilSubscribed(): Promise<void> {
     await nextTurn()
-    for (let polls = 0; polls < 10 && run.bus.subscriptions === subscriptions; polls++) await pause()
-    subscriptions = run.bus.subscriptions
+    for (let polls = 0; polls < 10 && run.bus.subscriptions.length === subscriptions; polls++) await pause()
+    subscriptions = run.bus.subscriptions.length
   }
   async function requireRelease(when: string, connectAndLeave: () => Promise<void>): Promise<void> {
     const baseline = run.bus.subscriberCount
     const kept = (): number => run.bus.subscriberCount - baseline
-    subscriptions = run.bus.subscriptions
+    subscriptions = run.bus.subscriptions.length
     const { steps } = context.trial
     const stepCount = steps.length
     for (let client = 0; client < CLIENTS; client++) await connectAndLeave()
@@ -228,8 +227,4 @@ async function connectAndCatchUp(run: EndpointRun, { trial }: RunContext): Promi
 /** Enough for some events to pass the filter. */
 function countToPublish({ events, expectations }: RunContext): number {
   return expectations.filter ? Math.min(events?.length ?? Infinity, MISSED_EVENTS) : 3
-}
-
-function pause(): Promise<boolean> {
-  return waitAtMost(POLL_MS, new Promise(() => {}))
 }

@@ -20,7 +20,7 @@ const CJS = IMPORTS.map(([names, from]) => `const ${names} = require('${from}')`
 const SUITE = `
 const parameters = { seed: 1, numRuns: 20, timeout: 10_000 }
 test('bus', () => checkBus((options) => new EventBus(options), parameters))
-test('endpoint', () => checkEndpoint((bus) => (request) => sseResponse(bus, request), parameters))
+test('endpoint', () => checkEndpoint((bus) => (request) => sseResponse(bus, request), { ...parameters, backpressure: true }))
 test('consumer', () => checkConsumer({
   events: array(record({ type: constant('row'), data: record({ n: nat() }) })),
   async consume(fetch) {

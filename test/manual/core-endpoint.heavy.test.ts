@@ -8,8 +8,8 @@ import type { EventBus } from '../../src/index.ts'
 import { checkEndpoint } from '../../src/testing/index.ts'
 import { createApp, createHandler } from './own-endpoint.ts'
 
-test('the endpoint from the core passes the strict checks', async () => {
-  await expect(checkEndpoint(createHandler, { strict: true })).resolves.toBeUndefined()
+test('the endpoint from the core passes the strict and backpressure checks', async () => {
+  await expect(checkEndpoint(createHandler, { strict: true, backpressure: true })).resolves.toBeUndefined()
 })
 
 test.each([
@@ -19,6 +19,7 @@ test.each([
   const check = checkEndpoint((bus) => express().use(compression()).get('/events', createRoute(bus)), {
     seed: 1,
     numRuns: 10,
+    backpressure: true,
     timeout: 10_000,
     endOnFailure: true,
   })

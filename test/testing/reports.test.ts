@@ -103,3 +103,13 @@ describe('a route of channels', () => {
     await expect(checkEndpoint(route('attic'), quick)).rejects.toThrow('refused a channel')
   })
 })
+
+test.each([401, 404, 500])(
+  'only a 404 is explained by the URL that the check requests: %i',
+  async (status) => {
+    const error = await checkEndpoint(() => () => new Response(null, { status }), quick).catch(
+      (error) => error,
+    )
+    expect([error.code, error.message.includes('GET /events')]).toEqual(['bad_response', status === 404])
+  },
+)

@@ -1,0 +1,32 @@
+import { describe, expect, test } from 'vitest'
+import { disconnectsAt, ignores, KINDS, loop, type Send, verdictOf, waits } from './backpressure-routes.ts'
+
+const BUFFER = { backpressure: { maxBufferedBytes: 100_000 }, path: 'backpressure:buffer' }
+const skips: Send = (sink, frame) => sink.buffered() > 50_000 || sink.write(frame)
+
+describe.each(KINDS)('a %s route', (_, route) => {
+  test.each([
+    ['waits', waits, /^passed$/],
+    ['disconnects at the limit', disconnectsAt(100_000), /^passed$/],
+    ['ignores a full buffer', ignores, /^mismatch: the route never waited/],
+    ['skips events', skips, /^silent_gap: the route skipped events/],
+  ])('that %s', async (_, send, verdict) => {
+    expect(await verdictOf(route(loop(send)), BUFFER)).toMatch(verdict)
+  })
+
+  test.each([undefined, false])('may ignore a full buffer with backpressure: %s', async (backpressure) => {
+    expect(await verdictOf(route(loop(ignores)), { backpressure })).toBe('passed')
+  })
+})
+
+test.each(
+  [
+    null,
+    1,
+    'yes',
+    [],
+    ...[0, -1, 1.5, '5', Number.NaN, Infinity].map((maxBufferedBytes) => ({ maxBufferedBytes })),
+  ].map((value) => [value]),
+)('backpressure: %o is invalid', async (backpressure) => {
+  expect(await verdictOf(() => () => new Response(), { backpressure } as never)).toBe('invalid_argument')
+})
