@@ -7,6 +7,7 @@
 
 import type { Subscription } from '../core/bus-like.ts'
 import { sizeOf, utf8Length } from '../core/encoding-cache.ts'
+import type { BusEvent } from '../core/event.ts'
 import type { WireBlock } from './endpoint-connection.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
 import { nextTurn, POLL_MS, pause, realNow } from './property.ts'
@@ -161,9 +162,11 @@ export class BufferFiller {
   #publishBatch(isDone = () => this.run.bus.lastEventId >= MAX_EVENTS): void {
     const { smallestQueue } = this.run.bus
     const { filter } = this.#context.expectations
-    let events = Math.min(BATCH.events, Math.floor(smallestQueue.events / 2) || 1)
+    const maxEvents = Math.min(BATCH.events, Math.floor(smallestQueue.events / 2))
     let bytes = Math.min(BATCH.bytes, smallestQueue.bytes / 2)
-    while (events-- > 0 && bytes > 0 && !isDone()) {
+    for (let count = 0; !isDone(); count++) {
+      if (count > 0 && (count >= maxEvents || sizeOf({ v: 1, ...this.run.nextInput } as BusEvent) > bytes))
+        return
       const event = this.run.publishNext()
       const size = sizeOf(event)
       bytes -= size

@@ -174,13 +174,15 @@ export class EndpointRun {
     for (let left = count; left > 0; left--) this.publishNext()
   }
 
-  /** Publishes one event without recording a step. */
-  publishNext(): BusEvent {
+  get nextInput(): PublishInput {
     const { events, sampleText } = this.#context
     const { length } = this.bus.published
-    const input = events
-      ? (events[length % events.length] as PublishInput)
-      : sampleEvent(length + 1, sampleText)
+    return events ? (events[length % events.length] as PublishInput) : sampleEvent(length + 1, sampleText)
+  }
+
+  /** Publishes one event without recording a step. */
+  publishNext(): BusEvent {
+    const input = this.nextInput
     const event = this.bus.publish(input)
     if (this.bus.ended) throw new Violation('mismatch', 'the endpoint ended or closed the bus')
     if (!event) throw invalidArgument(`events has an input that publish refuses: ${show(input)}`)

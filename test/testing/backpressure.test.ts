@@ -1,3 +1,4 @@
+import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { disconnectsAt, ignores, KINDS, loop, type Send, verdictOf, waits } from './backpressure-routes.ts'
 
@@ -12,6 +13,14 @@ describe.each(KINDS)('a %s route', (_, route) => {
     ['skips events', skips, /^silent_gap: the route skipped events/],
   ])('that %s', async (_, send, verdict) => {
     expect(await verdictOf(route(loop(send)), BUFFER)).toMatch(verdict)
+  })
+
+  test('that ignores a full buffer is not saved by an overflow of its queue', async () => {
+    const events = fc.constant(
+      [10_000, 10_000, 60_000].map((size) => ({ type: 'page', data: 'x'.repeat(size) })),
+    )
+    const factory = route(loop(ignores, { maxQueuedBytes: 65_536 }))
+    expect(await verdictOf(factory, { ...BUFFER, events })).toMatch(/^mismatch: the route never waited/)
   })
 
   test.each([undefined, false])('may ignore a full buffer with backpressure: %s', async (backpressure) => {
