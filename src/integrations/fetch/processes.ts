@@ -2,7 +2,7 @@
  * Notices when another process has died, and ends the runs whose handlers it ran.
  *
  * While a process has runs that are not over, it gives a sign of life every 1.5 seconds, on one bus for all runs. A process is lost
- * when three of our own signs have come back since its last one. This counts signs, not seconds: while the bus is away, no signs
+ * when five of our own signs have come back since its last one. This counts signs, not seconds: while the bus is away, no signs
  * come back, and no process is taken for dead.
  */
 
@@ -12,7 +12,8 @@ import { after } from '../../util/timer.ts'
 import type { Run } from './run.ts'
 
 const SIGN_EVERY_MS = 1500
-const SIGNS_UNTIL_LOST = 3
+/** Fewer would take a 3 s outage of one process for its death, and more would exceed the documented 10 s. */
+const SIGNS_UNTIL_LOST = 5
 
 export class Processes {
   readonly #processId: string

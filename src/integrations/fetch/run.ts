@@ -389,8 +389,8 @@ export class Run {
       const { how, length = this.written } = data as { how: RunEnd; length?: number }
       // The backend has lost the last bytes.
       if (how === 'complete' && length !== this.written) this.endWith('bytes_gone')
-      // Other processes take this one for dead while it cannot reach the log.
-      else if (how !== 'writer_lost' || this.isRemote) this.endWith(how)
+      // Other processes take this one for dead while it cannot reach the log. Only its own verdict names the writer.
+      else if (how !== 'writer_lost' || this.isRemote || writer) this.endWith(how)
     } else {
       if (type === 'claim') this.claim ??= data
       if (type === 'cancel') this.cancels = [...this.cancels, data].slice(-MAX_CANCELS)

@@ -192,7 +192,13 @@ export class Runs {
     await Promise.all(written.map((run) => run.finish('writer_lost')))
     if (!this.#openLog) return
     this.#isDrained = true
-    for (const run of this.#idle.keys()) this.#drop(run)
+    for (const run of this.#idle.keys()) this.#closeLog(run)
+  }
+
+  /** An ended run keeps its bytes, since a response joins its run only when its body is read. Any other needs its log. */
+  #closeLog(run: Run): void {
+    if (run.end) run.log.close()
+    else this.#drop(run)
   }
 
   async #open(id: string): Promise<Run> {
@@ -247,9 +253,10 @@ export class Runs {
   #rest(run: Run): void {
     this.#used.delete(run)
     if (this.#used.size === 0) this.#quiet.tell()
+    if (this.#isDrained && !run.isClosed) this.#closeLog(run)
     if (run.isClosed) return
     const hasState = run.claim || run.end || (run.cancels.length > 0 && !run.isShared)
-    if (this.#isDrained || !hasState) {
+    if (!hasState) {
       this.#drop(run)
       return
     }

@@ -122,6 +122,58 @@ test('a reader learns within ten seconds that the process of the handler has die
   expect(onFailure).toHaveBeenCalledWith('writer_lost')
 })
 
+test('a process whose heartbeats pause for 6 s, as around an outage of 3 s, is not taken for dead', async () => {
+  const { open } = backend()
+  const { calls, handler } = scripted()
+  let isCutOff = false
+  async function openUnreliable(id: string) {
+    const bus = await open(id)
+    return {
+      ...bus,
+      publish: (input) => (isCutOff ? Promise.reject(new Error('down')) : bus.publish(input)),
+    } as BusLike
+  }
+  await resumable(handler, { open: openUnreliable })(keyed())
+  const read = outcome(resumable(handler, { open })(keyed())).catch(({ code }) => code)
+  await vi.advanceTimersByTimeAsync(3100)
+  isCutOff = true
+  await vi.advanceTimersByTimeAsync(5800)
+  isCutOff = false
+  calls[0]?.write('whole')
+  calls[0]?.end()
+  await vi.advanceTimersByTimeAsync(2000)
+  expect(await read).toBe('200 whole')
+})
+
+test('a drained process serves a complete run, also after it has closed its log', async () => {
+  const log = backend()
+  const openLogs = new Set<string>()
+  async function open(id: string) {
+    if (id !== 'processes') openLogs.add(id)
+    return { ...(await log.open(id)), close: () => void openLogs.delete(id) }
+  }
+  const route = resumable(() => new Response('whole'), { open, keepMs: 5000 })
+  expect(await outcome(route(keyed()))).toBe('200 whole')
+  await route.drain(Infinity)
+  for (const source of ['memory', 'the log']) {
+    const response = await route(keyed())
+    expect([openLogs.size, await response.text()], `from ${source}`).toEqual([0, 'whole'])
+    await vi.advanceTimersByTimeAsync(5000)
+  }
+})
+
+test('a drained process reports writer_lost for a run that it has ended, from memory and from the log', async () => {
+  const { calls, handler } = scripted()
+  const route = resumable(handler, { open: backend().open, keepMs: 5000 })
+  await route(keyed())
+  calls[0]?.write('half')
+  await Promise.all([route.drain(100), vi.advanceTimersByTimeAsync(100)])
+  for (const ms of [0, 5000]) {
+    await vi.advanceTimersByTimeAsync(ms)
+    expect(await outcome(route(keyed({ range: 'bytes=4-' })))).toBe('410 writer_lost')
+  }
+})
+
 test.each(['immediately', 'later'])(
   'a process whose subscription to heartbeats fails %s closes that bus, and listens on a new one',
   async (when) => {
