@@ -82,15 +82,15 @@ export class GroupCommit {
     }
   }
 
-  /** Like `run`, for the first sync of a bus. */
-  async open(call: Call<OpenName>): Promise<string> {
+  /** Like `run`, for the first sync of a bus. `suffix` continues the SQL expression of a call that is sent alone. */
+  async open(call: Call<OpenName>, suffix?: string): Promise<string> {
     const { request, limits } = this.#database
     // A single open gains nothing from a group, and a new log would cost it a second round trip.
     const wouldWait = this.#openingCount++ > 0 && limits.writes.isFull
     const joins = wouldWait || (call[0] === 'sync_and_hold' && this.#publishingCount > 0)
     try {
       const result = joins ? await this.#openInGroup(call) : undefined
-      return result ?? (await limits.writes.run(() => sendAlone(call, request), joins))
+      return result ?? (await limits.writes.run(() => sendAlone(call, request, suffix), joins))
     } finally {
       this.#openingCount--
     }
@@ -104,9 +104,9 @@ export class GroupCommit {
   }
 }
 
-async function sendAlone([name, ...values]: Call, query: Query): Promise<string> {
+async function sendAlone([name, ...values]: Call, query: Query, suffix = ''): Promise<string> {
   const [[json] = []] = await query(
-    `select resumable_bus.${name}(${values.map((_, at) => `$${at + 1}`).join(', ')})`,
+    `select resumable_bus.${name}(${values.map((_, at) => `$${at + 1}`).join(', ')})${suffix}`,
     values,
   )
   return json as string

@@ -54,7 +54,7 @@ export type CheckedPostgresOptions = ReturnType<typeof checkPostgresOptions>
 /** Throws `TypeError` or `RangeError` naming the option. */
 export function checkPostgresOptions(options: PostgresBusOptions) {
   const { pool, listenPool = pool, key, prefix, ttlMs } = readOptions(options, POSTGRES_RULES)
-  const { ringSize, maxRingBytes, maxEventBytes, schemas, readOnly, checkIntervalMs } =
+  const { ringSize, hasDefaultRingSize, maxRingBytes, maxEventBytes, schemas, readOnly, checkIntervalMs } =
     checkLogOptions(options)
   return {
     pool: pinPool(checkPool('pool', pool)),
@@ -62,6 +62,7 @@ export function checkPostgresOptions(options: PostgresBusOptions) {
     key: checkKey('key', key, prefix),
     ttlMs: effectiveTtl(ttlMs),
     ringSize,
+    hasDefaultRingSize,
     maxRingBytes,
     maxEventBytes,
     schemas,

@@ -2,6 +2,7 @@
 
 import { freshEpoch } from '../../core/options.ts'
 import type { AsyncContext } from '../../util/async-context.ts'
+import { noticeShrinkingLog } from '../../util/shrink-notice.ts'
 import type { Driver } from '../log/backend.ts'
 import type { CheckQueue } from '../log/check-queue.ts'
 import { Renewals } from '../log/expiry.ts'
@@ -29,6 +30,13 @@ type ListedStateRow = [name: string, epoch: string, lastEventId: string]
 
 /** About 3,000 years. PostgreSQL's timestamps end before `Number.MAX_SAFE_INTEGER` milliseconds have passed. */
 const MAX_INTERVAL_MS = 1e14
+
+/** Opening trims the log. A stable function uses the statement's snapshot, so `inspect` still sees the log as it was before. */
+const WITH_EARLIER_BOUNDS = `::jsonb || jsonb_build_object('earlier', resumable_bus.inspect($1, '', 0, '', null, null))`
+
+interface SyncResult extends LogBounds {
+  readonly earlier?: LogBounds | null
+}
 
 export class PostgresLog implements Driver {
   readonly backendName = 'PostgreSQL'
@@ -91,22 +99,32 @@ export class PostgresLog implements Driver {
 
   /** The database names the epochs, since SQL publishers create logs too. */
   async sync(
-    { epoch, lastId, dedupKey }: LogPosition,
+    seen: LogPosition,
     _freshEpoch: string,
     maxBytes: number,
     maxAgeMs?: number,
   ): Promise<LogBounds> {
-    const { ringSize, ttlMs } = this.#options
+    const { earlier, ...bounds } = await this.#sync(seen, maxBytes, maxAgeMs)
+    if (earlier) noticeShrinkingLog(this.#options.key, earlier, { supportsReadOnly: true })
+    return bounds
+  }
+
+  async #sync(
+    { epoch, lastId, dedupKey }: LogPosition,
+    maxBytes: number,
+    maxAgeMs?: number,
+  ): Promise<SyncResult> {
+    const { ringSize, hasDefaultRingSize, ttlMs } = this.#options
+    const suffix = epoch === '' && hasDefaultRingSize ? WITH_EARLIER_BOUNDS : ''
     const values = [epoch, lastId, dedupKey, maxEntriesOf(ringSize), byteLimitOf(maxBytes), intervalOf(ttlMs)]
     if (maxAgeMs) await this.#requireHistory('maxAgeMs')
     if (epoch === '' && (await this.#hasRevision(GROUP_REVISION))) {
-      if (ttlMs === 0) return this.#open('sync_with_age', ...values, intervalOf(maxAgeMs))
+      if (ttlMs === 0) return this.#open('sync_with_age', [...values, intervalOf(maxAgeMs)], suffix)
       this.#holder ??= freshEpoch()
       const bounds = await this.#open<LogBounds>(
         'sync_and_hold',
-        ...values,
-        intervalOf(maxAgeMs),
-        this.#holder,
+        [...values, intervalOf(maxAgeMs), this.#holder],
+        suffix,
       )
       this.#renewals.start()
       return bounds
@@ -116,7 +134,7 @@ export class PostgresLog implements Driver {
     const sync = (): Promise<LogBounds> =>
       setsAge
         ? this.#json(
-            'select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)',
+            `select resumable_bus.sync_with_age($1, $2, $3, $4, $5, $6, $7, $8)${suffix}`,
             ...values,
             intervalOf(maxAgeMs),
           )
@@ -140,7 +158,7 @@ export class PostgresLog implements Driver {
   ): Promise<InspectedLog | null> {
     await this.#requireHistory('readOnly')
     const values = [epoch, lastId, dedupKey, byteLimitOf(maxBytes), intervalOf(maxAgeMs)]
-    if (epoch === '') return this.#open('inspect', ...values)
+    if (epoch === '') return this.#open('inspect', values)
     return this.#read(() => this.#json('select resumable_bus.inspect($1, $2, $3, $4, $5, $6)', ...values))
   }
 
@@ -297,9 +315,9 @@ export class PostgresLog implements Driver {
     )
   }
 
-  async #open<T>(name: OpenName, ...values: unknown[]): Promise<T> {
+  async #open<T>(name: OpenName, values: unknown[], suffix?: string): Promise<T> {
     return JSON.parse(
-      await this.#send((database) => database.calls.open([name, this.#options.key, ...values])),
+      await this.#send((database) => database.calls.open([name, this.#options.key, ...values], suffix)),
     )
   }
 

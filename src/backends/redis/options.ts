@@ -48,13 +48,14 @@ export type CheckedRedisOptions = ReturnType<typeof checkRedisOptions>
 export function checkRedisOptions(options: RedisBusOptions) {
   const { client, key, prefix, ttlMs } = readOptions(options, REDIS_RULES)
   checkClient(client)
-  const { checkIntervalMs, readOnly } = checkLogOptions(options)
+  const { checkIntervalMs, readOnly, hasDefaultRingSize } = checkLogOptions(options)
   return {
     client,
     key: checkPrefixedKey('key', key, keyPrefixOf(client) + prefix, checkKeyLimits),
     ttlMs: readOnly ? 0 : effectiveTtl(ttlMs),
     checkIntervalMs,
     readOnly,
+    hasDefaultRingSize,
   }
 }
 

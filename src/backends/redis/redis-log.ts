@@ -1,6 +1,7 @@
 /* The `SharedLog` of one bus: a Redis Stream. Whatever must be atomic is in the Lua scripts. */
 
 import { captureContext } from '../../util/async-context.ts'
+import { noticeShrinkingLog } from '../../util/shrink-notice.ts'
 import type { Driver } from '../log/backend.ts'
 import { inBackground } from '../log/background.ts'
 import { Renewals } from '../log/expiry.ts'
@@ -115,10 +116,11 @@ export class RedisLog implements Driver {
 
   async sync(seen: LogPosition, freshEpoch: string, maxBytes: number, maxAgeMs = 0): Promise<LogBounds> {
     const { epoch, lastId, dedupKey } = seen
-    const { ttlMs } = this.#options
+    const { key, ttlMs, hasDefaultRingSize } = this.#options
     this.#stream.needsTimes ||= maxAgeMs > 0
     const reply = this.#run('sync', freshEpoch, epoch, lastId, dedupKey, ttlMs, capOf(maxBytes), maxAgeMs)
     const bounds = (await this.#follow(reply)) as LogBounds
+    if (epoch === '' && hasDefaultRingSize) noticeShrinkingLog(key, bounds, { supportsReadOnly: true })
     if (this.#renewals.start()) {
       if (bounds.epoch === freshEpoch && bounds.lastId === 0) this.#states.onStreamCreated()
       else void this.#states.renew()

@@ -17,6 +17,7 @@ import type { PublishArgument } from '../../core/publish-options.ts'
 import type { EventRing } from '../../core/ring.ts'
 import { checkTrim, type TrimOptions } from '../../core/trim.ts'
 import type { StateKeeper, StateText } from '../../extensions/snapshot/state-keeper.ts'
+import { noticeShrinkingLog } from '../../util/shrink-notice.ts'
 import { Archive, ArchiveReplay } from './archive.ts'
 import { olderCopy } from './delete-events.ts'
 import { SqliteBusError } from './errors.ts'
@@ -54,7 +55,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
   #received = 0
 
   /** @internal Use `createSqliteBus`. */
-  constructor({ source, key, ttlMs, durability, bus }: CheckedSqliteOptions) {
+  constructor({ source, key, ttlMs, durability, bus, hasDefaultRingSize }: CheckedSqliteOptions) {
     const file = EventFile.open(source, durability)
     const maxAgeMs = bus.maxAgeMs < Infinity ? bus.maxAgeMs : 0
     if (maxAgeMs > 0 && !file.trim) throw olderCopy('maxAgeMs', `has opened ${file.name}`)
@@ -104,6 +105,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
       throw error
     }
     if (hasEnded) super.end()
+    if (hasDefaultRingSize) noticeShrinkingLog(key, { firstId, lastId }, { supportsReadOnly: false })
   }
 
   /** Passes the events through the ring, and archives all but the newest. */

@@ -71,6 +71,7 @@ export function checkSqliteOptions(options: SqliteBusOptions) {
   }
   return {
     bus: checkStoredBusOptions(options),
+    hasDefaultRingSize: options.ringSize === undefined,
     source: (database ?? file) as SqliteDatabase | string,
     key,
     ttlMs: ttlMs > Number.MAX_SAFE_INTEGER / 2 ? 0 : ttlMs,
