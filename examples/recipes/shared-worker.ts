@@ -12,7 +12,7 @@ export interface SharedTask {
   /** The worker's row in the table `cursors`. Use each name with only one bus. */
   name: string
   handle(event: BusEvent): Promise<void>
-  /** Makes up for lost events, for example by reindexing your tables. Must cover all events up to its start. */
+  /** Makes up for lost events, for example by reindexing your tables. Must cover all events published before the call. */
   rebuild(): Promise<void>
 }
 

@@ -5,7 +5,7 @@ export interface Task {
   loadCursor(): Promise<string | undefined>
   saveCursor(cursor: string): Promise<void>
   handle(event: BusEvent): Promise<void>
-  /** Makes up for lost events, for example by reindexing your tables. Must cover all events up to its start. */
+  /** Makes up for lost events, for example by reindexing your tables. Must cover all events published before the call. */
   rebuild(): Promise<void>
 }
 

@@ -1,6 +1,6 @@
 /** The workers of docs/guides/handlers.md with their cursor in a table, as printed. */
-
 import * as crypto from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import * as timers from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { handleEvents, waitForHandlers } from '../../src/extensions/router/index.ts'
@@ -86,5 +86,21 @@ describeWithDatabases('the shared worker', (databases) => {
     await bus.end()
     await runSharedWorker(bus, { pool, name: 'payments', handle, rebuild: () => charged.push(0) }, never)
     expect(charged).toEqual([1, 2, 3, 4, 4, 5, 6])
+  })
+
+  test('repeats nothing after a failed deploy, once its row is deleted', async () => {
+    const page = readFileSync(new URL(`../../docs/${PAGE}`, import.meta.url), 'utf8')
+    const url = await migrated()
+    const [{ bus }, pool] = [await node(url), poolOf(url)]
+    const charged: number[] = []
+    const handle = async ({ id }: root.BusEvent) => void charged.push(id)
+    await startAtNewest(bus, pool, 'payments')
+    await publish(bus, 3) // the old handler has these
+    await pool.query(/`(delete from cursors.*?)`/.exec(page)?.[1] ?? '')
+    await startAtNewest(bus, pool, 'payments')
+    await publish(bus, 1)
+    await bus.end()
+    await runSharedWorker(bus, { pool, name: 'payments', handle, rebuild: () => charged.push(0) }, never)
+    expect(charged).toEqual([4])
   })
 })
