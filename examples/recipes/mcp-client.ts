@@ -14,8 +14,10 @@ export async function connect() {
   const client = new Client({ name: 'mine', version: '1.0.0' })
   client.onerror = (error) => {
     // 404: the session is gone. 400: so are messages that this client missed, and their stream cannot resume.
-    const { code } = error as { code?: unknown }
-    if (code === 404 || code === 400) void client.close() // pending calls reject; then `connect()` again
+    const { code, status = code } = error as { code?: unknown; status?: unknown } // 1.x has it in `code`
+    // After its last retry, the SDK stays open but receives nothing. That error has no code.
+    const hasGivenUp = error.message.startsWith('Maximum reconnection attempts')
+    if (status === 404 || status === 400 || hasGivenUp) void client.close() // pending calls reject; then `connect()` again
   }
   await client.connect(transport)
   return client

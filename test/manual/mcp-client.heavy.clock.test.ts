@@ -1,0 +1,100 @@
+/** The client of docs/integrations/mcp.md, as printed, on both versions of the SDK. */
+
+import { readFileSync } from 'node:fs'
+import * as sdk2 from '@modelcontextprotocol/client'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
+import { McpServer, WebStandardStreamableHTTPServerTransport } from '@modelcontextprotocol/server'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { createEventStore } from '../../src/integrations/mcp/index.ts'
+import { passWithTurns } from '../support/clock.ts'
+import { evaluate, recipeFile } from '../support/manual/printed.ts'
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] }))
+afterEach(() => {
+  vi.useRealTimers()
+  vi.restoreAllMocks()
+})
+
+const page = readFileSync(new URL('../../docs/integrations/mcp.md', import.meta.url), 'utf8')
+const timeout = Number(/\btimeout: ([\d_]+)/.exec(page)?.[1]?.replaceAll('_', ''))
+const RESULT = { content: [{ type: 'text' as const, text: 'the result' }] }
+
+interface AnyClient {
+  onclose(): void
+  close(): Promise<void>
+  callTool(...args: unknown[]): Promise<unknown>
+}
+
+describe.each([
+  ['1.x', { Client, StreamableHTTPClientTransport }, [undefined, { timeout }]],
+  ['2.x', sdk2, [{ timeout }]],
+])('on SDK %s, the client', (_, sdk, callOptions) => {
+  async function start() {
+    const server = new McpServer({ name: 'test', version: '1' })
+    server.registerTool(
+      'work',
+      {},
+      () => new Promise<typeof RESULT>((resolve) => setTimeout(resolve, 3000, RESULT)),
+    )
+    const transport = new WebStandardStreamableHTTPServerTransport({
+      sessionIdGenerator: () => 'one',
+      eventStore: createEventStore(),
+    })
+    await server.connect(transport)
+    onTestFinished(() => server.close())
+
+    let path = new AbortController()
+    const serve: typeof fetch = async (url, init) => {
+      const response = await transport.handleRequest(new Request(url, init))
+      return new Response(
+        response.body?.pipeThrough(new TransformStream(), { signal: path.signal }),
+        response,
+      )
+    }
+    const network = vi.spyOn(globalThis, 'fetch').mockImplementation(serve)
+    /** Without a status, connections are refused. */
+    async function outage(ms: number, status?: number) {
+      if (status) network.mockImplementation(async () => new Response(null, { status }))
+      else network.mockRejectedValue(new TypeError('fetch failed'))
+      path.abort(new TypeError('terminated'))
+      await passWithTurns(ms)
+      path = new AbortController()
+      network.mockImplementation(serve)
+    }
+
+    const client = await evaluate<{ connect(): Promise<AnyClient> }>(recipeFile('mcp-client.ts'), {
+      '@modelcontextprotocol/sdk/client/index.js': sdk,
+      '@modelcontextprotocol/sdk/client/streamableHttp.js': sdk,
+    }).connect()
+    client.onclose = vi.fn()
+    onTestFinished(() => client.close())
+    await passWithTurns(0)
+    return { client, outage }
+  }
+
+  test.each([undefined, 502])('gets its result after nearly nine minutes (status %s)', async (status) => {
+    const { client, outage } = await start()
+    const result = client.callTool({ name: 'work' }, ...callOptions).catch((error) => error)
+    await passWithTurns(0)
+    await outage(0.95 * 540_000, status)
+    await passWithTurns(100_000)
+    expect(await result).toEqual(RESULT)
+    expect(client.onclose).not.toHaveBeenCalled()
+  })
+
+  test.each([
+    ['its last retry', 600_000, undefined],
+    ['a 404', 1000, 404],
+    ['a 400', 1000, 400],
+  ])('closes once after %s', async (_, ms, status) => {
+    const { client, outage } = await start()
+    const result = client.callTool({ name: 'work' }, ...callOptions).catch((error) => error)
+    await passWithTurns(0)
+    await outage(ms, status)
+    expect(client.onclose).toHaveBeenCalledOnce()
+    await passWithTurns(600_000)
+    expect(client.onclose).toHaveBeenCalledOnce()
+    expect(await result).toBeInstanceOf(Error)
+  })
+})
