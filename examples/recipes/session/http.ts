@@ -36,8 +36,9 @@ function begin(user: string): string {
   const id = randomUUID()
   const key = keyOf(user, id)
   const bus = new EventBus({ onDiagnostic: console.warn })
-  const session = sessions.create({ id: key, bus, graceMs: 30_000, onClose: () => open.delete(key) })
-  open.set(key, { bus, attachTimeout: setTimeout(() => session.close(), 30_000).unref() })
+  // A minute covers an outage of 30 s, plus the client's retry delay.
+  const session = sessions.create({ id: key, bus, graceMs: 60_000, onClose: () => open.delete(key) })
+  open.set(key, { bus, attachTimeout: setTimeout(() => session.close(), 60_000).unref() })
   void work(bus, session)
   return id
 }

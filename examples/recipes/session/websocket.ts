@@ -7,7 +7,7 @@ import { type ResumableSession, SessionRegistry, wsTransport } from 'resumable-b
 import { WebSocket, WebSocketServer } from 'ws'
 
 const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
-const keyOf = (user: string, id: string | null) => JSON.stringify([user, id])
+const keyOf = (user: string, id: string) => JSON.stringify([user, id])
 
 const sessions = new SessionRegistry({ maxSessions: 1000 })
 const server = new WebSocketServer({ port: 0, host: '127.0.0.1', maxPayload: 65_536 })
@@ -17,9 +17,10 @@ server.on('connection', (socket, req) => {
   const user = userOf(req)
   if (!user) return socket.close(4000, 'unauthorized')
   const query = new URLSearchParams(`${req.url}`.split('?')[1])
-  const session =
-    sessions.get(keyOf(user, query.get('session'))) ?? (sessions.size < 1000 && begin(user, socket))
-  if (!session) return socket.close(1013)
+  const id = query.get('session')
+  if (!id && sessions.size >= 1000) return socket.close(1013)
+  const session = id ? sessions.get(keyOf(user, id)) : begin(user, socket)
+  if (!session) return socket.close(4000, 'gone') // a new session would repeat the work
   const cursor = parseCursor(query.get('cursor'))
   session.attach(wsTransport(socket), { lastEventId: cursor?.id, epoch: cursor?.epoch })
 })
@@ -31,6 +32,7 @@ function begin(user: string, socket: WebSocket): ResumableSession {
   const session = sessions.create({
     id: keyOf(user, sessionId),
     bus,
+    graceMs: 60_000,
     // Control frames such as state_resync_required have no ID.
     translate: ({ id, type, data }) =>
       id === undefined ? { type, data } : { word: data, cursor: cursorOf(id) },
@@ -56,6 +58,7 @@ let cursor = ''
 function connect() {
   const { port } = server.address() as { port: number }
   const socket = new WebSocket(`ws://127.0.0.1:${port}/?session=${session}&cursor=${cursor}`)
+  socket.on('error', ({ message }) => console.warn(message)) // 'close' follows, and retries
   socket.on('message', (text) => {
     const message = JSON.parse(`${text}`)
     session = message.session ?? session

@@ -27,8 +27,9 @@ export interface SessionOptions<Bus extends BusLike = BusLike> {
   bus: Bus
   /**
    * How many milliseconds the session waits for a new transport after a disconnect, before it closes with `expired`.
-   * Must exceed the client's retry delay. With 0, the session closes immediately, and with `Infinity`, it never
-   * expires. It does not apply before the first transport has attached. Default: 10,000.
+   * Must cover the outage plus the client's retry delay, so the default covers only about 3 s of refused connections.
+   * With 0, the session closes immediately, and with `Infinity`, it never expires.
+   * It does not apply before the first transport has attached. Default: 10,000.
    */
   graceMs?: number | undefined
   /**

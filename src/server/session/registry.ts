@@ -41,7 +41,7 @@ const REGISTRY_RULES = {
  * import { SessionRegistry } from 'resumable-bus/session'
  *
  * const sessions = new SessionRegistry({ maxSessions: 1000 })
- * sessions.create({ id: 'ada:1', bus: new EventBus() })
+ * sessions.create({ id: 'ada:1', bus: new EventBus(), graceMs: 60_000 })
  *
  * sessions.get('ada:1')?.reply({ done: true })
  * ```

@@ -97,7 +97,7 @@ const TOO_MANY_REPLIES = 'reply_limit_exceeded'
  * import { ResumableSession } from 'resumable-bus/session'
  *
  * const bus = new EventBus()
- * const session = new ResumableSession({ id: 'ada:1', bus, graceMs: 30_000 })
+ * const session = new ResumableSession({ id: 'ada:1', bus, graceMs: 60_000 })
  *
  * // For each connection of the client:
  * const cursor = parseCursor(req.headers['last-event-id'])

@@ -48,6 +48,7 @@ const MAX_REASON_BYTES = 123
  * const session = new ResumableSession({
  *   id: 'ada:1',
  *   bus,
+ *   graceMs: 60_000,
  *   translate: (frame) =>
  *     frame.id === undefined ? frame : { ...frame, cursor: formatCursor({ epoch: bus.epoch, id: frame.id }) },
  * })
