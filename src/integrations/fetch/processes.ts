@@ -8,7 +8,7 @@
 
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
-import { after } from '../../util/timer.ts'
+import { pause } from '../../util/timer.ts'
 import type { Run } from './run.ts'
 
 const SIGN_EVERY_MS = 1500
@@ -53,6 +53,8 @@ export class Processes {
       this.#closeBus()
       return
     }
+    // Started first, so that the round trips to a distant backend do not add up.
+    const interval = pause(SIGN_EVERY_MS)
     try {
       if (this.#signs?.hasEnded) this.#closeBus()
       this.#bus ??= this.#listen(await this.#open())
@@ -60,7 +62,8 @@ export class Processes {
     } catch {
       // The bus is away. The next sign tries again.
     }
-    after(SIGN_EVERY_MS, () => void this.#beat())
+    await interval
+    void this.#beat()
   }
 
   #listen(bus: BusLike): BusLike {

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { type BusLike, EventBus, type PublishInput } from '../../../src/index.ts'
-import { type Resumable, resumable } from '../../../src/integrations/fetch/index.ts'
+import { type Resumable, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { scripted, textReader } from '../../support/fetch/answers.ts'
 import { command, keyed, outcome } from '../../support/fetch/requests.ts'
 
@@ -119,6 +119,36 @@ test('a reader learns within ten seconds that the process of the handler has die
   expect(onFailure).not.toHaveBeenCalled()
   kill()
   await vi.advanceTimersByTimeAsync(10_000)
+  expect(onFailure).toHaveBeenCalledWith('writer_lost')
+})
+
+test('it does so over a slow link to the backend too', async () => {
+  const roundTrip = () => new Promise((resolve) => setTimeout(resolve, 600))
+  const { onFailure, kill } = await twoProcesses(
+    (_, bus) => ({ ...bus, publish: (input) => roundTrip().then(() => bus.publish(input)) }) as BusLike,
+  )
+  kill()
+  await vi.advanceTimersByTimeAsync(10_000)
+  expect(onFailure).toHaveBeenCalledWith('writer_lost')
+})
+
+test('after a restart, the client learns it within ten seconds of reconnecting, however far it had backed off', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })
+  const { open } = backend()
+  const { handler } = scripted()
+  const killed = resumable(handler, { open: (id) => (id === 'processes' ? new EventBus() : open(id)) })
+  const restarted = resumable(handler, { open })
+  let attempts = 0
+  async function fetch(url: unknown, init?: RequestInit): Promise<Response> {
+    const request = new Request(`${url}`, init)
+    if (++attempts === 1) return new Response('', await killed(request))
+    return attempts < 8 ? new Response(null, { status: 502 }) : restarted(request)
+  }
+  const onFailure = vi.fn()
+  const response = await resumingFetch({ fetch })('http://host/', { method: 'POST' })
+  response.text().catch(({ code }) => onFailure(code))
+  while (attempts < 8 && onFailure.mock.calls.length === 0) await vi.advanceTimersByTimeAsync(500)
+  await vi.advanceTimersByTimeAsync(9500)
   expect(onFailure).toHaveBeenCalledWith('writer_lost')
 })
 

@@ -23,6 +23,7 @@ export class RunReader {
   readonly #signal: AbortSignal
   #exchange: Exchange
   #hasDelivered = false
+  #connectedAt = Date.now()
   /** When the last read began. By the wall clock, since timers may stand still while a device sleeps. */
   #waitingSince = Date.now()
 
@@ -61,7 +62,7 @@ export class RunReader {
         await this.#resume({
           error,
           hasWorked:
-            this.#hasDelivered || this.decoder.isHandedOver || Date.now() - this.#waitingSince > WORKING_MS,
+            this.#hasDelivered || this.decoder.isHandedOver || Date.now() - this.#connectedAt > WORKING_MS,
         })
       }
     }
@@ -85,6 +86,7 @@ export class RunReader {
       if (reply.runId === this.#requests.runId && !signal.aborted) {
         this.#exchange = reply.exchange
         this.#hasDelivered = false
+        this.#connectedAt = Date.now()
         this.#retries.onConnected()
         this.decoder.onResumed(reply.status)
         return
