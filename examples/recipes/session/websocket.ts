@@ -22,7 +22,7 @@ server.on('connection', (socket, req) => {
   const session = id ? sessions.get(keyOf(user, id)) : begin(user, socket)
   if (!session) return socket.close(4000, 'gone') // a new session would repeat the work
   const cursor = parseCursor(query.get('cursor'))
-  session.attach(wsTransport(socket), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+  session.attach(wsTransport(socket), { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
 })
 
 function begin(user: string, socket: WebSocket): ResumableSession {

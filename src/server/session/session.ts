@@ -101,7 +101,7 @@ const TOO_MANY_REPLIES = 'reply_limit_exceeded'
  *
  * // For each connection of the client:
  * const cursor = parseCursor(req.headers['last-event-id'])
- * session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ * session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  *
  * bus.publish({ type: 'chunk', data: 'Hello' })
  * session.reply({ requestId: 1, done: true })

@@ -55,7 +55,7 @@ const MAX_REASON_BYTES = 123
  *
  * function onConnection(socket: WebSocket, url: URL): void {
  *   const cursor = parseCursor(url.searchParams.get('cursor'))
- *   session.attach(wsTransport(socket), { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ *   session.attach(wsTransport(socket), { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  * }
  * ```
  */
