@@ -218,7 +218,7 @@ const transportSockets = /* @__PURE__ */ new WeakSet<NodeRequest['socket']>()
  *
  * const cursor = parseCursor(req.headers['last-event-id'])
  * const transport = sseTransport(req, res, { epoch: bus.epoch })
- * session.attach(transport, { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ * session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  * ```
  */
 export function sseTransport(

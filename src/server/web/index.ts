@@ -101,7 +101,7 @@ export async function channelsResponse(
  * function stream(session: ResumableSession, request: Request): Response {
  *   const cursor = parseCursor(request.headers.get('last-event-id'))
  *   const { transport, response } = sseTransport(request, { epoch: bus.epoch })
- *   session.attach(transport, { lastEventId: cursor?.id, epoch: cursor?.epoch })
+ *   session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  *   return response
  * }
  * ```

@@ -122,7 +122,7 @@ test('a reader learns within ten seconds that the process of the handler has die
   expect(onFailure).toHaveBeenCalledWith('writer_lost')
 })
 
-test('it does so over a slow link to the backend too', async () => {
+test('it does so even if each heartbeat takes 600 ms to publish', async () => {
   const roundTrip = () => new Promise((resolve) => setTimeout(resolve, 600))
   const { onFailure, kill } = await twoProcesses(
     (_, bus) => ({ ...bus, publish: (input) => roundTrip().then(() => bus.publish(input)) }) as BusLike,
@@ -150,6 +150,27 @@ test('after a restart, the client learns it within ten seconds of reconnecting, 
   while (attempts < 8 && onFailure.mock.calls.length === 0) await vi.advanceTimersByTimeAsync(500)
   await vi.advanceTimersByTimeAsync(9500)
   expect(onFailure).toHaveBeenCalledWith('writer_lost')
+})
+
+test('a long connection that only repeats old bytes does not keep the client from giving up', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })
+  const route = resumable(scripted().handler)
+  let first: Response | undefined
+  async function fetch(url: unknown, init?: RequestInit): Promise<Response> {
+    first ??= await route(new Request(`${url}`, init))
+    let sent = 0
+    async function pull(body: ReadableStreamDefaultController): Promise<void> {
+      await new Promise((resolve) => setTimeout(resolve, 1000))
+      if (++sent > 6) body.close()
+      else body.enqueue(Buffer.from('x'))
+    }
+    return new Response(new ReadableStream({ pull }), first)
+  }
+  const onFailure = vi.fn()
+  const response = await resumingFetch({ fetch })('http://host/', { method: 'POST' })
+  response.text().catch(({ code }) => onFailure(code))
+  await vi.advanceTimersByTimeAsync(200_000)
+  expect(onFailure).toHaveBeenCalledWith('connection_lost')
 })
 
 test('a process whose heartbeats pause for 6 s, as around an outage of 3 s, is not taken for dead', async () => {

@@ -23,7 +23,8 @@ export class RunReader {
   readonly #signal: AbortSignal
   #exchange: Exchange
   #hasDelivered = false
-  #connectedAt = Date.now()
+  /** Unset if a proxy has dropped the `Range`: the time spent on repeated bytes does not show that the connection works. */
+  #resumedAt: number | undefined
   /** When the last read began. By the wall clock, since timers may stand still while a device sleeps. */
   #waitingSince = Date.now()
 
@@ -62,7 +63,9 @@ export class RunReader {
         await this.#resume({
           error,
           hasWorked:
-            this.#hasDelivered || this.decoder.isHandedOver || Date.now() - this.#connectedAt > WORKING_MS,
+            this.#hasDelivered ||
+            this.decoder.isHandedOver ||
+            Date.now() - (this.#resumedAt ?? this.#waitingSince) > WORKING_MS,
         })
       }
     }
@@ -86,7 +89,7 @@ export class RunReader {
       if (reply.runId === this.#requests.runId && !signal.aborted) {
         this.#exchange = reply.exchange
         this.#hasDelivered = false
-        this.#connectedAt = Date.now()
+        this.#resumedAt = reply.status === 206 ? Date.now() : undefined
         this.#retries.onConnected()
         this.decoder.onResumed(reply.status)
         return
