@@ -153,8 +153,7 @@ export class Outbox {
     const message = { jsonrpc: '2.0', id: `${AUTOMATIC_ID}${++this.#ownRequestCount}`, method, params }
     return new Promise((resolve) => {
       const request = requests.add(message, (response) => resolve(connection?.isLost ? undefined : response))
-      const delivery: Delivery = { maxHttpRetries, mustPause: () => request.lostStream === true }
-      this.#sendRequest(message, request, delivery).then((isDone) => {
+      this.#sendRequest(message, request, deliveryOf(request, maxHttpRetries)).then((isDone) => {
         if (!isDone) requests.fail(request, 'connection_lost')
       }, this.#context.end)
     })
@@ -170,7 +169,7 @@ export class Outbox {
   #prepareRequest(message: Message, request: PendingRequest): Attempt {
     const { cancellations, connector, modeGuard, requests, sessions } = this.#parts
     if (request.session !== undefined) sessions.used(request.session)
-    const delivery: Delivery = { mustPause: () => request.lostStream === true }
+    const delivery = deliveryOf(request)
     return async () => {
       if (!requests.has(request)) return true
       const isInDoubt = modeGuard.isInDoubt(request)
@@ -256,6 +255,7 @@ export class Outbox {
       // The bridge refuses only a request that it has not seen, so the old stream had no response to it.
       if (delivery.pausedOn && isStreamExpired(error)) request.lostStream = false
       if (connection.isLost || delivery.pausedOn) return false
+      // The stream of a new session expired before it had opened. See inbox.ts.
       if (isStreamExpired(error) && !request.onResponse && reopener.whenReopened(session)) return false
       if (!isHttpError(error) || isFatalStatus(error.status)) throw explainHttpError(error)
       const { status, body } = error
@@ -296,6 +296,11 @@ export class Outbox {
       else if (await attempt(true)) return
     }
   }
+}
+
+/** Retries pause once the stream is lost, or one could arrive before the session is open again. */
+function deliveryOf(request: PendingRequest, maxHttpRetries?: number): Delivery {
+  return { maxHttpRetries, mustPause: () => request.lostStream === true }
 }
 
 function isAccepted({ state }: PendingRequest): boolean {
