@@ -5,7 +5,7 @@ import { BusRegistry, EventBus, followBus } from 'resumable-bus'
 import { formatCursor } from 'resumable-bus/last-event-id'
 
 type Events = { chunk: StreamChunk }
-export const runs = new BusRegistry({ create: () => new EventBus<Events>(), maxTotalBytes: 256 * 2 ** 20 })
+export const runs = new BusRegistry({ create: () => new EventBus<Events>(), maxTotalBytes: 64 * 2 ** 20 })
 
 export function busDurability(bus: EventBus<Events>, resumeOffset: string | null): StreamDurability {
   async function* read(offset: string, signal?: AbortSignal, isLive = true) {

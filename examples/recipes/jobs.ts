@@ -12,7 +12,7 @@ async function* generate(signal: AbortSignal) {
   for (const word of ['one ', 'two ', 'three']) yield await sleep(50, word, { signal })
 }
 
-const buses = new BusRegistry({ maxTotalBytes: 256 * 2 ** 20 }) // beyond this, the oldest events of all jobs are dropped
+const buses = new BusRegistry({ maxTotalBytes: 64 * 2 ** 20 }) // beyond this, the oldest events of all jobs are dropped
 const running = new Map<string, { stop: AbortController; done: Promise<void> }>()
 
 const server = createServer((req, res) => {

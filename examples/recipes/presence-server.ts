@@ -10,7 +10,7 @@ type User = { id: string; rooms: string[]; signal: AbortSignal } // abort at log
 
 const client = createClient({ url: 'redis://127.0.0.1:6379' })
 const buses = new BusRegistry({
-  maxTotalBytes: 256 * 2 ** 20,
+  maxTotalBytes: 64 * 2 ** 20,
   create: (name) => createRedisBus({ client, key: name }),
 })
 

@@ -15,7 +15,7 @@ const members = {
 
 const projections = new WeakMap<EventBus<Events>, Projection<string[]>>()
 const rooms = new BusRegistry({
-  maxTotalBytes: 256 * 2 ** 20,
+  maxTotalBytes: 64 * 2 ** 20,
   create() {
     const bus = new EventBus<Events>()
     projections.set(bus, createProjection(bus, members))

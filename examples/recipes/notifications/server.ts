@@ -9,7 +9,7 @@ import { createSqliteBus } from 'resumable-bus/sqlite'
 export type Events = { notified: { from: string; text: string } }
 
 const inboxes = new BusRegistry({
-  maxTotalBytes: 256 * 2 ** 20,
+  maxTotalBytes: 64 * 2 ** 20,
   create: (user) => createSqliteBus<Events>({ file: 'events.db', key: `inbox:${user}`, ringSize: 200 }),
 })
 

@@ -1,7 +1,7 @@
 // Manual: docs/reference/session.md
 import { randomUUID } from 'node:crypto'
 import { createServer, type IncomingMessage } from 'node:http'
-import { EventBus } from 'resumable-bus'
+import { BusRegistry, type EventBus } from 'resumable-bus'
 import { connectSse } from 'resumable-bus/client'
 import { parseCursor } from 'resumable-bus/last-event-id'
 import { sseTransport } from 'resumable-bus/node'
@@ -10,7 +10,8 @@ import { type ResumableSession, SessionRegistry } from 'resumable-bus/session'
 const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
 const keyOf = (user: string, id: string) => JSON.stringify([user, id])
 
-const sessions = new SessionRegistry({ maxSessions: 1000 })
+const buses = new BusRegistry({ maxTotalBytes: 32 * 2 ** 20, idleMs: 0, onDiagnostic: console.warn })
+const sessions = new SessionRegistry({ maxSessions: 1000, maxReplyBytes: 16 * 2 ** 20 })
 const open = new Map<string, { bus: EventBus; attachTimeout: NodeJS.Timeout }>()
 
 const server = createServer((req, res) => {
@@ -35,9 +36,13 @@ const server = createServer((req, res) => {
 function begin(user: string): string {
   const id = randomUUID()
   const key = keyOf(user, id)
-  const bus = new EventBus({ onDiagnostic: console.warn })
+  const bus = buses.get(key)
+  function onClose() {
+    open.delete(key)
+    buses.delete(key)
+  }
   // A minute covers an outage of 30 s, plus the client's retry delay.
-  const session = sessions.create({ id: key, bus, graceMs: 60_000, onClose: () => open.delete(key) })
+  const session = sessions.create({ id: key, bus, graceMs: 60_000, onClose })
   open.set(key, { bus, attachTimeout: setTimeout(() => session.close(), 60_000).unref() })
   void work(bus, session)
   return id

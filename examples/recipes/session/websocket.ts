@@ -1,7 +1,7 @@
 // Manual: docs/reference/session.md
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
-import { EventBus } from 'resumable-bus'
+import { BusRegistry, type EventBus } from 'resumable-bus'
 import { formatCursor, parseCursor } from 'resumable-bus/last-event-id'
 import { type ResumableSession, SessionRegistry, wsTransport } from 'resumable-bus/session'
 import { WebSocket, WebSocketServer } from 'ws'
@@ -9,7 +9,8 @@ import { WebSocket, WebSocketServer } from 'ws'
 const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
 const keyOf = (user: string, id: string) => JSON.stringify([user, id])
 
-const sessions = new SessionRegistry({ maxSessions: 1000 })
+const buses = new BusRegistry({ maxTotalBytes: 32 * 2 ** 20, idleMs: 0 })
+const sessions = new SessionRegistry({ maxSessions: 1000, maxReplyBytes: 16 * 2 ** 20 })
 const server = new WebSocketServer({ port: 0, host: '127.0.0.1', maxPayload: 65_536 })
 
 server.on('connection', (socket, req) => {
@@ -27,12 +28,13 @@ server.on('connection', (socket, req) => {
 
 function begin(user: string, socket: WebSocket): ResumableSession {
   const sessionId = randomUUID()
-  const bus = new EventBus()
+  const bus = buses.get(sessionId)
   const cursorOf = (id: number) => formatCursor({ epoch: bus.epoch, id })
   const session = sessions.create({
     id: keyOf(user, sessionId),
     bus,
     graceMs: 60_000,
+    onClose: () => buses.delete(sessionId),
     // Control frames such as state_resync_required have no ID.
     translate: ({ id, type, data }) =>
       id === undefined ? { type, data } : { word: data, cursor: cursorOf(id) },

@@ -15,7 +15,7 @@ await pool.query(`create table if not exists tasks (
 
 // Buses with the same key share their events, across all processes.
 export const projects = new BusRegistry({
-  maxTotalBytes: 256 * 2 ** 20,
+  maxTotalBytes: 32 * 2 ** 20,
   create: (project) =>
     createPostgresBus({
       pool,
@@ -25,7 +25,7 @@ export const projects = new BusRegistry({
     }),
 })
 export const inboxes = new BusRegistry({
-  maxTotalBytes: 256 * 2 ** 20,
+  maxTotalBytes: 32 * 2 ** 20,
   create: (user) =>
     createPostgresBus({ pool, key: `inbox:${user}`, schemas: inboxSchemas, onDiagnostic: console.warn }),
 })

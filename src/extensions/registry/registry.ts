@@ -101,7 +101,7 @@ const SWEEPS_PER_IDLE_TIME = 1000
  * ```ts
  * import { BusRegistry } from 'resumable-bus'
  *
- * const rooms = new BusRegistry({ maxTotalBytes: 256 * 2 ** 20 })
+ * const rooms = new BusRegistry({ maxTotalBytes: 64 * 2 ** 20 })
  * const subscription = rooms.get('kitchen').subscribe()
  * rooms.get('kitchen').publish({ type: 'joined', data: 'Ada' })
  * console.log((await subscription.next()).value)
