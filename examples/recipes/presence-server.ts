@@ -1,12 +1,13 @@
 // Manual: docs/guides/presence.md
-import { createServer, type IncomingMessage } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createClient } from 'redis'
 import { BusRegistry } from 'resumable-bus'
 import { serveChannels } from 'resumable-bus/node'
 import { createRedisBus } from 'resumable-bus/redis'
+import { untilLogout } from './logout.ts' // copy it from examples/recipes/express
 import { presenceChannel } from './presence.mjs' // copy it from examples/board
 
-type User = { id: string; rooms: string[]; signal: AbortSignal } // abort at logout
+type User = { id: string; rooms: string[] }
 
 const client = createClient({ url: 'redis://127.0.0.1:6379' })
 const buses = new BusRegistry({
@@ -14,13 +15,11 @@ const buses = new BusRegistry({
   create: (name) => createRedisBus({ client, key: name }),
 })
 
-export function servePresence(authenticate: (req: IncomingMessage) => User | undefined) {
-  return createServer((req, res) => {
-    const user = authenticate(req)
-    if (!user) return void res.writeHead(401).end()
-    const resolve = async (name: string) =>
-      user.rooms.some((room) => name === `room:${room}:presence`) &&
-      presenceChannel(await buses.get(name), user.id)
-    void serveChannels(resolve, req, res, { maxDurationMs: 30_000, signal: user.signal })
-  }).listen(3000, '127.0.0.1')
+export function servePresence(req: IncomingMessage & { user?: User }, res: ServerResponse) {
+  const { user } = req
+  if (!user) return void res.writeHead(401).end()
+  const resolve = async (name: string) =>
+    user.rooms.some((room) => name === `room:${room}:presence`) &&
+    presenceChannel(await buses.get(name), user.id)
+  return serveChannels(resolve, req, res, { maxDurationMs: 30_000, signal: untilLogout(req, res) })
 }

@@ -36,7 +36,7 @@ function runBridge(app: App, code: string, given: object) {
 describeOnNode24('owners', () => {
   test.each([SECURITY, 'guides/resumable-responses.md'])('only its user reads a run of %s', async (page) => {
     const app = await startApp()
-    const { userOf, userRoute }: Untyped = app.modules['./as-user.js']
+    const { userOf, userRoute }: Untyped = app.modules['./as-user.ts']
     const runs: { user: string; body: ReadableStreamDefaultController }[] = []
     const respond = (request: Request) =>
       new Response(new ReadableStream({ start: (body) => void runs.push({ user: userOf(request), body }) }), {
@@ -160,7 +160,7 @@ describeOnNode24('owners', () => {
 
   test('a handler sees the header that the client sent, not that of middleware, unless it is a userRoute', async () => {
     const { express, modules, bob } = await startApp()
-    const { userOf, userRoute }: Untyped = modules['./as-user.js']
+    const { userOf, userRoute }: Untyped = modules['./as-user.ts']
     const handler = (request: Request) => new Response(userOf(request))
     express.use((req, _res, next) => {
       req.headers['x-user-id'] = 'middleware'
@@ -292,7 +292,11 @@ describeOnNode24('owners', () => {
       },
     }
     const code = printedWith('integrations/mcp.md', 'closeSessions').replace(/^const userOf.*/m, '')
-    const { closeSessions } = app.run(code, { userOf: (req: Untyped) => app.userOf(req)?.id })
+    const { closeSessions } = app.run(
+      // The call that the page asks for.
+      code.replace('const id = req.headers', 'untilLogout(req, res)\n$&'),
+      { ...app.logout, userOf: app.logout.userIdOf },
+    )
     onTestFinished(() => closeSessions('bob'))
     const hello = initialize({
       protocolVersion: '2025-11-25',

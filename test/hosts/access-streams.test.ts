@@ -5,7 +5,7 @@ import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { z } from 'zod'
 import { createProjection } from '../../src/extensions/state/index.ts'
-import { BusRegistry, EventBus } from '../../src/index.ts'
+import { EventBus } from '../../src/index.ts'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { type App, read, SECURITY, SESSION_MS, startApp, type Untyped } from '../support/manual/access-app.ts'
 import { loadRecipe } from '../support/manual/presence-recipe.ts'
@@ -29,65 +29,37 @@ const endStreams = (app: App) => app.logout.endStreams('ann')
 const channels =
   (prefix: string): Recipe['mount'] =>
   (app) => {
-    app.guard()
-    const code = `export { buses }\n${printedWith('guides/channels.md', 'const buses')}`
-    const { buses } = app.route(code, 'void serveChannels', (user) => ({
-      user: { ...user, rooms: new Set(user.rooms) },
-    }))
+    app.account.fieldsOf = (rooms) => ({ rooms: new Set(rooms) })
+    const { buses } = app.route(`export { buses }\n${printedWith('guides/channels.md', 'const buses')}`)
     return (user, data) => buses.get(`${prefix}:${user}`).publish({ type, data })
   }
 
-function mountFilter(app: App) {
-  return app.route(printedWith(SECURITY, 'const announce'), 'void serveSse', (user) => ({
-    user: user?.id,
-    signal: user?.signal,
-  }))
-}
+const mountFilter = (app: App) => app.run(printedWith(SECURITY, 'const announce'))
 
 const RECIPES = {
   'pages: the route': {
     target: (user) => `/projects/${user}/events`,
     revoke: endStreams,
-    mount({ run, userOf }) {
-      const { projects } = run(`${printedWith('guides/pages.md', 'const projects')}export { projects }`, {
-        userOf,
-      })
+    mount({ run, account }) {
+      account.fieldsOf = (projects) => ({ projects })
+      const { projects } = run(`${printedWith('guides/pages.md', 'const projects')}export { projects }`)
       return (user, data) => projects.get(user).publish({ type, data })
     },
   },
-  'channels: an inbox': { target: () => '/recipe#inbox', mount: channels('inbox') },
-  'channels: a room': { target: (user) => `/recipe#${user}`, revoke: endStreams, mount: channels('room') },
-  'live state: one store per login': {
-    target: (user) => `/recipe?user=${user}`,
-    mount({ route }) {
-      const buses = new BusRegistry({ maxTotalBytes: 2 ** 20 })
-      route(printedWith('guides/live-state.md', 'pageUser'), 'const pageUser', (user) => {
-        const bus = buses.get(`${user?.id}`)
-        const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1 })
-        return { bus, projection, session: user && { user: user.id, signal: user.signal } }
-      })
-      return (user, data) => buses.get(user).publish({ type, data })
-    },
+  'channels: an inbox': { target: () => '/recipe/events#inbox', mount: channels('inbox') },
+  'channels: a room': {
+    target: (user) => `/recipe/events#${user}`,
+    revoke: endStreams,
+    mount: channels('room'),
   },
   'rooms: a bus per user': {
-    mount: ({ route }) =>
-      route(printedWith('guides/rooms.md', 'const inboxes'), '// In your route', (user) => ({ user })).notify,
+    mount: ({ route }) => route(printedWith('guides/rooms.md', 'const inboxes')).notify,
   },
   'snapshots: per-user state': {
-    mount({ guard, route, bus }) {
-      guard()
-      route(printedWith('guides/snapshots.md', 'rowsOf'), 'void serveSse', (user) => ({
-        team: user.rooms[0],
-        permissionsChanged: user.signal,
-        rowsOf: (team: string) => [`row of ${team}`],
-      }))
+    mount({ account, route, bus }) {
+      account.fieldsOf = ([team]) => ({ team })
+      route(printedWith('guides/snapshots.md', 'rowsOf'), { rowsOf: (team: string) => [`row of ${team}`] })
       return (user, data) => bus.publish({ type, data, path: `/teams/${user}` })
-    },
-  },
-  'security: a filter': {
-    mount(app) {
-      app.guard()
-      return mountFilter(app).notify
     },
   },
 } satisfies Record<string, Recipe>
@@ -95,7 +67,7 @@ const RECIPES = {
 describeOnNode24('access to streams', () => {
   describe.each<[string, Recipe]>(Object.entries(RECIPES))(
     '%s',
-    (_name, { mount, revoke, target = () => '/recipe' }) => {
+    (_name, { mount, revoke, target = () => '/recipe/events' }) => {
       async function start() {
         const app = await startApp()
         const publishFor = mount(app)
@@ -196,14 +168,13 @@ describeOnNode24('access to streams', () => {
     expect(tab.error).toMatchObject({ status: 401 })
   })
 
-  test.each(['/events', '/recipe'])(
+  test.each(['/events', '/notices'])(
     'access to %s is checked again within the limit, and reconnects do not renew the session',
     async (path) => {
       const app = await startApp({ '60_000': 400 })
       let requests = 0
       app.server.on('request', () => requests++)
-      app.guard()
-      const { notify } = mountFilter(app)
+      const { announce, notify } = mountFilter(app)
       const tab = await app.ann.open(path, 0)
       app.sessions.pass(SESSION_MS / 2)
       const before = requests
@@ -211,8 +182,12 @@ describeOnNode24('access to streams', () => {
       notify('ann', 'ann#1')
       expect(await tab.upTo('ann#1')).toEqual(['ann#1'])
       app.sessions.pass(SESSION_MS / 2)
-      await until(() => tab.isOver, 'the end of the stream')
-      expect(tab.error).toMatchObject({ status: 401 })
+      const atExpiry = requests
+      await until(() => tab.isOver || requests > atExpiry, 'a handover')
+      notify('ann', 'ann#2')
+      announce('all#1')
+      expect(await tab.upTo('all#1')).not.toContain('ann#2')
+      expect(tab.error?.status).toBe(path === '/events' ? 401 : undefined)
     },
   )
 
@@ -230,13 +205,44 @@ describeOnNode24('access to streams', () => {
   test('the filter gives a visitor without a login only public events', async () => {
     const app = await startApp()
     const { announce, notify } = mountFilter(app)
-    const live = await app.stranger.open('/recipe')
+    const live = await app.stranger.open('/notices')
     app.bus.publish({ type, data: 'internal#1' })
     notify('ann', 'ann#1')
     announce('all#1')
-    for (const stranger of [live, await app.stranger.open('/recipe', 0)])
+    for (const stranger of [live, await app.stranger.open('/notices', 0)])
       expect(await stranger.upTo('all#1')).toEqual(['all#1'])
   })
+
+  test('the filter gives users only their own events, and public ones after a logout', async () => {
+    const app = await startApp()
+    const { announce, notify } = mountFilter(app)
+    const live = await app.ann.open('/notices')
+    for (const user of ['bob', 'ann']) notify(user, `${user}#1`)
+    for (const ann of [live, await app.ann.open('/notices', 0)])
+      expect(await ann.upTo('ann#1')).toEqual(['ann#1'])
+    await app.ann.logOut()
+    notify('ann', 'ann#2')
+    announce('all#1')
+    expect(await live.upTo('all#1')).toEqual(['ann#1', 'all#1'])
+  })
+
+  test.each(['GET /logout', 'POST /logout', 'POST /login/bob'])(
+    'live state is for the user in its URL, until %s',
+    async (request) => {
+      const { route, bus, ann, bob, stranger } = await startApp()
+      const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1 })
+      route(printedWith('guides/live-state.md', 'pageUser'), { projection })
+      const path = '/recipe/events?user=ann'
+      for (const other of [bob, stranger])
+        expect((await other.open(path)).error).toMatchObject({ status: 401 })
+      const tab = await ann.open(path)
+      bus.publish({ type, data: 'all#1' })
+      await tab.upTo('all#1')
+      await (await ann.send(...(request.split(' ') as [string, string]))).text()
+      bus.publish({ type, data: 'all#2' })
+      expect([await tab.upTo('all#2'), tab.error.status]).toEqual([['all#1'], 401])
+    },
+  )
 
   test('a visit to the login page loses no event', async () => {
     const { ann, bus } = await startApp()
@@ -283,7 +289,7 @@ describeOnNode24('access to streams', () => {
   test("a user who changes teams gets the new team's snapshot, and none of the old team's events", async () => {
     const app = await startApp()
     const publish = RECIPES['snapshots: per-user state'].mount(app)
-    const ann = await app.ann.open('/recipe')
+    const ann = await app.ann.open('/recipe/events')
     await until(() => ann.values.length > 0)
     app.rooms.ann = ['bob']
     endStreams(app)
@@ -296,15 +302,13 @@ describeOnNode24('access to streams', () => {
   })
 
   test('members read nothing from before they joined, or after their logout', async () => {
-    const { guard, route, bus, ann, bob, stranger } = await startApp()
-    guard()
-    route(printedWith('guides/switching.md', 'joinedAtId'), 'serveSse(bus', ({ id, signal }) => ({
-      member: { joinedAtId: id === 'ann' ? 1 : 2, signal },
-    }))
+    const { account, route, bus, ann, bob, stranger } = await startApp()
+    account.fieldsOf = ([room]) => ({ joinedAtId: room === 'ann' ? 1 : 2 })
+    route(printedWith('guides/switching.md', 'joinedAtId'))
     const publish = () => bus.publish({ type, data: `all#${bus.lastEventId + 1}` })
     publish()
     publish()
-    const request = ['GET', '/recipe', { 'last-event-id': '0' }] as const
+    const request = ['GET', '/recipe/events', { 'last-event-id': '0' }] as const
     const [hers, his] = [read(await ann.send(...request)), read(await bob.send(...request))]
     expect((await stranger.send(...request)).status).toBe(401)
     publish()
@@ -313,6 +317,7 @@ describeOnNode24('access to streams', () => {
     publish()
     expect(await hers.upTo('all#4')).toEqual(['all#2', 'all#3'])
     expect(await his.upTo('all#4')).toEqual(['all#3', 'all#4'])
+    expect((await ann.send(...request)).status).toBe(401)
   })
 
   test('the filter denies an event whose toJSON omits `to`, which a schema does not notice', async () => {
@@ -326,10 +331,10 @@ describeOnNode24('access to streams', () => {
     }
     const app = await startApp()
     const { announce } = mountFilter(app)
-    const live = await app.bob.open('/recipe')
+    const live = await app.bob.open('/notices')
     expect(app.bus.publish(new Row())).toMatchObject({ id: 1 })
     announce('all#1')
-    for (const bob of [live, await app.bob.open('/recipe', 0)])
+    for (const bob of [live, await app.bob.open('/notices', 0)])
       expect(await bob.upTo('all#1')).toEqual(['all#1'])
     expect(new EventBus({ schemas: { note: z.string() } }).publish(new Row())).toMatchObject({ unchecked: 1 })
   })
@@ -343,7 +348,8 @@ describeOnNode24('access to streams', () => {
       Object.assign(app.modules, { redis: { createClient: () => client }, './presence.mjs': loadRecipe() })
       const code = `${printedCode('guides/presence.md', 'server.ts')}export { buses }`
       const { buses, servePresence } = app.run(code)
-      servePresence(app.userOf)
+      app.account.fieldsOf = (rooms) => ({ rooms })
+      app.express.all('/recipe', servePresence)
       onTestFinished(async () => {
         await buses.close()
         if (client.isOpen) client.destroy()

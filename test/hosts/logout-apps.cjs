@@ -1,17 +1,23 @@
 /*
  * Apps with session middleware. `printed.cjs` has the manual's route for the framework.
  *
- *   node logout-apps.cjs <express | passport | fastify | koa> <session options as JSON>
+ *   node logout-apps.cjs <express | passport | fastify | hono | koa> <session options as JSON>
  */
 const { readFileSync } = require('node:fs')
-const { EventBus } = require('resumable-bus')
+const { BusRegistry, EventBus } = require('resumable-bus')
 const { serveSse } = require('resumable-bus/node')
+const { sseResponse } = require('resumable-bus/web')
 
 const bus = new EventBus()
 const options = JSON.parse(process.argv[3])
 const secret = 'a secret of at least 32 characters'
-const printed = (scope) =>
+const inboxes = new BusRegistry({ create: () => bus })
+
+function printed(given) {
+  const scope = { require, module: {}, ...given }
   new Function(...Object.keys(scope), readFileSync('printed.cjs', 'utf8'))(...Object.values(scope))
+  return scope.module.exports
+}
 
 function express(passport) {
   const app = require('express')()
@@ -42,7 +48,10 @@ function express(passport) {
     })
   }
   const requireLogin = (req, res, next) => (req.user ? next() : res.sendStatus(401))
-  printed({ require, module: {}, app, bus, requireLogin })
+  printed({ app, bus })
+  app.post('/logout', (req, res) =>
+    passport ? req.logout(() => res.end()) : req.session.destroy(() => res.end()),
+  )
   app.post('/login', (req, res) => {
     if (passport) return req.login({ id: 'ann' }, () => res.end())
     req.session.user = { id: 'ann' }
@@ -52,7 +61,7 @@ function express(passport) {
   app.listen(0, '127.0.0.1')
 }
 
-/** The manual's Fastify and Koa routes have no logout, so this gives them its signal. */
+/** The manual's Koa route has no logout, so this gives it a signal. */
 const logout = new AbortController()
 const serveUntilLogout = (source, req, res, rest) =>
   serveSse(source, req, res, { ...rest, signal: logout.signal })
@@ -61,14 +70,30 @@ async function fastify() {
   const app = require('fastify')()
   await app.register(require('@fastify/cookie'))
   await app.register(require('@fastify/session'), { secret, cookie: { secure: false }, ...options })
-  app.addHook('preHandler', async (request, reply) => {
-    if (request.url !== '/login' && !request.session.user) return reply.code(401).send()
-  })
-  app.post('/login', async (request) => request.session.set('user', 'ann'))
-  app.get('/account', async () => '')
-  app.post('/logout', (request) => request.session.destroy().then(() => logout.abort()))
-  printed({ app, bus, serveSse: serveUntilLogout, stop: logout })
+  const userOf = (request) => request.session.user
+  const { endStreams } = printed({ app, inboxes, serveSse, userOf })
+  app.post('/login', async (request) => request.session.set('user', { id: 'ann' }))
+  app.get('/account', (request, reply) => reply.code(userOf(request) ? 200 : 401).send())
+  app.post('/logout', (request) => request.session.destroy().then(() => endStreams('ann')))
   await app.listen({ port: 0, host: '127.0.0.1' })
+}
+
+function hono() {
+  const app = new (require('hono').Hono)()
+  const sessions = new Map()
+  const userOf = (c) => sessions.get(c.req.header('cookie'))
+  const { endStreams } = printed({ app, inboxes, sseResponse, userOf })
+  app.post('/login', (c) => {
+    sessions.set('session=1', { id: 'ann' })
+    return c.body(null, 204, { 'set-cookie': 'session=1' })
+  })
+  app.get('/account', (c) => c.body(null, userOf(c) ? 200 : 401))
+  app.post('/logout', (c) => {
+    sessions.clear()
+    endStreams('ann')
+    return c.body(null, 204)
+  })
+  require('@hono/node-server').serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' })
 }
 
 function koa() {
@@ -95,5 +120,5 @@ function koa() {
   app.listen(0, '127.0.0.1')
 }
 
-const apps = { express, passport: () => express(require('passport')), fastify, koa }
+const apps = { express, passport: () => express(require('passport')), fastify, hono, koa }
 apps[process.argv[2]]()

@@ -33,10 +33,10 @@ const store = Object.assign(new session.Store(), {
 passport.serializeUser((user, done) => done(null, user))
 passport.deserializeUser((user, done) => done(null, user))
 const app = express().use(session({ store, secret: 'test', resave: false, saveUninitialized: false }), passport.session())
-const requireLogin = (req, res, next) => (req.user ? next() : res.sendStatus(401))
 const bus = new EventBus()
-${printed('routes.ts').replaceAll('endStreams(', 'revokeAccess(').replace('logout.js', 'logout.ts').replace('maxDurationOf(req)', 'maxDurationOf(req, 600_000)')}
+${printed('routes.ts').replaceAll('endStreams(', 'revokeAccess(').replace('maxDurationOf(req)', 'maxDurationOf(req, 600_000)')}
 app.post('/login/:id', (req, res) => req.login({ id: Number(req.params.id) }, () => res.end()))
+app.post('/logout', (req, res) => req.logout(() => res.end()))
 app.post('/say', (_, res) => res.json(bus.publish({ type: 'said', data: 'still here' })))
 app.listen(0, '127.0.0.1')`
 
@@ -54,11 +54,7 @@ describeOnNode24('a logout in several processes', () => {
         )
       await mkdir(folder())
       await writeFile(join(folder(), 'logout.ts'), printed('logout.ts'))
-      await writeFile(join(folder(), 'printed.ts'), printed('access-changes.ts'))
-      await writeFile(
-        join(folder(), 'access-changes.ts'),
-        printed('access-changes.ts').replace('logout.js', 'logout.ts'),
-      )
+      await writeFile(join(folder(), 'access-changes.ts'), printed('access-changes.ts'))
       await writeFile(join(folder(), 'replica.mjs'), REPLICA)
     })
 
@@ -93,7 +89,14 @@ describeOnNode24('a logout in several processes', () => {
     }
 
     test('the announcement compiles', () =>
-      typeCheck(project(), '--noEmit', '--strict', '--skipLibCheck', join(folder(), 'printed.ts')))
+      typeCheck(
+        project(),
+        '--noEmit',
+        '--strict',
+        '--skipLibCheck',
+        '--rewriteRelativeImportExtensions',
+        join(folder(), 'access-changes.ts'),
+      ))
 
     test.each(['/logout', '/login/3'])("%s ends only that user's streams, in both", async (path) => {
       const { there, ann, bob, isOpen } = await deploy()

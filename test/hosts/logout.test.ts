@@ -21,9 +21,10 @@ const routeAt = (start: string) => {
 }
 const printed = (file: string) => printedCode('production/security.md', file)
 /** The recipe and the page's routes, as one file. */
-const PASSPORT = printed('logout.ts') + printed('routes.ts').replace(/.*logout\.js.*/, '')
-const EXPRESS = PASSPORT.replace('req.logout((', 'req.session.destroy((')
-const FASTIFY = routeAt("app.get('/events', (request, reply)")
+const EXPRESS = printed('logout.ts') + printed('routes.ts').replace(/.*logout\.ts.*/, '')
+const FASTIFY = printed('logout.ts') + printed('fastify.ts')
+const HONO = printed('logout.ts') + printed('hono.ts')
+const FLAGS = ['--noEmit', '--strict', '--skipLibCheck', '--rewriteRelativeImportExtensions']
 const KOA = routeAt('new Koa()').replace('new Koa()', 'app')
 
 const LIBRARIES = [
@@ -56,6 +57,8 @@ describeOnNode24('logging out', () => {
       'compression',
       'express',
       'fastify',
+      'hono',
+      '@hono/node-server',
       'koa',
       'ws',
       '@types/express',
@@ -85,13 +88,7 @@ describeOnNode24('logging out', () => {
     await mkdir(folder)
     await writeFile(join(folder, 'package.json'), '{"type":"module"}')
     for (const name of recipes) await writeFile(join(folder, name), printed(name))
-    await typeCheck(
-      project(),
-      '--noEmit',
-      '--strict',
-      '--skipLibCheck',
-      ...recipes.map((name) => join(folder, name)),
-    )
+    await typeCheck(project(), ...FLAGS, ...recipes.map((name) => join(folder, name)))
 
     const app = `import express from 'express'
       import session from 'express-session'
@@ -103,17 +100,13 @@ describeOnNode24('logging out', () => {
       const middleware = [session({ secret: 'test', resave: false, saveUninitialized: false }), passport.session()]
       const app = express().use(middleware)
       const server = app.listen(0, '127.0.0.1')
-      const requireLogin = (req, res, next) => (req.user ? next() : res.sendStatus(401))
       const respond = (request) => new Response(userOf(request))
       const connectAgent = ({ owner }) =>
         new TransformStream({ transform: ({ id }, out) => out.enqueue({ jsonrpc: '2.0', id, result: { owner } }) })
       ${['routes.ts', 'chat.ts', 'bridge.ts'].map(printed).join('')}
       app.post('/login/:id', (req, res) => req.login({ id: req.params.id }, () => res.end()))`
-    for (const name of [...recipes, 'app.ts']) {
-      const { code } = await transform(name === 'app.ts' ? app : printed(name), { loader: 'ts' })
-      await writeFile(join(folder, name.replace('.ts', '.js')), code)
-    }
-    const { url } = await serve(folder, ['app.js'])
+    await writeFile(join(folder, 'app.ts'), app)
+    const { url } = await serve(folder, ['app.ts'])
     const login = await fetch(`${url}/login/ann`, { method: 'POST' })
     const headers = { cookie: `${login.headers.get('set-cookie')?.split(';')[0]}` }
     const stream = await fetch(`${url}/events`, { headers })
@@ -129,30 +122,39 @@ describeOnNode24('logging out', () => {
   })
 
   test('compiles, as do the recipes that build on it', async () => {
+    const given = `import { serveSse } from 'resumable-bus/node'
+      import { sseResponse } from 'resumable-bus/web'
+      import { untilLogout } from './logout.ts'
+      declare const inboxes: import('resumable-bus').BusRegistry
+      declare function userOf(request: unknown): { id: string } | undefined`
     const files = {
       'given.d.ts': `declare const app: import('express').Express
         declare const server: import('node:http').Server
-        declare const requireLogin: import('express').RequestHandler
         declare const middleware: import('express').RequestHandler[]
         declare const bus: import('resumable-bus').EventBus
         declare const respond: import('resumable-bus/node').FetchHandler
         declare const connectAgent: import('resumable-bus/acp').AcpBridgeOptions['connectAgent']
         declare namespace Express {
-          interface Request { user?: { id: string }; logout(done: (error: unknown) => void): void }
+          interface Request { user?: { id: string; projects: string[] } }
         }`,
       ...(await filesIn('docs/production/security.md')),
-      'without-passport.ts': `import 'express-session'\n${EXPRESS}`,
+      'fastify.ts': `${given}\ndeclare const app: import('fastify').FastifyInstance\n${printed('fastify.ts')}`,
+      'hono.ts': `${given}
+        declare const app: import('hono').Hono<{ Bindings: import('@hono/node-server').HttpBindings }>
+        ${printed('hono.ts')}`,
       'route.ts': printedWith('guides/pages.md', 'user.projects'),
       'page.ts': printedWith('guides/pages.md', "location.assign('/login')"),
     }
     for (const [name, text] of Object.entries(files)) await writeFile(join(project().directory, name), text)
-    await typeCheck(project(), '--noEmit', '--strict', '--skipLibCheck', ...Object.keys(files))
+    await typeCheck(project(), ...FLAGS, ...Object.keys(files))
+    await typeCheck(project(), ...FLAGS, 'fastify.ts', 'hono.ts') // without the types of Express
   })
 
   test.each([
     ['express', { rolling: true, unset: 'destroy', cookie: { maxAge: 3_600_000 } }, EXPRESS],
-    ['passport', {}, PASSPORT],
+    ['passport', {}, EXPRESS],
     ['fastify', { rolling: true }, FASTIFY],
+    ['hono', {}, HONO],
     ['koa', { rolling: true }, KOA],
   ])('lasts with %s and %j', async (framework, options, routes) => {
     expect(await statusAfter('/logout', framework, routes, options)).toBe(401)

@@ -11,5 +11,5 @@ describe('publishing once in memory', () => {
       buses.set(key, bus)
       return bus
     }
-  })
+  }, {})
 })

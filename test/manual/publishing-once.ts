@@ -40,11 +40,14 @@ export function memoryDatabase(): SqliteDatabase {
   return connection.database
 }
 
-export function publishingOnceRecipes(start: () => Open | Promise<Open>): void {
+export function publishingOnceRecipes(
+  start: () => Open | Promise<Open>,
+  projectionOptions: object = { storeAs: 'lot' },
+): void {
   describe('the bids of docs/guides/live-state.md', () => {
     async function openLot(open: Open, key: string) {
       const bus = await open(key)
-      const projection = createProjection(bus, { ...lot, load: () => null })
+      const projection = createProjection(bus, { ...lot, ...projectionOptions })
       return {
         bus,
         projection,

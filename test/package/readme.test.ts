@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import ts from 'typescript'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { printedWith } from '../support/manual/printed.ts'
+import { printedWith, recipeFile } from '../support/manual/printed.ts'
 import { assertNoNotice } from '../support/notices.ts'
 import { compile, textOf } from './support/compile.ts'
 import { copyPrograms, link, ROOT, run, usePackedProject } from './support/project.ts'
@@ -81,7 +81,8 @@ const HOST_FILES = [
   'docs-production-security-md/as-user.ts',
   'docs-production-security-md/bridge.ts',
   'docs-production-security-md/chat.ts',
-  'docs-production-security-md/logout.ts',
+  'docs-production-security-md/fastify.ts',
+  'docs-production-security-md/hono.ts',
   'docs-production-security-md/routes.ts',
 ]
 
@@ -100,6 +101,8 @@ beforeAll(async () => {
   for (const snippet of snippets) {
     await mkdir(dirname(sourceOf(snippet)), { recursive: true })
     await writeFile(sourceOf(snippet), snippet.text)
+    if (snippet.text.includes("'./logout.ts'"))
+      await writeFile(join(dirname(sourceOf(snippet)), 'logout.ts'), recipeFile('express/logout.ts'))
     if (snippet.run !== 'no') await writeFile(programOf(snippet), await runnable(snippet))
   }
   // The dashboard and the components of this page both import the jobs.ts at its top.

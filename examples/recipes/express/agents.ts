@@ -5,7 +5,7 @@ import type express from 'express'
 import { type AcpBridgeOptions, createAcpBridge } from 'resumable-bus/acp'
 import { toNodeUpgradeHandler } from 'resumable-bus/node'
 import { WebSocketServer } from 'ws'
-import { asUser, userOf, userRoute } from './as-user.js'
+import { asUser, userOf, userRoute } from './as-user.ts'
 
 /** Serves the bridge at /acp, and returns it. `middleware` is your app's session(…) and passport.session(). */
 export function serveAgents(

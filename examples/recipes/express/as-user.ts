@@ -1,8 +1,9 @@
 // Manual: docs/production/security.md
 import { finished, type Writable } from 'node:stream'
 import type express from 'express'
+import type {} from 'express-session' // adds req.session
 import { type FetchHandler, toNodeHandler } from 'resumable-bus/node'
-import { maxDurationOf, untilLogout, userIdOf } from './logout.js'
+import { maxDurationOf, untilLogout, userIdOf } from './logout.ts'
 
 export const userOf = (request: Request) => decodeURIComponent(request.headers.get('x-user-id') ?? '')
 

@@ -1,22 +1,23 @@
 // Manual: docs/production/security.md
 import { finished, type Writable } from 'node:stream'
-import type {} from 'express-session' // adds req.session
 
 /** The ID of `req.user`, whose type each app defines. Undefined without a login. */
-export function userIdOf(req: Express.Request) {
+export function userIdOf(req: object) {
   const { user } = req as { user?: { id?: unknown } }
   if (user && user.id == null) throw new Error('req.user needs an id')
   return user ? String(user.id) : undefined
 }
 
-export function maxDurationOf(req: Express.Request, limitMs = 60_000) {
-  const leftMs = req.session?.cookie.maxAge ?? 0 // negative if the store renews sessions without updating this value
+export function maxDurationOf(req: object, limitMs = 60_000) {
+  const { session } = req as { session?: { cookie?: { maxAge?: number | null } } }
+  const leftMs = session?.cookie?.maxAge ?? 0 // negative if the store renews sessions without updating this value
   return leftMs > 0 ? Math.min(limitMs, Math.max(leftMs, 1000)) : limitMs
 }
 
 const streams = new Map<AbortController, string>() // by user, because Passport changes the session ID at every login
 
-export function untilLogout(req: Express.Request, connection: Writable) {
+/** A signal that `endStreams` aborts. Express must pass its own `req`. Other frameworks pass `{ user }`. */
+export function untilLogout(req: object, connection: Writable) {
   const userId = userIdOf(req)
   if (userId === undefined) throw new Error('req.user needs an id')
   const stream = new AbortController()

@@ -35,6 +35,10 @@ export const CODE: Record<string, string> = {
 export const PROSE = ['sh', 'sql', 'text', 'json', 'html', 'http', 'nginx', 'yaml', 'dockerfile']
 
 export const GIVEN: Record<string, string> = {
+  app: `declare const app: import('express').Express
+    declare global { namespace Express { interface Request {
+      user?: { id: string; rooms: Set<string>; team: string; joinedAtId: number }
+    } } }`,
   bus: "declare const bus: import('resumable-bus').EventBus",
   subscription: "declare const subscription: import('resumable-bus').Subscription",
   frame: "declare const frame: import('resumable-bus').Frame",

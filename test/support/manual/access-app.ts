@@ -10,7 +10,7 @@ import type { AddressInfo } from 'node:net'
 import { client as acpClient } from '@agentclientprotocol/sdk'
 import compression from 'compression'
 import { transformSync } from 'esbuild'
-import express, { type Request, type RequestHandler } from 'express'
+import express, { type RequestHandler } from 'express'
 import { onTestFinished, vi } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import * as redis from '../../../src/backends/redis/index.ts'
@@ -74,7 +74,13 @@ function createSessionStore() {
 export async function startApp(limits: Record<string, number> = {}) {
   const passport = new (requireOfHosts('passport').Passport)()
   passport.serializeUser(({ id }: Untyped, done: Untyped) => done(null, id))
-  passport.deserializeUser((id: string, done: Untyped) => done(null, { id }))
+  /** Each user has one room, project or team. */
+  const rooms: Record<string, string[]> = { ann: ['ann'], bob: ['bob'] }
+  /** The fields of `req.user` that a page reads besides `id`. */
+  const account = { fieldsOf: (_rooms: string[]): object => ({}) }
+  passport.deserializeUser((id: string, done: Untyped) =>
+    done(null, { id, ...account.fieldsOf(rooms[id] ?? []) }),
+  )
   const sessions = createSessionStore()
   const session = requireOfHosts('express-session')({
     secret: 'test',
@@ -106,7 +112,6 @@ export async function startApp(limits: Record<string, number> = {}) {
     return { listen() {} }
   }
   const modules: Record<string, unknown> = {
-    express: () => app,
     'node:http': { ServerResponse: http.ServerResponse, createServer },
     'resumable-bus': core,
     'resumable-bus/acp': acp,
@@ -121,7 +126,7 @@ export async function startApp(limits: Record<string, number> = {}) {
   function run(source: string, given: object = {}): Untyped {
     const module = { exports: {} }
     const load = (name: string) => modules[name] ?? require(name)
-    const scope = { module, require: load, app, server, bus, middleware, requireLogin, ...given }
+    const scope = { module, require: load, app, server, bus, middleware, ...given }
     const shortened = source.replace(/\b\d+_000\b/g, (duration) => `${limits[duration] ?? duration}`)
     const { code } = transformSync(shortened, { loader: 'ts', format: 'cjs' })
     new Function(...Object.keys(scope), `{${code}}`)(...Object.values(scope))
@@ -129,34 +134,23 @@ export async function startApp(limits: Record<string, number> = {}) {
   }
 
   const logout = run(`${printedCode(SECURITY, 'logout.ts')}export { streams }`)
-  modules['./logout.js'] = logout
-  modules['./as-user.js'] = run(printedCode(SECURITY, 'as-user.ts'))
-  modules['./agents.js'] = run(printedCode(SECURITY, 'agents.ts'))
+  modules['./logout.ts'] = logout
+  modules['./as-user.ts'] = run(printedCode(SECURITY, 'as-user.ts'))
+  modules['./agents.ts'] = run(printedCode(SECURITY, 'agents.ts'))
   run(printedCode(SECURITY, 'routes.ts'))
   app.post('/login/:id', (req: Untyped, res) => req.login({ id: req.params.id }, () => res.end()))
+  app.all('/logout', (req: Untyped, res) => req.logout(() => res.end()))
   app.get('/account', requireLogin, (_req, res) => res.end())
 
-  /** Each user has one room, project or team. */
-  const rooms: Record<string, string[]> = { ann: ['ann'], bob: ['bob'] }
-  function userOf(req: Request): Untyped {
-    const id = idOf(req)
-    return id && { id, rooms: rooms[id], projects: rooms[id], signal: logout.untilLogout(req, req.res) }
-  }
-
-  /** Runs a fragment up to `start` once, and the rest for each request to `/recipe`, with the variables from `given`. */
-  function route(source: string, start: string, given: (user: Untyped) => object): Untyped {
-    const names = Object.keys(given({ rooms: [] }))
-    const exports = run(
-      `${source.replace(start, `export async function handle(req, res, { ${names} }) {\n$&`)}}`,
-    )
-    app.all('/recipe', (req, res) => exports.handle(req, res, given(userOf(req))))
-    return exports
+  /** Runs a page's routes below `/recipe`, since Security's own route has `/events`. */
+  function route(source: string, given: object = {}): Untyped {
+    const router = express.Router()
+    app.use('/recipe', router)
+    return run(source, { ...given, app: router })
   }
 
   const logIn = (id: string) => visitorOf(url).logIn(id)
   const visitors = { ann: await logIn('ann'), bob: await logIn('bob'), stranger: visitorOf(url) }
-  /** For recipes that leave the login check to middleware. */
-  const guard = () => app.use(requireLogin)
   return {
     express: app,
     server,
@@ -166,8 +160,7 @@ export async function startApp(limits: Record<string, number> = {}) {
     modules,
     rooms,
     logout,
-    userOf,
-    guard,
+    account,
     run,
     route,
     logIn,
