@@ -1,7 +1,7 @@
 /** Every shutdown recipe that needs no build, under each sequence of signals. Next.js, SvelteKit and Nuxt get the same ones with their apps. */
 
 import { symlink, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import ts from 'typescript'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { link, usePackedProject } from '../package/support/project.ts'
@@ -28,13 +28,7 @@ const dashboardFile = (name: string) => recipeFile(`dashboard/${name}`)
 
 function notifications() {
   const code = replaced(recipeFile('notifications/server.ts'), /createSqliteBus<.*\)/, 'openBus(user)')
-  return [
-    replaced(
-      code,
-      'console.log(await app.listen',
-      `const bus = await inboxes.get('app')\n${FASTIFY_ROUTE}\n$&`,
-    ),
-  ]
+  return [replaced(code, 'const server', "const bus = await inboxes.get('app')\n$&"), SAY_ROUTE]
 }
 
 function jobServer() {
@@ -117,8 +111,11 @@ describeOnNode24('a shutdown', () =>
     const inProject = (path: string) => join(project().directory, path)
 
     beforeAll(async () => {
-      await link(project(), 'fastify', 'hono', '@hono/node-server', 'redis')
-      await symlink(join(MODULES, '@nestjs'), inProject('node_modules/@nestjs'))
+      await link(project(), 'express', 'fastify', 'hono', '@hono/node-server', 'redis')
+      for (const name of ['@nestjs', 'express-session'])
+        await symlink(join(MODULES, name), inProject(`node_modules/${name}`))
+      for (const path of ['notifications/login.ts', 'notifications/routes.ts', 'express/logout.ts'])
+        await writeFile(inProject(basename(path)), recipeFile(path))
       await writeFile(inProject('bus.ts'), dashboardFile('bus.ts'))
       await writeFile(inProject('jobs.ts'), printedWith('guides/live-state.md', '// jobs.ts'))
     })

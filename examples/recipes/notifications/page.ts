@@ -1,34 +1,34 @@
-// See README.md in this folder.
+// Manual: README.md in this folder
 import { SseHttpError, watchBus } from 'resumable-bus/client'
-import type { Events } from './server.ts'
+import type { Events } from './routes.ts'
 
-const element = (selector: string) => document.querySelector(selector) as HTMLElement
+const element = (id: string) => document.getElementById(id) as HTMLElement
+const user = encodeURIComponent(await (await fetch('/inbox/user')).json())
+let unread: number[] = []
 
-watchBus<Events>('/events', {
-  lastEventId: 0,
+function setUnread(ids: number[]) {
+  unread = ids
+  element('unread').textContent = `${ids.length}`
+}
+
+watchBus<Events>(`/inbox/events?user=${user}`, {
+  lastEventId: 0, // starts with the retained events
   maxRetryMs: 5000,
-  onReset: () => element('ul').replaceChildren(), // after a gap, all retained events follow
-  onEvent({ data }) {
-    element('ul').appendChild(document.createElement('li')).textContent = `${data.from}: ${data.text}`
+  onReset() {
+    element('list').replaceChildren() // after a gap, all retained events follow
+    setUnread([])
+  },
+  onEvent({ id, type, data }) {
+    if (type === 'read') return setUnread(unread.filter((other) => other > data.upTo))
+    element('list').appendChild(document.createElement('li')).textContent = `${data.from}: ${data.text}`
+    setUnread([...unread, id])
   },
   onStatus(status, error) {
-    element('output').textContent = status
-    if (error instanceof SseHttpError && error.status === 401) {
-      element('main').remove()
-      element('form').hidden = false
-    }
+    element('status').textContent = status
+    if (error instanceof SseHttpError && error.status === 401) location.replace('/login')
   },
 })
 
-document.addEventListener('submit', async (event) => {
-  event.preventDefault()
-  const form = event.target as HTMLFormElement
-  const body = JSON.stringify(Object.fromEntries(new FormData(form)))
-  const response = await fetch(form.action, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body,
-  })
-  if (response.ok) location.reload()
-  else alert(`HTTP ${response.status}`)
-})
+element('read').onclick = async () => {
+  if (unread.length > 0) await fetch(`/inbox/read?user=${user}&upTo=${unread.at(-1)}`, { method: 'POST' })
+}

@@ -93,6 +93,7 @@ const PAGES_OUTSIDE_DOCS = [
   '.github/RELEASING.md',
   '.github/SECURITY.md',
   'bench/README.md',
+  'examples/recipes/notifications/README.md',
   'test/README.md',
 ]
 
