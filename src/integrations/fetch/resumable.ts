@@ -41,8 +41,8 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
    * read, or after `ms` milliseconds. Incomplete responses then fail with `writer_lost`, and their `request.signal`
    * aborts. Default: 10,000.
    *
-   * Later requests are still served. The call takes up to a second longer if the backend is unavailable. Rejects with a
-   * `TypeError` or `RangeError` for an invalid `ms`.
+   * Later requests are still served, but get no bytes of a run that is in progress in another process. The call takes up
+   * to a second longer if the backend is unavailable. Rejects with a `TypeError` or `RangeError` for an invalid `ms`.
    */
   drain(ms?: number): Promise<void>
 }
