@@ -40,7 +40,7 @@ describeOnNode24('shared-worker.ts', () => {
     await link(project(), 'pg')
     const files = {
       'shared-worker.mjs': printedCode(PAGE, 'shared-worker.ts'),
-      'payments.mjs': replaced(printedCode(PAGE, 'payments.ts'), 'worker.js', 'worker.mjs'),
+      'payments.mjs': replaced(printedCode(PAGE, 'payments.ts'), 'worker.ts', 'worker.mjs'),
       'replica.mjs': REPLICA,
     }
     for (const [name, source] of Object.entries(files)) {

@@ -1,4 +1,5 @@
 // Manual: docs/production/security.md
+/// <reference types="node" />
 import { finished, type Writable } from 'node:stream'
 
 /** The ID of `req.user`, whose type each app defines. Undefined without a login. */
