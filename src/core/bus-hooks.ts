@@ -46,6 +46,8 @@ export interface StateLog {
 export interface InFlight {
   /** Resolves when the publishes that are pending now have been delivered or have failed. */
   published(): Promise<void>
+  /** On SQLite, whose `close` cannot wait: whether accepted events or an end have yet to be stored. */
+  hasPendingWrites?(): boolean
   /** On a shared log. Like `bus.catchUp`, but waits for as long as an outage lasts, or until the signal aborts. */
   catchUp?(signal: AbortSignal): Promise<void>
 }

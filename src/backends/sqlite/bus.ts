@@ -65,7 +65,10 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     const { ring } = core
     core.logKey = key
     core.flush = () => file.queue.settle()
-    core.inFlight = { published: () => this.#whenDelivered(log.lastId) }
+    core.inFlight = {
+      published: () => this.#whenDelivered(log.lastId),
+      hasPendingWrites: () => ring.lastId < log.lastId || (log.hasEnded && !this.ended),
+    }
     this.inheritedId = lastId
     this.#file = file
     this.#log = log
@@ -277,7 +280,7 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
 
   /**
    * Stores pending events, then closes like `EventBus.close`. Other buses with this key stay open, and events stay in the file,
-   * which is closed with its last bus. Pending events that still cannot be written are lost.
+   * which is closed with its last bus. Pending events that still cannot be written then are lost, which is printed.
    */
   override close(options: CloseOptions = {}): void {
     const drain = checkCloseOptions(options)

@@ -12,6 +12,7 @@
 
 import type { BusEvent } from '../../core/event.ts'
 import type { StateText } from '../../extensions/snapshot/state-keeper.ts'
+import { printUnhandled, quoted } from '../../util/print-unhandled.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
 import type { AgeLimits } from './age-limits.ts'
@@ -189,12 +190,20 @@ export class WriteQueue {
       if (this.#unstored.length > 0) this.#store()
       this.#endLogs()
     } catch {
-      // That they wait was reported.
+      // `close` prints what is lost.
     }
   }
 
-  /** Drops what is not stored. */
+  /** Drops what is not stored, and prints that, since no bus is left to report it. */
   close(): void {
+    const writes = this.#pendingLogs
+    if (writes.length > 0) {
+      const keys = [...new Set(writes)].map(({ key }) => quoted(key)).join(', ')
+      // Not in `detail`, or the rate limit would hide the loss of other keys.
+      printUnhandled(
+        `closing the last bus of ${this.#fileName} lost ${writes.length} pending write(s). Keys: ${keys}`,
+      )
+    }
     this.#unstored = []
     this.#ending.clear()
     this.#cancelRetry()

@@ -37,8 +37,9 @@ export interface BusRegistryOptions<Made> {
   create?: ((name: string) => Made) | undefined
   /**
    * Milliseconds without subscribers or new events after which a bus is released. An in-memory bus then loses its events, unless your
-   * code still references it. A persistent bus is closed. If you still call `publish` or `end` on it, it prints a warning and passes the
-   * call to the bus that `get(name)` now returns. Default: 300,000. 0 means never, as does `Infinity`.
+   * code still references it. A persistent bus is closed, on SQLite only after its pending writes. If you still call `publish` or `end`
+   * on it, it prints a warning and passes the call to the bus that `get(name)` now returns.
+   * Default: 300,000. 0 means never, as does `Infinity`.
    */
   idleMs?: number | undefined
   /** Maximum number of buses. Default: 10,000. Beyond it, `get` throws with `code: 'bus_limit_exceeded'` for a new name. */
@@ -302,8 +303,11 @@ export class BusRegistry<Made extends BusLike | PromiseLike<BusLike> = EventBus>
     const time = now()
     let idleSince = Infinity
     for (const named of this.#active.values()) {
-      if (this.#isIdle(named.lastUsedAt, time)) this.#release(named)
-      else idleSince = Math.min(idleSince, named.lastUsedAt)
+      if (!this.#isIdle(named.lastUsedAt, time)) idleSince = Math.min(idleSince, named.lastUsedAt)
+      // Closing it could lose those writes, so a later sweep asks again.
+      else if (hooksOf(named.bus as BusLike).inFlight?.hasPendingWrites?.())
+        idleSince = Math.min(idleSince, time)
+      else this.#release(named)
     }
     // Closing a bus runs user code, which may have used one that the loop had passed.
     this.#earliestUse = Math.min(idleSince, time)
