@@ -3,7 +3,19 @@ import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 
 export async function connect() {
+  let openStreams = 0
+  async function fetchAndCountStreams(url: string | URL, init?: RequestInit) {
+    const response = await fetch(url, init)
+    if (init?.method !== 'GET' || !response.ok || !response.body) return response
+    const { readable, writable } = new TransformStream()
+    const onEnd = () => openStreams--
+    openStreams++
+    response.body.pipeTo(writable).then(onEnd, onEnd)
+    return new Response(readable, response)
+  }
+
   const transport = new StreamableHTTPClientTransport(new URL('http://127.0.0.1:3000/'), {
+    fetch: fetchAndCountStreams,
     reconnectionOptions: {
       initialReconnectionDelay: 500,
       maxReconnectionDelay: 10_000,
@@ -16,7 +28,8 @@ export async function connect() {
     // 404: the session is gone. 400: so are messages that this client missed, and their stream cannot resume.
     const { code, status = code } = error as { code?: unknown; status?: unknown } // 1.x has it in `code`
     // After its last retry, the SDK stays open but receives nothing. That error has no code.
-    const hasGivenUp = error.message.startsWith('Maximum reconnection attempts')
+    // It also reports it for the stream of a failed or canceled call, while the others work.
+    const hasGivenUp = error.message.startsWith('Maximum reconnection attempts') && openStreams === 0
     if (status === 404 || status === 400 || hasGivenUp) void client.close() // pending calls reject; then `connect()` again
   }
   await client.connect(transport)

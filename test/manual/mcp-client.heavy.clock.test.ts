@@ -23,6 +23,8 @@ const RESULT = { content: [{ type: 'text' as const, text: 'the result' }] }
 interface AnyClient {
   onclose(): void
   close(): Promise<void>
+  readResource(params: object): Promise<unknown>
+  fallbackNotificationHandler(): void
   callTool(...args: unknown[]): Promise<unknown>
 }
 
@@ -37,6 +39,7 @@ describe.each([
       {},
       () => new Promise<typeof RESULT>((resolve) => setTimeout(resolve, 3000, RESULT)),
     )
+    server.registerTool('hang', {}, () => new Promise<never>(() => {}))
     const transport = new WebStandardStreamableHTTPServerTransport({
       sessionIdGenerator: () => 'one',
       eventStore: createEventStore(),
@@ -70,7 +73,7 @@ describe.each([
     client.onclose = vi.fn()
     onTestFinished(() => client.close())
     await passWithTurns(0)
-    return { client, outage }
+    return { client, server, outage }
   }
 
   test.each([undefined, 502])('gets its result after nearly nine minutes (status %s)', async (status) => {
@@ -84,7 +87,30 @@ describe.each([
   })
 
   test.each([
+    ['failed', (client: AnyClient) => client.readResource({ uri: 'file:///missing' })],
+    ['canceled', (client: AnyClient) => client.callTool({ name: 'hang' })],
+  ])('stays open when the SDK gives up on the stream of a %s call', async (_, call) => {
+    const { client, server, outage } = await start()
+    client.fallbackNotificationHandler = vi.fn()
+    const failure = call(client).catch((error) => error)
+    await passWithTurns(0)
+    await passWithTurns(70_000)
+    expect(await failure).toBeInstanceOf(Error)
+    for (const healthyMs of [10_000, 600_000]) {
+      await outage(1000)
+      await passWithTurns(healthyMs)
+    }
+    expect(client.onclose).not.toHaveBeenCalled()
+    await server.server.notification({ method: 'notifications/example' })
+    await passWithTurns(1000)
+    expect(client.fallbackNotificationHandler).toHaveBeenCalledOnce()
+    await outage(600_000)
+    expect(client.onclose).toHaveBeenCalledOnce()
+  })
+
+  test.each([
     ['its last retry', 600_000, undefined],
+    ['its last 409', 600_000, 409],
     ['a 404', 1000, 404],
     ['a 400', 1000, 400],
   ])('closes once after %s', async (_, ms, status) => {
