@@ -19,19 +19,21 @@ export const webBytes: Bytes = { encode: utf8, encodeUnpooled: utf8, join: joinB
 /** How many bytes are read before the stream asks for more of the event loop's time. */
 const BYTES_PER_TURN = 65_536
 
+interface BodyRequest {
+  readonly method?: string
+  readonly signal?: AbortSignal | undefined
+}
+
 /**
  * Starts the stream as the body of a response. An abort of the request's `signal` means that the client has gone. HEAD has
  * no body, and its stream is over.
  */
-export function responseBody(
-  pump: BytePump,
-  { method, signal }: { readonly method?: string; readonly signal?: AbortSignal | undefined },
-): ReadableStream<Uint8Array> | undefined {
-  if (method === 'HEAD') {
+export function responseBody(pump: BytePump, request: BodyRequest): ReadableStream<Uint8Array> | undefined {
+  if (request.method === 'HEAD') {
     pump.onClosed()
     return undefined
   }
-  const source = new BodySource(pump, signal)
+  const source = new BodySource(pump, request)
   source.body = new ReadableStream(source, { highWaterMark: 0 })
   markBody(source.body, SELF_PACED)
   if (source.setback) markSentAway(source.body, source.setback)
@@ -57,7 +59,8 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   /** May be set before there is a body to mark. */
   setback: Setback | undefined
   readonly #pump: BytePump
-  readonly #signal: AbortSignal | undefined
+  /** Kept until the body closes: in Node, the signal of a collected `Request` never aborts. */
+  #request: BodyRequest | undefined
   #controller!: ReadableStreamDefaultController<Uint8Array>
   #forgetSignal: (() => void) | undefined
   /** The size of the last chunk. */
@@ -68,16 +71,16 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   /** Another read waits after the one that took the last chunk. */
   #hasNextRead = false
 
-  constructor(pump: BytePump, signal: AbortSignal | undefined) {
+  constructor(pump: BytePump, request: BodyRequest) {
     this.#pump = pump
-    this.#signal = signal
+    this.#request = request
   }
 
   start(controller: ReadableStreamDefaultController<Uint8Array>): void {
     this.#controller = controller
     this.#pump.start(this)
     // Users' code that runs at the start may have ended the stream.
-    if (!this.#pump.isFinishing) this.#forgetSignal = onAbort(this.#signal, () => this.cancel())
+    if (!this.#pump.isFinishing) this.#forgetSignal = onAbort(this.#request?.signal, () => this.cancel())
   }
 
   /** Called when a read waits. If that happens within `write`, another read waits after the one that takes the chunk. */
@@ -139,6 +142,7 @@ class BodySource implements Sink, UnderlyingDefaultSource<Uint8Array> {
   onClosed(reason: EndReason): void {
     if (reason === 'closed' && this.body) markBody(this.body, ENDED_BY_SHUTDOWN)
     this.#forgetSignal?.()
+    this.#request = undefined
   }
 
   get #isTaken(): boolean {
