@@ -175,3 +175,22 @@ async function moduleGraph(file: string): Promise<ModuleGraph> {
 function withoutComments(text: string): string {
   return text.replace(/^\s*\/\/.*$/gm, '').replace(/\/\*[\s\S]*?\*\//g, '')
 }
+
+describe('the process of a script', () => {
+  const outputOf = async (code: string) =>
+    (await run(project(), process.execPath, ['--input-type=module', '--eval', code])).stdout
+
+  test('has an unopened stdin after importing every entry', async () => {
+    const code = `Object.defineProperty(process, 'stdin', { get: () => console.log('opened') })
+      for (const entry of ${JSON.stringify(Object.keys(SURFACE))}) await import('resumable-bus' + entry)`
+    expect(await outputOf(code)).toBe('')
+  })
+
+  test('may be replaced by a partial copy before an agent starts', async () => {
+    const code = `import { spawnAgent } from 'resumable-bus/node'
+      globalThis.process = { ...process }
+      const { readable } = spawnAgent('echo', ['{"jsonrpc":"2.0","method":"hello"}'])
+      for await (const { method } of readable) console.log(method)`
+    expect(await outputOf(code)).toBe('hello\n')
+  })
+})

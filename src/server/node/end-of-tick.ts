@@ -1,5 +1,5 @@
-import process from 'node:process'
 import { afterTurn } from '../../util/after-turn.ts'
+import { process } from './own-process.ts'
 
 let tasks: (() => void)[] = []
 

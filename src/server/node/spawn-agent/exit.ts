@@ -5,7 +5,7 @@
  * module also listens to those signals, without changing whether they end the process.
  */
 
-import process from 'node:process'
+import { process } from '../own-process.ts'
 
 const callbacks = /* @__PURE__ */ new Set<() => void>()
 

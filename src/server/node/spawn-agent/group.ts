@@ -1,8 +1,8 @@
 /* Ends a child together with its descendants: its process group, or on Windows its process tree. */
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import process from 'node:process'
 import { now, settlesWithin, sleep } from '../../../util/timer.ts'
+import { process } from '../own-process.ts'
 import { onProcessExit } from './exit.ts'
 import { taskkillCommand } from './windows.ts'
 
