@@ -11,11 +11,13 @@ const RULES = {
   maxBufferedBytes: { type: 'number', max: Number.MAX_SAFE_INTEGER, default: 5_000_000 },
 } as const
 
-const WAIT = "Wait for 'drain' when res.write returns false, or enqueue only in a stream's pull"
+const REMEDY =
+  "Give each client its own subscription. Wait for 'drain' or 'close' when res.write returns false, await each write, or enqueue one event per pull.\n" +
+  'If a library cannot wait, use serveSse or sseResponse'
 
 /** The causes of the failures that follow once the client reads again. */
 const CAUSES: Partial<Record<ViolationCode, string>> = {
-  silent_gap: `the route skipped events for a client that was not reading. ${WAIT}. To drop events, send state_resync_required`,
+  silent_gap: `the route skipped events for a client that was not reading. ${REMEDY}. To drop events, send state_resync_required`,
   hung: "the route did not continue when the client read again. Resume writing at the response's 'drain', or in the stream's pull",
 }
 
@@ -64,7 +66,7 @@ export class BackpressureChecks {
       throw new Violation(
         'mismatch',
         `the route never waited, and buffered more than ${this.#maxBufferedBytes} bytes for a client that was not reading.\n` +
-          `${WAIT}. If the route has a higher limit, set maxBufferedBytes`,
+          `${REMEDY}. If the route has a higher limit, set maxBufferedBytes`,
       )
     }
     if (hasKeptAll) this.whyUntested = TOO_FEW_BYTES

@@ -131,6 +131,7 @@ function socketPair({ stream }: NodeModules): [Duplex, Duplex] {
     })
     const ignore = (): Duplex => socket
     const address = { address: '127.0.0.1', family: 'IPv4', port: 80 }
+    Object.defineProperty(socket, 'bufferSize', { get: () => socket.writableLength })
     return Object.assign(socket, {
       remoteAddress: address.address,
       address: () => address,
