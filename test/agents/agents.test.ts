@@ -15,6 +15,7 @@ import {
 } from 'vitest'
 import type { AcpBridgeOptions, AcpDiagnostic } from '../../src/integrations/acp/index.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
+import { freePort } from '../support/network/free-port.ts'
 import { Deployment, WAIT_MS } from './deployment.ts'
 import { words } from './model.ts'
 import { Page, TRANSPORTS, type Transport } from './page.ts'
@@ -162,6 +163,28 @@ function scenarios(agent: Agent, transport: Transport): void {
       expect(last.view.conversation).toEqual(turn('touch say allowed 20'))
       expect(last.view.toolCalls).toEqual(['completed'])
       expect(last.permissions.size).toBe(0)
+    })
+
+    test('ends a turn that is stopped during an outage, without a response to its permission request', async () => {
+      const proxy = await chaosProxy(deployment.port)
+      const page = await start(deployment, proxy.port)
+      await page.runTurn('say before 3')
+      const witness = await secondClient(page)
+      await page.prompt('touch say stopped 3')
+      await witness.until(() => witness.state !== 'idle', 'the turn')
+      proxy.target = await freePort()
+      proxy.cut()
+      await witness.untilPermission()
+      const canceled = page.cancel()
+      proxy.target = deployment.port
+      await canceled
+      for (const client of [page, witness]) {
+        await client.untilIdle()
+        await client.until(() => client.permissions.size === 0, 'the dialog to close')
+      }
+      await page.runTurn('say next 3')
+      await page.untilText('next3')
+      expect([exists('stopped.txt'), (await page.reload()).permissions.size]).toEqual([false, 0])
     })
 
     test('lets a second client join mid-turn, prompt, and grant the permission of the first', async () => {

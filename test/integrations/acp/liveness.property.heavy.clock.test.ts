@@ -36,6 +36,8 @@ const plans = fc.record({
       session: fc.nat(1),
       kind: fc.constantFrom('prompt', 'prompt that asks', 'extension'),
       seconds: fc.constantFrom(0, 20, 70),
+      /** The user presses Stop this many seconds after the work, and ignores its dialog. */
+      stopsAfter: fc.constantFrom(undefined, undefined, 1, 8),
     }),
     { minLength: 4, maxLength: 10 },
   ),
@@ -86,8 +88,19 @@ function numberingAgents({ version }: Setup) {
   const ran: string[] = []
   const counts = new Map<string, number>()
   const onResponse = new Map<string, () => void>()
+  /** The session of each permission request. */
+  const askedIn = new Map<string, string>()
+  /** The turns that were waiting for a permission when a Stop arrived. They keep waiting for its response. */
+  const stopped = new Set<string>()
   agents.intercept = ({ id, method, params }, proceed, { open, send, signal }) => {
     if (!method) return onResponse.get(id)?.()
+    if (method === 'session/cancel') {
+      for (const name of [...onResponse.keys()].filter((name) => askedIn.get(name) === params.sessionId)) {
+        stopped.add(name)
+        if (version === 2) send({ method: '$/cancel_request', params: { requestId: name } })
+      }
+      return undefined
+    }
     if (!params?._meta?.name) return proceed()
     const { sessionId } = params
     const { name, kind, seconds } = params._meta
@@ -112,6 +125,7 @@ function numberingAgents({ version }: Setup) {
     }
     function ask(): void {
       onResponse.set(name, finish)
+      askedIn.set(name, sessionId)
       signal.addEventListener('abort', () => onResponse.delete(name))
       send({ id: name, method: 'session/request_permission', params: { sessionId } })
     }
@@ -122,7 +136,7 @@ function numberingAgents({ version }: Setup) {
     say()
     return setTimeout(() => signal.aborted || (kind === 'prompt' ? finish() : ask()), 1000 * seconds)
   }
-  return { connectAgent: agents.connect, ran, counts, unanswered: onResponse }
+  return { connectAgent: agents.connect, ran, counts, stopped, unanswered: onResponse }
 }
 
 /** Returns the number of the last chunk, and throws if one is missing or repeated without a notice. */
@@ -165,9 +179,15 @@ async function check(
       .request(method, { sessionId, prompt: [], _meta: work })
       .finally(() => unsettled.delete(work.name))
   }
+  const ignored = new Set<string>()
   async function pass(seconds: number): Promise<void> {
     await passWithTurns(1000 * seconds)
-    for (const page of pages) while (page.pendingRequests.length > 0) page.select('yes')
+    for (const page of pages) {
+      for (const dialog of page.pendingRequests.splice(0)) {
+        if (ignored.has(dialog.id) || agents.stopped.has(dialog.id)) page.pendingRequests.push(dialog)
+        else page.send({ id: dialog.id, result: { outcome: { outcome: 'selected', optionId: 'yes' } } })
+      }
+    }
   }
 
   const faults = [...plan.faults]
@@ -181,17 +201,28 @@ async function check(
   }
   const moments = [...plan.outages.map(({ seconds }) => seconds), ...plan.requests.map(({ at }) => at)]
   while (second < Math.max(...moments) + 40) {
-    for (const [index, { at, client, session, ...work }] of plan.requests.entries()) {
+    for (const [index, { at, client, session, stopsAfter, ...work }] of plan.requests.entries()) {
       const page = pages[client] as Page
-      if (at === second) void request(page, sessionsOf(page)[session], { ...work, name: `request ${index}` })
+      if (at !== second) continue
+      const [sessionId, name] = [sessionsOf(page)[session], `request ${index}`]
+      void request(page, sessionId, { ...work, name })
+      if (stopsAfter === undefined) continue
+      ignored.add(name)
+      setTimeout(
+        () => page.send({ method: 'session/cancel', params: { sessionId } }),
+        1000 * (work.seconds + stopsAfter),
+      )
     }
     const step = moments.some((moment) => Math.abs(moment - second) < 40) ? 1 : 20
     await pass(step)
     second += step
   }
   faults.length = 0
+  // A Stop may have been dropped, or have come before its turn's request.
+  ignored.clear()
   for (let waited = 0; waited < HEALING_SECONDS; waited += 10) await pass(10)
   expect([...unsettled, ...agents.unanswered.keys()]).toEqual([])
+  expect(pages.flatMap((page) => page.pendingRequests)).toEqual([])
 
   for (const [index, page] of pages.entries()) {
     for (const sessionId of sessionsOf(page)) {
@@ -210,7 +241,7 @@ async function check(
 }
 
 test.each(SETUPS)(
-  'once the network heals, every request settles, none has run twice, and no gap is silent, in version $version over $transport',
+  'once the network heals, every request settles, none has run twice, a stopped turn leaves no dialog, and no gap is silent, in version $version over $transport',
   async (setup) => {
     fakeClock()
     const random = vi.spyOn(Math, 'random')

@@ -17,6 +17,8 @@ import { ClientMethods, isRefusal } from './client-methods.ts'
 
 /** How long an error waits for a connected client that lacks the method. It may be asleep, or may handle this one call. */
 const LACKING_WAIT_MS = 1000
+/** How long a canceled turn's permission requests wait. A choice such as "never allow, and stop" arrives after its cancel. */
+const CANCEL_GRACE_MS = 2000
 
 /** Every client that could respond to a request about the session, or about none. */
 type ClientsIn = (sessionId: string | undefined) => ClientConnection[]
@@ -38,6 +40,7 @@ export interface PendingRequest {
   skipped: ReadonlySet<ClientConnection>
   readonly stopTimer: () => void
   stopSkipTimer?: () => void
+  stopCancelTimer?: () => void
 }
 
 export class AgentRequests {
@@ -165,6 +168,15 @@ export class AgentRequests {
     for (const { message } of requests) this.cancel(message.id)
   }
 
+  /** Cancels the session's pending permission requests unless a client responds soon. A subagent's may outlive the turn, and stay. */
+  cancelPermissionsSoon(sessionId: string): void {
+    for (const request of this.about(sessionId)) {
+      const { message } = request
+      if (isPermission(message) && sessionOf(message) === sessionId)
+        request.stopCancelTimer ??= after(CANCEL_GRACE_MS, () => this.cancel(message.id))
+    }
+  }
+
   /** The pending requests about a session, or about none. */
   about(sessionId: string | undefined): PendingRequest[] {
     return [...this.#pending.values()].filter((request) => request.sessionId === sessionId)
@@ -228,6 +240,7 @@ export class AgentRequests {
     const request = this.#pending.get(key)
     request?.stopTimer()
     request?.stopSkipTimer?.()
+    request?.stopCancelTimer?.()
     this.#pending.delete(key)
   }
 }

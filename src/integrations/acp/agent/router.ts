@@ -135,6 +135,9 @@ export class Router {
       client.send(ownNotification('cancel_dropped', { sessionId }), sessionId)
       return true
     }
+    // Version 1 leaves this to the client, which cannot cancel a request that is still on its way.
+    if (session?.turns.isRunning && !this.#agent.version.agentManagesTurns)
+      this.agentRequests.cancelPermissionsSoon(session.id)
     this.#watchCancellation(message)
     return this.#agent.peer.deliver(
       terms ? { ...message, params: withTerms(message.params, undefined) } : message,
