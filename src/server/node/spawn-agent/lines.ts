@@ -1,4 +1,4 @@
-/* Newline-delimited JSON-RPC: from the bytes of an agent's stdout to its messages. */
+/* From the bytes of an agent's stdout to its lines. */
 
 import { Buffer } from 'node:buffer'
 
@@ -49,18 +49,5 @@ export class LineSplitter {
     }
     bytes.copy(this.#buffer, this.#length)
     this.#length = length
-  }
-}
-
-/** The JSON-RPC message on a line, or `undefined` for anything else, such as a banner, a log record or a batch. */
-export function parseMessage(line: string): object | undefined {
-  // Also removes a byte order mark, which `JSON.parse` rejects.
-  const text = line.trim()
-  if (!text.startsWith('{')) return undefined
-  try {
-    const value = JSON.parse(text)
-    return value.jsonrpc === '2.0' && (typeof value.method === 'string' || 'id' in value) ? value : undefined
-  } catch {
-    return undefined
   }
 }

@@ -5,7 +5,8 @@ import { createError, invalidArgument } from '../../../util/errors.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import { STOP_PROCESS } from '../../../util/process-stop.ts'
 import { type OptionRules, readOptions } from '../../../util/read-options.ts'
-import { LineSplitter, parseMessage } from './lines.ts'
+import { LineSplitter } from './lines.ts'
+import { parseMessage } from './parse-message.ts'
 import { type AgentProcess, absentProcess, nameOf, startProcess } from './process.ts'
 
 /** The options of `spawnAgent`. */
@@ -43,7 +44,8 @@ const RULES = {
 
 /**
  * Starts an ACP agent that speaks JSON-RPC over stdio, and returns the stream that `connectAgent` needs. No shell
- * interprets `args`. Lines on stdout that are not JSON-RPC messages are skipped, and stderr is inherited.
+ * interprets `args`. Lines on stdout that are not JSON-RPC messages are skipped, and stderr is inherited. A message may follow
+ * terminal codes, but one that shares its line with other text is skipped with a warning.
  *
  * Aborting `signal` stops the agent's whole process group: stdin is closed, SIGTERM follows within 250 ms, and SIGKILL
  * five seconds later. If this process exits first, the group gets SIGKILL at once.
@@ -76,7 +78,7 @@ export function spawnAgent(
   const lines = new LineSplitter(maxLineBytes, () =>
     createError('too_large', `${name} wrote a line of more than ${maxLineBytes} bytes (maxLineBytes)`),
   )
-  const readable = toReadable(readMessages(agent, lines), agent, signal)
+  const readable = toReadable(readMessages(agent, lines, name), agent, signal)
   return {
     readable: Object.defineProperty(readable, STOP_PROCESS, { value: () => agent.stop() }),
     writable: new WritableStream({
@@ -98,14 +100,14 @@ function checkWord(name: string, word: string): void {
     throw invalidArgument(`${name} must not contain a null byte`)
 }
 
-async function* readMessages(agent: AgentProcess, lines: LineSplitter): AsyncGenerator<object> {
+async function* readMessages(agent: AgentProcess, lines: LineSplitter, name: string): AsyncGenerator<object> {
   for (let chunk = await agent.read(); chunk; chunk = await agent.read()) {
     for (const line of lines.split(chunk)) {
-      const message = parseMessage(line)
+      const message = parseMessage(line, name)
       if (message) yield message
     }
   }
-  const last = parseMessage(lines.flush())
+  const last = parseMessage(lines.flush(), name)
   if (last) yield last
   const failure = await agent.failure()
   if (failure) throw failure

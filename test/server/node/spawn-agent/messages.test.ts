@@ -65,6 +65,24 @@ test('only JSON-RPC lines are delivered, with any line ending or none', async ()
   expect((await readAll(reader)).messages).toEqual([first, response, last])
 })
 
+test('a message may follow terminal codes', async () => {
+  const codes = [
+    '\x07',
+    '\x1b]0;Tïtle {1}\x07',
+    '\x1b]9;4;0\x1b\\',
+    '\x1b[?25l\r\x1b[2K \x1b[38;5;1m',
+    '\x1b[2 q\b\0',
+  ]
+  const { reader } = start(`for (const code of ${JSON.stringify(codes)}) console.log(code + line(code))`)
+  expect((await readAll(reader)).messages).toEqual(codes.map(notification))
+})
+
+test('a million terminal codes, complete or not, block nothing', async () => {
+  const codes = JSON.stringify(['\x1b]', '\x1b[', '\x1b[0m'])
+  const { reader } = start(`for (const code of ${codes}) console.log(code.repeat(1e6) + line(code))`)
+  expect((await readAll(reader)).messages).toEqual([notification('\x1b[0m')])
+})
+
 test('a character may be split across chunks', async () => {
   const { next, writer } = start(`
     const bytes = Buffer.from(line('first') + '\\n' + line('😀') + '\\n')
