@@ -3,6 +3,7 @@
  * The prompt `play` requests a permission for the `toolCall` of `script.json`, if there is one, and then sends its `updates`.
  * It first waits at the script's `gate`. The `earlier` updates precede the request, and an `error` fails the turn.
  * Files in its folder make it fail: `keyless`, `locked`, and `lacks-load` or the like for any method.
+ * With `acknowledges-late`, a version 2 prompt stays pending during its turn, as a queued follow-up does during the previous one.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -149,10 +150,11 @@ const methods = {
     const session = sessions.get(sessionId)
     if (!isV2) return runTurn(session, text)
     notify(session, { sessionUpdate: 'state_update', state: 'running' })
-    void runTurn(session, text).then((end) =>
+    const turn = runTurn(session, text).then((end) =>
       notify(session, { sessionUpdate: 'state_update', state: 'idle', ...end }),
     )
-    return { messageId: randomUUID() }
+    const result = { messageId: randomUUID() }
+    return existsSync('acknowledges-late') ? turn.then(() => result) : result
   },
 }
 

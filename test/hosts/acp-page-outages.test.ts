@@ -54,9 +54,11 @@ describeGuidePage('outages', (startPage) => {
     expect(await tab.getByRole('dialog').textContent()).toContain('-a\n/goneAllow')
   })
 
-  test('a prompt whose turn has finished is not given back', async () => {
+  test.each([1, 2])('in version %i, a prompt whose turn has finished is not given back', async (version) => {
     const updates = [{ sessionUpdate: 'agent_message_chunk', content: { type: 'text', text: 'Played' } }]
-    const tab = await playOffline(await start(1), { updates })
+    const app = await start(version)
+    await writeFile(join(app.cwd, 'acknowledges-late'), '')
+    const tab = await playOffline(app, { updates })
     expect(await formOf(tab)).toEqual({ input: '', problem: '' })
     expect(await conversationOf(tab)).toEqual(['play', 'Played'])
   })
@@ -66,14 +68,14 @@ describeGuidePage('outages', (startPage) => {
     expect(await formOf(tab)).toEqual({ input: 'play', problem: 'Out of credit' })
   })
 
-  test('a prompt that never arrived is given back, even if the history ends with the same words', async () => {
-    const app = await start(1)
+  test.each([1, 2])('in version %i, a repeated prompt that never arrived is given back', async (version) => {
+    const app = await start(version)
     const tab = await app.openTab()
     await send(tab, 'say more')
     await statusOf(tab).toBe('Done.')
     app.silence()
     await send(tab, 'say more')
-    await statusOf(tab).toBe('Working…')
+    await tab.locator('[name=send]:disabled').waitFor()
     await expire(app)
     app.goOnline()
     expect(await formOf(tab)).toEqual({ input: 'say more', problem: LOST })

@@ -6,7 +6,7 @@ import {
   PROTOCOL_VERSION,
   type ToolCallUpdate,
 } from '@agentclientprotocol/sdk'
-import { followBridge, onBridge, sessionId, start, stream, whenLoaded, whenOpen } from './conversation.js'
+import { followBridge, onBridge, sessionId, start, stream, trackPrompt, whenOpen } from './conversation.js'
 import { askPermission } from './dialog-view.js'
 import { METHOD_NOT_FOUND } from './sessions.js'
 import * as view from './view.js'
@@ -109,8 +109,7 @@ function showModes({ modes, configOptions }: LoadSessionResponse) {
 export async function ask(text: string) {
   await whenOpen()
   if (view.isRunning()) throw new Error('Wait for the end of the turn') // or the prompt would appear inside its reply
-  const countEqual = () => view.prompts().filter((prompt) => prompt === text).length
-  const equalBefore = countEqual() // an earlier "Go on" must not pass for this one
+  const hasArrived = trackPrompt(text)
   // The sender is told of neither its prompt nor its turn.
   ownPrompt = `${Math.random()}`
   view.setText('user', ownPrompt, text)
@@ -126,12 +125,7 @@ export async function ask(text: string) {
     const code = error.data?.code
     view.showTurn({ state: 'idle', error: code === 'connection_lost' ? null : error })
     // The turn may have ended while the page was offline. Only a history that has replaced the view can tell.
-    if (
-      code === 'connection_lost' &&
-      (await whenLoaded()) &&
-      !showsOwnPrompt() &&
-      countEqual() > equalBefore
-    ) {
+    if ((await hasArrived(error)) && !showsOwnPrompt()) {
       if (turnError && view.prompts().at(-1) === text) throw new Error(turnError.message)
       return
     }

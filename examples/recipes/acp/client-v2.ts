@@ -8,7 +8,7 @@ import {
   SessionConfigOption,
   SessionUpdate,
 } from '@agentclientprotocol/sdk/experimental/v2'
-import { followBridge, sessionId, start, stream, whenOpen } from './conversation.js'
+import { followBridge, sessionId, start, stream, trackPrompt, whenOpen } from './conversation.js'
 import { askPermission } from './dialog-view.js'
 import * as view from './view.js'
 
@@ -85,5 +85,10 @@ function showModes({ configOptions }: { configOptions?: SessionConfigOption[] | 
 /** Rejects if the prompt fails, as after a lost mode. Leave it to the user to send it again. */
 export async function ask(text: string) {
   await whenOpen()
-  await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text }] })
+  const hasArrived = trackPrompt(text)
+  await agent
+    .request('session/prompt', { sessionId, prompt: [{ type: 'text', text }] })
+    .catch(async (error) => {
+      if (!(await hasArrived(error))) throw error
+    })
 }

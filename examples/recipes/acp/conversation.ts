@@ -105,8 +105,16 @@ export async function whenOpen() {
   await opened.catch(open) // retry after a temporary failure
 }
 
+/** Call this before sending a prompt. If the request fails, the returned function tells whether the agent got the prompt anyway. */
+export function trackPrompt(text: string) {
+  const countEqual = () => view.prompts().filter((prompt) => prompt === text).length
+  const equalBefore = countEqual() // an earlier "Go on" must not pass for this one
+  return async (error: { data?: { code?: string } }) =>
+    error.data?.code === 'connection_lost' && (await whenLoaded()) && countEqual() > equalBefore
+}
+
 /** Waits for the load that follows a lost connection. Resolves with false if it fails. */
-export async function whenLoaded() {
+async function whenLoaded() {
   try {
     for (let awaited: unknown; awaited !== opened; ) {
       awaited = opened
