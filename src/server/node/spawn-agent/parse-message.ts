@@ -3,8 +3,8 @@
 import { printUnhandled } from '../../../util/print-unhandled.ts'
 
 /** One OSC sequence (such as a title), CSI sequence (such as a color), control character or space. `\s` includes the byte order mark. */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal codes consist of them.
 const TERMINAL_CODE =
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: terminal codes consist of them.
   /\x1b\][^\x07\x1b\x9c]*(?:\x07|\x1b\\|\x9c)|\x1b\[[0-?]*[ -/]*[@-~]|[\s\x00-\x1f\x7f-\x9f]/y
 
 /**
