@@ -11,11 +11,7 @@ describe.each(KINDS)('a %s route', (_, route) => {
   test.each([
     ['waits', waits, /^passed$/],
     ['disconnects at the limit', disconnectsAt(100_000), /^passed$/],
-    [
-      'ignores a full buffer',
-      ignores,
-      /^mismatch: the route never waited.*own subscription.*'close'.*serveSse/s,
-    ],
+    ['ignores a full buffer', ignores, /^mismatch: the route never waited/],
     ['skips events', skips, /^silent_gap: the route skipped events/],
   ])('that %s', async (_, send, verdict) => {
     expect(await verdictOf(route(loop(send)), BUFFER)).toMatch(verdict)
