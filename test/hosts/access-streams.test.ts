@@ -244,6 +244,26 @@ describeOnNode24('access to streams', () => {
     },
   )
 
+  test('a logout ends the streams even if its client leaves before it is stored', async () => {
+    const { express, ann, bus, url } = await startApp()
+    const closing = new AbortController()
+    const slowLogout = new Promise<() => Promise<void>>((resolve) =>
+      express.post('/logout/slow', (req: Untyped, res) => {
+        res.once('close', () => resolve(() => new Promise((done) => req.logout(() => done(void res.end())))))
+        closing.abort()
+      }),
+    )
+    fetch(`${url}/logout/slow`, { method: 'POST', headers: ann.headers, signal: closing.signal }).catch(
+      () => {},
+    )
+    const finishLogout = await slowLogout
+    const tab = await ann.open('/events', 0)
+    await finishLogout()
+    await (await ann.send('GET', '/account')).text()
+    bus.publish({ type, data: 'ann#1' })
+    expect(await tab.upTo('ann#1')).toEqual([])
+  })
+
   test('a visit to the login page loses no event', async () => {
     const { ann, bus } = await startApp()
     const tab = await ann.open('/events', 0)
