@@ -14,18 +14,26 @@ export const passwords = new Map([
 const db = new DatabaseSync('sessions.db')
 db.exec('create table if not exists logins (id text primary key, json text not null)')
 
+type Done<Result = void> = (error: unknown, result?: Result) => void
+
+/** express-session takes errors in the callback. */
+function respond<Result>(done: Done<Result> | undefined, query: () => Result) {
+  Promise.resolve()
+    .then(query)
+    .then((result) => done?.(null, result), done ?? console.error)
+}
+
 class SqliteStore extends session.Store {
-  get(id: string, done: (error: unknown, data?: SessionData) => void) {
-    const row = db.prepare('select json from logins where id = ?').get(id)
-    done(null, row && JSON.parse(`${row.json}`))
+  get(id: string, done: Done<SessionData | null>) {
+    respond(done, () =>
+      JSON.parse(`${db.prepare('select json from logins where id = ?').get(id)?.json ?? null}`),
+    )
   }
-  set(id: string, data: SessionData, done?: () => void) {
-    db.prepare('replace into logins values (?, ?)').run(id, JSON.stringify(data))
-    done?.()
+  set(id: string, data: SessionData, done?: Done) {
+    respond(done, () => void db.prepare('replace into logins values (?, ?)').run(id, JSON.stringify(data)))
   }
-  destroy(id: string, done?: () => void) {
-    db.prepare('delete from logins where id = ?').run(id)
-    done?.()
+  destroy(id: string, done?: Done) {
+    respond(done, () => void db.prepare('delete from logins where id = ?').run(id))
   }
 }
 

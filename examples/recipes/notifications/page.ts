@@ -30,5 +30,8 @@ watchBus<Events>(`/inbox/events?user=${user}`, {
 })
 
 element('read').onclick = async () => {
-  if (unread.length > 0) await fetch(`/inbox/read?user=${user}&upTo=${unread.at(-1)}`, { method: 'POST' })
+  if (unread.length === 0) return
+  const url = `/inbox/read?user=${user}&upTo=${unread.at(-1)}`
+  const response = await fetch(url, { method: 'POST' }).catch(() => undefined)
+  if (!response?.ok) alert('Could not mark them as read')
 }
