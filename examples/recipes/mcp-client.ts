@@ -2,11 +2,17 @@
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 
+/** A GET can also resume a call. The IDs of `createEventStore` include the SDK's name for their stream. */
+function opensNotificationStream(init?: RequestInit) {
+  const lastEventId = new Headers(init?.headers).get('last-event-id')
+  return init?.method === 'GET' && (!lastEventId || lastEventId.includes('_GET_stream'))
+}
+
 export async function connect() {
   let openStreams = 0
   async function fetchAndCountStreams(url: string | URL, init?: RequestInit) {
     const response = await fetch(url, init)
-    if (init?.method !== 'GET' || !response.ok || !response.body) return response
+    if (!opensNotificationStream(init) || !response.ok || !response.body) return response
     const { readable, writable } = new TransformStream()
     const onEnd = () => openStreams--
     openStreams++

@@ -48,7 +48,10 @@ describe.each([
     onTestFinished(() => server.close())
 
     let path = new AbortController()
+    const faults = { keepsDeadStream: false }
     const serve: typeof fetch = async (url, init) => {
+      if (faults.keepsDeadStream && init?.method === 'GET' && !new Headers(init.headers).has('last-event-id'))
+        return new Response(null, { status: 409 })
       const response = await transport.handleRequest(new Request(url, init))
       return new Response(
         response.body?.pipeThrough(new TransformStream(), { signal: path.signal }),
@@ -73,7 +76,7 @@ describe.each([
     client.onclose = vi.fn()
     onTestFinished(() => client.close())
     await passWithTurns(0)
-    return { client, server, outage }
+    return { client, server, faults, outage }
   }
 
   test.each([undefined, 502])('gets its result after nearly nine minutes (status %s)', async (status) => {
@@ -86,24 +89,36 @@ describe.each([
     expect(client.onclose).not.toHaveBeenCalled()
   })
 
+  test("closes if only a call's stream resumes", async () => {
+    const { client, faults, outage } = await start()
+    client.callTool({ name: 'hang' }, ...callOptions).catch(() => {})
+    await passWithTurns(0)
+    faults.keepsDeadStream = true
+    await outage(1000)
+    await passWithTurns(600_000)
+    expect(client.onclose).toHaveBeenCalledOnce()
+  })
+
   test.each([
     ['failed', (client: AnyClient) => client.readResource({ uri: 'file:///missing' })],
     ['canceled', (client: AnyClient) => client.callTool({ name: 'hang' })],
   ])('stays open when the SDK gives up on the stream of a %s call', async (_, call) => {
     const { client, server, outage } = await start()
     client.fallbackNotificationHandler = vi.fn()
+    const notify = () =>
+      server.server.notification({ method: 'notifications/example' }).then(() => passWithTurns(1000))
     const failure = call(client).catch((error) => error)
     await passWithTurns(0)
     await passWithTurns(70_000)
     expect(await failure).toBeInstanceOf(Error)
     for (const healthyMs of [10_000, 600_000]) {
+      await notify() // so that the notification stream resumes with an ID
       await outage(1000)
       await passWithTurns(healthyMs)
     }
     expect(client.onclose).not.toHaveBeenCalled()
-    await server.server.notification({ method: 'notifications/example' })
-    await passWithTurns(1000)
-    expect(client.fallbackNotificationHandler).toHaveBeenCalledOnce()
+    await notify()
+    expect(client.fallbackNotificationHandler).toHaveBeenCalledTimes(3)
     await outage(600_000)
     expect(client.onclose).toHaveBeenCalledOnce()
   })
