@@ -68,6 +68,7 @@ test('only JSON-RPC lines are delivered, with any line ending or none', async ()
 test('a message may follow terminal codes', async () => {
   const codes = [
     '\x07',
+    '\x1b(B\x1b[m',
     '\x1b]0;Tïtle {1}\x07',
     '\x1b]9;4;0\x1b\\',
     '\x1b[?25l\r\x1b[2K \x1b[38;5;1m',
