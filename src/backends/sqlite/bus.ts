@@ -67,7 +67,8 @@ export class SqliteBus<Events extends EventMap<Events> = AnyEvents, Inputs exten
     core.flush = () => file.queue.settle()
     core.inFlight = {
       published: () => this.#whenDelivered(log.lastId),
-      hasPendingWrites: () => ring.lastId < log.lastId || (log.hasEnded && !this.ended),
+      hasPendingWrites: () =>
+        ring.lastId < log.lastId || (log.hasEnded && !this.ended) || file.needsLastLog?.() === true,
     }
     this.inheritedId = lastId
     this.#file = file

@@ -388,6 +388,11 @@ export class EventFile {
     }
   }
 
+  /** Whether pending writes, even of closed buses, depend on one open log. Missing if an older copy of the package opened the file. */
+  needsLastLog?(): boolean {
+    return this.#logs.size === 1 && !this.queue.isEmpty
+  }
+
   closeLog(log: OpenLog, reader: LogReader, ttlMs: number): void {
     this.queue.settle()
     if (!log.readers.delete(reader)) return

@@ -106,6 +106,10 @@ export class WriteQueue {
     return this.#pendingLogs.some(({ number }) => number === logNumber)
   }
 
+  get isEmpty(): boolean {
+    return this.#unstored.length === 0 && this.#ending.size === 0
+  }
+
   get #pendingLogs(): OpenLog[] {
     return [...this.#unstored.map(({ log }) => log), ...this.#ending]
   }
@@ -159,9 +163,8 @@ export class WriteQueue {
 
   /** Stores and delivers what was published in this turn, for somebody who is about to look. */
   settle(): void {
-    const isStored = this.#unstored.length === 0 && this.#ending.size === 0
     // Events that are not stored wait for the end of a transaction of the user.
-    if (!this.#isFailing && (isStored || !this.#tables.connection.isBusy)) this.#flush()
+    if (!this.#isFailing && (this.isEmpty || !this.#tables.connection.isBusy)) this.#flush()
   }
 
   /** Stores and delivers what was published, and what has ended. Throws where the file does not take it, or could forget it again. */

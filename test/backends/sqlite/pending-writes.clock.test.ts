@@ -53,6 +53,16 @@ describe.each([
     expect(printed).not.toHaveBeenCalled()
   })
 
+  test("keeps the file's last room open after its own deletion", async () => {
+    const { rooms, job, disk } = start()
+    write(job)
+    rooms.delete('job')
+    await passWithTurns(5000)
+    disk.isFull = false
+    await passWithTurns(2000)
+    expect([rooms.size, rooms.get('job').lastEventId, rooms.get('job').ended]).toEqual([0, ...stored])
+  })
+
   test('is not closed to make room at maxBuses', () => {
     const { rooms, job, other } = start()
     other.subscribe()
