@@ -2,26 +2,45 @@
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 
-/** A GET can also resume a call. The IDs of `createEventStore` include the SDK's name for their stream. */
-function opensNotificationStream(init?: RequestInit) {
-  const lastEventId = new Headers(init?.headers).get('last-event-id')
-  return init?.method === 'GET' && (!lastEventId || lastEventId.includes('_GET_stream'))
+/** Watches the GET that carries notifications. A GET can also resume a call, so only its event IDs identify it. */
+function watchNotificationStream() {
+  let openCount = 0
+  let recentIds: string[] = [] // the SDK may not have read the newest at a disconnect
+
+  function collectIds() {
+    const decoder = new TextDecoder()
+    let lineStart = ''
+    return new TransformStream({
+      transform(chunk, output) {
+        const lines = (lineStart + decoder.decode(chunk, { stream: true })).split('\n')
+        lineStart = lines.pop()?.slice(0, 1000) ?? ''
+        const ids = lines.filter((line) => line.startsWith('id:')).map((line) => line.slice(3).trim())
+        recentIds = [...recentIds, ...structuredClone(ids)].slice(-1000) // copies, since a substring retains its chunk
+        output.enqueue(chunk)
+      },
+    })
+  }
+
+  return {
+    isOpen: () => openCount > 0,
+    async fetch(url: string | URL, init?: RequestInit) {
+      const response = await fetch(url, init)
+      if (init?.method !== 'GET' || !response.ok || !response.body) return response
+      const lastEventId = new Headers(init.headers).get('last-event-id')
+      if (lastEventId && !recentIds.includes(lastEventId)) return response
+      const { readable, writable } = collectIds()
+      const onEnd = () => openCount--
+      openCount++
+      response.body.pipeTo(writable).then(onEnd, onEnd)
+      return new Response(readable, response)
+    },
+  }
 }
 
 export async function connect() {
-  let openStreams = 0
-  async function fetchAndCountStreams(url: string | URL, init?: RequestInit) {
-    const response = await fetch(url, init)
-    if (!opensNotificationStream(init) || !response.ok || !response.body) return response
-    const { readable, writable } = new TransformStream()
-    const onEnd = () => openStreams--
-    openStreams++
-    response.body.pipeTo(writable).then(onEnd, onEnd)
-    return new Response(readable, response)
-  }
-
+  const notifications = watchNotificationStream()
   const transport = new StreamableHTTPClientTransport(new URL('http://127.0.0.1:3000/'), {
-    fetch: fetchAndCountStreams,
+    fetch: notifications.fetch,
     reconnectionOptions: {
       initialReconnectionDelay: 500,
       maxReconnectionDelay: 10_000,
@@ -35,7 +54,7 @@ export async function connect() {
     const { code, status = code } = error as { code?: unknown; status?: unknown } // 1.x has it in `code`
     // After its last retry, the SDK stays open but receives nothing. That error has no code.
     // It also reports it for the stream of a failed or canceled call, while the others work.
-    const hasGivenUp = error.message.startsWith('Maximum reconnection attempts') && openStreams === 0
+    const hasGivenUp = error.message.startsWith('Maximum reconnection attempts') && !notifications.isOpen()
     if (status === 404 || status === 400 || hasGivenUp) void client.close() // pending calls reject; then `connect()` again
   }
   await client.connect(transport)
