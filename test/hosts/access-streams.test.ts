@@ -1,5 +1,6 @@
 /** The recipes that decide who may read a bus, with two users and a stranger. */
 
+import { once } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { createClient } from 'redis'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -245,23 +246,17 @@ describeOnNode24('access to streams', () => {
   )
 
   test('a logout ends the streams even if its client leaves before it is stored', async () => {
-    const { express, ann, bus, url } = await startApp()
-    const closing = new AbortController()
-    const slowLogout = new Promise<() => Promise<void>>((resolve) =>
-      express.post('/logout/slow', (req: Untyped, res) => {
-        res.once('close', () => resolve(() => new Promise((done) => req.logout(() => done(void res.end())))))
-        closing.abort()
-      }),
-    )
-    fetch(`${url}/logout/slow`, { method: 'POST', headers: ann.headers, signal: closing.signal }).catch(
-      () => {},
-    )
-    const finishLogout = await slowLogout
-    const tab = await ann.open('/events', 0)
-    await finishLogout()
-    await (await ann.send('GET', '/account')).text()
-    bus.publish({ type, data: 'ann#1' })
-    expect(await tab.upTo('ann#1')).toEqual([])
+    const { server, sessions, ann, url, logout } = await startApp()
+    const store = vi.spyOn(sessions, 'set').mockImplementationOnce(() => {})
+    const arrived = once(server, 'request')
+    fetch(`${url}/logout`, { method: 'POST', headers: ann.headers }).catch(() => {})
+    const [, res] = await arrived
+    await until(() => store.mock.calls.length > 0)
+    await once(res.destroy(), 'close')
+    await ann.open('/events', 0)
+    const [{ signal }] = logout.streams.keys()
+    sessions.set(...(store.mock.calls[0] as Parameters<typeof sessions.set>))
+    await expect.poll(() => signal.aborted).toBe(true)
   })
 
   test('a visit to the login page loses no event', async () => {

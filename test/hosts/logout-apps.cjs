@@ -49,9 +49,6 @@ function express(passport) {
   }
   const requireLogin = (req, res, next) => (req.user ? next() : res.sendStatus(401))
   printed({ app, bus })
-  app.post('/logout', (req, res) =>
-    passport ? req.logout(() => res.end()) : req.session.destroy(() => res.end()),
-  )
   app.post('/login', (req, res) => {
     if (passport) return req.login({ id: 'ann' }, () => res.end())
     req.session.user = { id: 'ann' }

@@ -36,7 +36,6 @@ const app = express().use(session({ store, secret: 'test', resave: false, saveUn
 const bus = new EventBus()
 ${printed('routes.ts').replaceAll('endStreams(', 'revokeAccess(').replace('maxDurationOf(req)', 'maxDurationOf(req, 600_000)')}
 app.post('/login/:id', (req, res) => req.login({ id: Number(req.params.id) }, () => res.end()))
-app.post('/logout', (req, res) => req.logout(() => res.end()))
 app.post('/say', (_, res) => res.json(bus.publish({ type: 'said', data: 'still here' })))
 app.listen(0, '127.0.0.1')`
 
@@ -110,7 +109,7 @@ describeOnNode24('a logout in several processes', () => {
       there.terminate('SIGSTOP')
       await redis.call('CLIENT', 'KILL', 'TYPE', 'pubsub')
       await ann.post('/logout')
-      await expect.poll(() => redis.call('XLEN', 'access')).toBe(1)
+      await expect.poll(() => redis.call('XLEN', 'access')).toBe(2) // from the route and the hook
       await redis.call('DEL', 'access')
       there.terminate('SIGCONT')
       await Promise.all([ann.remote.text(), bob.remote.text()])

@@ -21,7 +21,8 @@ const routeAt = (start: string) => {
 }
 const printed = (file: string) => printedCode('production/security.md', file)
 /** The recipe and the page's routes, as one file. */
-const EXPRESS = printed('logout.ts') + printed('routes.ts').replace(/.*logout\.ts.*/, '')
+const PASSPORT = printed('logout.ts') + printed('routes.ts').replace(/.*logout\.ts.*/, '')
+const EXPRESS = PASSPORT.replace('req.logout((', 'req.session.destroy((')
 const FASTIFY = printed('logout.ts') + printed('fastify.ts')
 const HONO = printed('logout.ts') + printed('hono.ts')
 const FLAGS = ['--noEmit', '--strict', '--skipLibCheck', '--rewriteRelativeImportExtensions']
@@ -135,13 +136,14 @@ describeOnNode24('logging out', () => {
         declare const respond: import('resumable-bus/node').FetchHandler
         declare const connectAgent: import('resumable-bus/acp').AcpBridgeOptions['connectAgent']
         declare namespace Express {
-          interface Request { user?: { id: string; projects: string[] } }
+          interface Request { user?: { id: string; projects: string[] }; logout(done: (error: unknown) => void): void }
         }`,
       ...(await filesIn('docs/production/security.md')),
       'fastify.ts': `${given}\ndeclare const app: import('fastify').FastifyInstance\n${printed('fastify.ts')}`,
       'hono.ts': `${given}
         declare const app: import('hono').Hono<{ Bindings: import('@hono/node-server').HttpBindings }>
         ${printed('hono.ts')}`,
+      'without-passport.ts': `import 'express-session'\n${EXPRESS}`,
       'route.ts': printedWith('guides/pages.md', 'user.projects'),
       'page.ts': printedWith('guides/pages.md', "location.assign('/login')"),
     }
@@ -152,7 +154,7 @@ describeOnNode24('logging out', () => {
 
   test.each([
     ['express', { rolling: true, unset: 'destroy', cookie: { maxAge: 3_600_000 } }, EXPRESS],
-    ['passport', {}, EXPRESS],
+    ['passport', {}, PASSPORT],
     ['fastify', { rolling: true }, FASTIFY],
     ['hono', {}, HONO],
     ['koa', { rolling: true }, KOA],

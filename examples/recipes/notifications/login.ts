@@ -3,6 +3,7 @@
 import { DatabaseSync } from 'node:sqlite'
 import express from 'express'
 import session, { type SessionData } from 'express-session'
+import { endStreams, userIdOf } from './logout.ts'
 
 type Login = { user?: { id: string } }
 
@@ -67,6 +68,11 @@ export const loginRoutes = express
       res.redirect('/')
     })
   })
-  .post('/logout', (req, res, next) =>
-    req.session.destroy((error) => (error ? next(error) : res.redirect('/login'))),
-  )
+  .post('/logout', (req, res, next) => {
+    const userId = userIdOf(req)
+    req.session.destroy((error) => {
+      if (error) return next(error)
+      endStreams(userId)
+      res.redirect('/login')
+    })
+  })

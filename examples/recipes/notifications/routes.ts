@@ -12,7 +12,7 @@ export function inboxRoutes(inboxes: BusRegistry<EventBus<Events>>) {
   // List every path that logs a user in or out, including OAuth callbacks.
   routes.use(['/login', '/logout'], (req, res, next) => {
     const previous = userIdOf(req)
-    res.once('prefinish', () => endStreams(previous)) // at res.end(), even if the client has left
+    res.once('close', () => endStreams(previous))
     next()
   })
 

@@ -139,7 +139,7 @@ export async function startApp(limits: Record<string, number> = {}) {
   modules['./agents.ts'] = run(printedCode(SECURITY, 'agents.ts'))
   run(printedCode(SECURITY, 'routes.ts'))
   app.post('/login/:id', (req: Untyped, res) => req.login({ id: req.params.id }, () => res.end()))
-  app.all('/logout', (req: Untyped, res) => req.logout(() => res.end()))
+  app.get('/logout', (req: Untyped, res) => req.logout(() => res.end()))
   app.get('/account', requireLogin, (_req, res) => res.end())
 
   /** Runs a page's routes below `/recipe`, since Security's own route has `/events`. */
