@@ -190,7 +190,7 @@ describe('the process of a script', () => {
     const code = `import { spawnAgent } from 'resumable-bus/node'
       globalThis.process = { ...process }
       const { readable } = spawnAgent('echo', ['{"jsonrpc":"2.0","method":"hello"}'])
-      for await (const { method } of readable) console.log(method)`
+      console.log((await readable.getReader().read()).value.method)`
     expect(await outputOf(code)).toBe('hello\n')
   })
 })
