@@ -55,7 +55,9 @@ describeGuidePage('outages', (startPage) => {
   })
 
   test.each([1, 2])('in version %i, a prompt whose turn has finished is not given back', async (version) => {
-    const updates = [{ sessionUpdate: 'agent_message_chunk', content: { type: 'text', text: 'Played' } }]
+    const updates = [
+      { sessionUpdate: 'agent_message_chunk', messageId: 'reply', content: { type: 'text', text: 'Played' } },
+    ]
     const app = await start(version)
     await writeFile(join(app.cwd, 'acknowledges-late'), '')
     const tab = await playOffline(app, { updates })
