@@ -252,9 +252,10 @@ describeOnNode24('access to streams', () => {
     fetch(`${url}/logout`, { method: 'POST', headers: ann.headers }).catch(() => {})
     const [, res] = await arrived
     await until(() => store.mock.calls.length > 0)
-    await once(res.destroy(), 'close')
     await ann.open('/events', 0)
     const [{ signal }] = logout.streams.keys()
+    await once(res.destroy(), 'close')
+    expect(signal.aborted).toBe(false) // a reconnect would still find the login
     sessions.set(...(store.mock.calls[0] as Parameters<typeof sessions.set>))
     await expect.poll(() => signal.aborted).toBe(true)
   })

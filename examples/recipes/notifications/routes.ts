@@ -12,7 +12,7 @@ export function inboxRoutes(inboxes: BusRegistry<EventBus<Events>>) {
   // List every path that logs a user in or out, including OAuth callbacks.
   routes.use(['/login', '/logout'], (req, res, next) => {
     const previous = userIdOf(req)
-    res.once('close', () => endStreams(previous))
+    res.once('close', () => res.headersSent && endStreams(previous))
     next()
   })
 
