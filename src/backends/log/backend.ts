@@ -10,7 +10,7 @@ import { BackendUnavailableError } from './errors.ts'
 import { type Ability, Health, type Probe } from './health.ts'
 import { lineOf, type RequestLine } from './request-line.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
-import { afterTimeout } from './timeout.ts'
+import { afterStall, type Extension } from './timeout.ts'
 
 const FIRST_RETRY_MS = 100
 const LONGEST_RETRY_MS = 1000
@@ -142,11 +142,16 @@ export class Backend {
   }
 
   /** Like `retry`, but rejects with `BackendUnavailableError` after `timeoutMs`. `what` names the operation. */
-  confirm<T>(what: string, request: (timeout: AbortSignal) => Promise<T>): Promise<T> {
+  confirm<T>(
+    what: string,
+    request: (timeout: AbortSignal) => Promise<T>,
+    extension: Extension = {},
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
       const timeout = new AbortController()
-      const cancelTimeout = afterTimeout(
+      const cancelTimeout = afterStall(
         this.timeoutMs,
+        extension,
         () => {
           reject(this.unavailable(what))
           timeout.abort()

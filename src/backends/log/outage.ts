@@ -1,9 +1,8 @@
 /* Times how long a bus has been unable to follow its log, whether the backend is down, silent or refusing. */
 
 import type { Outage } from '../../core/bus-hooks.ts'
-import { now } from '../../util/timer.ts'
 import type { MovedAt } from './request-line.ts'
-import { afterTimeout } from './timeout.ts'
+import { afterStall } from './timeout.ts'
 
 /** Long enough for a restart or a failover to pass unnoticed. */
 export const PROLONGED_MS = 10_000
@@ -35,7 +34,7 @@ export class OutageTimer implements Outage {
   /** The bus waits for its backend. The time counts from the first such call, or from `movedAt` if that is later. */
   start(movedAt?: MovedAt): void {
     this.#movedAt = movedAt
-    this.#cancel ??= afterTimeout(PROLONGED_MS, () => this.#onTimeout())
+    this.#cancel ??= afterStall(PROLONGED_MS, { movedAt: () => this.movedAt }, () => this.expire())
   }
 
   /** The bus has waited for `PROLONGED_MS`. Repeats until `stop`. */
@@ -52,11 +51,5 @@ export class OutageTimer implements Outage {
     this.#cancel?.()
     this.#cancel = this.#movedAt = undefined
     this.isProlonged = false
-  }
-
-  #onTimeout(): void {
-    const leftMs = this.movedAt + PROLONGED_MS - now()
-    if (leftMs > 0) this.#cancel = afterTimeout(Math.ceil(leftMs), () => this.#onTimeout())
-    else this.expire()
   }
 }

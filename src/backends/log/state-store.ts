@@ -6,6 +6,7 @@ import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { invalidLog } from './errors.ts'
 import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
 import type { PublishQueue } from './publish-queue.ts'
+import type { MovedAt } from './request-line.ts'
 import { retryRead } from './retry-read.ts'
 import type { SharedLog } from './shared-log.ts'
 import type { LogTail } from './tail.ts'
@@ -27,6 +28,7 @@ export class StateStore implements StateLog {
   /** The requests that starting projections wait for, each with the ID that its projection started from, if that is known. */
   readonly #reads = new Map<Promise<unknown>, number>()
   readonly #finishers = new Set<(isReachable: boolean) => void>()
+  readonly #releasing = new AbortController()
 
   constructor(tail: LogTail, queue: PublishQueue, options: CheckedLogOptions, bus: Owner) {
     this.maxEntries = maxEntriesOf(options.ringSize)
@@ -43,8 +45,7 @@ export class StateStore implements StateLog {
 
   async load(name: string): Promise<PlacedSnapshot | null> {
     const log = this.#log()
-    const { backend } = this.#tail
-    const state = await this.#track(backend.confirm('loadState', () => backend.inLine(log.loadState(name))))
+    const state = await this.#track(this.#confirm('loadState', () => log.loadState(name)))
     if (!state) return null
     try {
       return { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch }
@@ -101,6 +102,8 @@ export class StateStore implements StateLog {
 
   /** The pending publishes of a closed bus have settled. Waits for the projections whose states are at risk, and then ends all. */
   async release(isReachable: boolean): Promise<void> {
+    // A projection hands over its last state only once its pending save has settled.
+    this.#releasing.abort()
     const tail = this.#tail
     const wait = (request: Promise<unknown>) => settlesInTime(tail.backend.timeoutMs, request)
     // Only the backend knows which events exceed the byte limit.
@@ -129,10 +132,26 @@ export class StateStore implements StateLog {
   async #save(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<number> {
     const log = this.#log()
     const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
-    const { backend, window } = this.#tail
-    const { position } = window
-    await backend.confirm('saveState', () => backend.inLine(log.saveState(name, state, position)))
+    const { position } = this.#tail.window
+    await this.#confirm('saveState', () => log.saveState(name, state, position))
     return state.json.length
+  }
+
+  /** Waits while the requests ahead succeed. After a timeout, the request would still be sent, and its repeat would lengthen the line. */
+  #confirm<T>(what: string, request: () => Promise<T>): Promise<T> {
+    const { backend } = this.#tail
+    // Retries start at the end of the line, and so could wait forever.
+    let firstTry: MovedAt | undefined
+    const send = (): Promise<T> => {
+      const response = request()
+      const movedAt = backend.line?.add(response)
+      firstTry ??= movedAt
+      return response
+    }
+    return backend.confirm(what, send, {
+      movedAt: () => firstTry?.() ?? -Infinity,
+      signal: this.#releasing.signal,
+    })
   }
 
   #track<T>(read: Promise<T>, stateId = -Infinity): Promise<T> {

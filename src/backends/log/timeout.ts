@@ -1,4 +1,6 @@
-import { after, hasNodeMockTimers } from '../../util/timer.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import { after, hasNodeMockTimers, now } from '../../util/timer.ts'
+import type { MovedAt } from './request-line.ts'
 
 /** Twice this is long enough to reconnect to a distant server. */
 const MAX_HALF_MS = 1000
@@ -20,6 +22,38 @@ export function afterTimeout(ms: number, onTimeout: () => void, awaited?: 'await
   }
   let cancel = after(ms, onTimer, awaited)
   return () => cancel()
+}
+
+/** Extra time for a request that waits behind others. */
+export interface Extension {
+  /** The timeout counts from here, if that is later than its start. */
+  readonly movedAt?: MovedAt
+  /** Ends the extra time, but does not shorten the timeout itself. */
+  readonly signal?: AbortSignal
+}
+
+/** Like `afterTimeout`, with an extension. */
+export function afterStall(
+  ms: number,
+  { movedAt, signal }: Extension,
+  onStall: () => void,
+  awaited?: 'awaited',
+): () => void {
+  let forgetSignal: (() => void) | undefined
+  const cancel = (): void => {
+    cancelTimer()
+    forgetSignal?.()
+  }
+  const check = (): void => {
+    cancel()
+    const leftMs = movedAt && !signal?.aborted ? movedAt() + ms - now() : 0
+    if (leftMs > 0) {
+      cancelTimer = afterTimeout(Math.ceil(leftMs), check, awaited)
+      forgetSignal = onAbort(signal, check)
+    } else onStall()
+  }
+  let cancelTimer = afterTimeout(ms, check, awaited)
+  return cancel
 }
 
 /** Resolves with true when the promise settles, or with false at the timeout. */

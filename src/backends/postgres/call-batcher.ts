@@ -17,8 +17,17 @@ export interface Requests {
   lacksRevision(revision: number): Promise<boolean>
 }
 
+interface BatcherOptions {
+  /** In characters, of all calls of a group. Default: no limit. */
+  readonly maxLength?: number
+  /** The parameters of the statement. Default: the calls as JSON. */
+  readonly encode?: (calls: readonly Call[]) => unknown[]
+}
+
 interface Group {
   readonly members: Call[]
+  /** In characters. */
+  length: number
   /** The result of each member that was applied, at its index. */
   readonly rows: Promise<string[][]>
 }
@@ -26,21 +35,30 @@ interface Group {
 export class CallBatcher {
   readonly #database: Requests
   readonly #sql: string
+  readonly #options: Required<BatcherOptions>
   /** The newest group, until it is sent. */
   #next: Group | undefined
 
-  /** `sql` takes the calls as JSON, and returns a row for each. */
-  constructor(database: Requests, sql: string) {
+  /** `sql` returns a row for each call. */
+  constructor(database: Requests, sql: string, options?: BatcherOptions) {
     this.#database = database
     this.#sql = sql
+    this.#options = { maxLength: Infinity, encode: (calls) => [JSON.stringify(calls)], ...options }
   }
 
   /** Resolves with the result as JSON, or with undefined if the call was not applied and must be sent alone. */
   async join(call: Call, hasWaited = false): Promise<string | undefined> {
-    if (!this.#next || this.#next.members.length === MAX_GROUP_SIZE) {
+    const length = lengthOf(call)
+    if (
+      !this.#next ||
+      this.#next.members.length === MAX_GROUP_SIZE ||
+      this.#next.length + length > this.#options.maxLength
+    ) {
       const members: Call[] = []
-      this.#next = { members, rows: this.#database.limits.writes.run(() => this.#send(members), hasWaited) }
+      const rows = this.#database.limits.writes.run(() => this.#send(members), hasWaited)
+      this.#next = { members, length: 0, rows }
     }
+    this.#next.length += length
     const { members, rows } = this.#next
     const index = members.push(call) - 1
     return (await rows)[index]?.[0] ?? undefined
@@ -52,7 +70,7 @@ export class CallBatcher {
     if (this.#next?.members === members) this.#next = undefined
     if (isUnavailable) return []
     try {
-      return await this.#database.request(this.#sql, [JSON.stringify(members)])
+      return await this.#database.request(this.#sql, this.#options.encode(members))
     } catch (error) {
       // The group may have committed, which each bus must find out from its log.
       if (classify(error) === 'unknown') throw error
@@ -60,4 +78,8 @@ export class CallBatcher {
       return []
     }
   }
+}
+
+export function lengthOf(call: Call): number {
+  return call.reduce<number>((sum, value) => sum + (typeof value === 'string' ? value.length : 0), 0)
 }

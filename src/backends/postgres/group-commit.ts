@@ -1,17 +1,23 @@
 /*
  * Decides which calls of a process's buses share a statement. PostgreSQL commits transactions that notify one at a time, so while a
- * process is publishing, its writes do. So do opens that would otherwise wait for a connection. A group skips a log that is locked or
- * fails, whose call is then sent alone, to wait for the lock or to get its own error.
+ * process is publishing, its writes do. So do opens and saves that would otherwise wait for a connection. A group skips a log that is
+ * locked or fails, whose call is then sent alone, to wait for the lock or to get its own error.
  *
  * A group keeps its locks until it commits, and the commit of one that writes may wait for a standby. An open can take long to trim a
  * log, so opens have groups of their own: one that cannot write, and one with a time limit for those that must.
  */
 
-import { type Call, CallBatcher, type Requests } from './call-batcher.ts'
+import { type Call, CallBatcher, lengthOf, type Requests } from './call-batcher.ts'
 import type { Query } from './connection.ts'
 
-/** In characters. A longer append would delay its group. */
+/** In characters. A longer append or save would delay its group. */
 const MAX_MEMBER_LENGTH = 32_768
+
+/** In characters. On a slow link, a much longer statement would time out on every try. */
+const MAX_SAVE_GROUP_LENGTH = 65_536
+
+/** The position of the state's JSON in a call of `save_state`. */
+const STATE_INDEX = 5
 
 /** The functions in schema.sql that always write. `call_group` locks their logs and waits for its commit, which a read must not. */
 export type CallName = 'append' | 'append_with_keys' | 'end_log' | 'renew_hold'
@@ -47,12 +53,25 @@ const OPEN_WRITING_SQL = `select case when clock_timestamp() < statement_timesta
 const INSPECT_SQL = `select resumable_bus.inspect(call ->> 1, '', 0, '', (call ->> 5)::bigint, (call ->> 6)::interval)
   from jsonb_array_elements($1) as call`
 
+/**
+ * Writes in key order, so that the groups of two processes cannot deadlock. SQL publishers lock rows in any order, but only once they
+ * have all their advisory locks. PostgreSQL evaluates volatile functions after `order by`.
+ */
+const SAVE_SQL = `select result from (
+  select n, case when pg_try_advisory_xact_lock_shared(1919055219, resumable_bus.lock_of(call ->> 1))
+    then resumable_bus.save_state(call ->> 1, call ->> 2, call ->> 3, (call ->> 4)::bigint, state, (call ->> 6)::bigint, call ->> 7)::text
+    end as result
+  from rows from (jsonb_array_elements($1), unnest(string_to_array($2, chr(10)))) with ordinality as saves (call, state, n)
+  order by call ->> 1, call ->> 2, n) as saved
+  order by n`
+
 export class GroupCommit {
   readonly #database: Requests
   readonly #writes: CallBatcher
   readonly #writingOpens: CallBatcher
   readonly #readOnlyOpens: CallBatcher
   readonly #inspections: CallBatcher
+  readonly #saves: CallBatcher
   #publishingCount = 0
   #openingCount = 0
 
@@ -62,6 +81,10 @@ export class GroupCommit {
     this.#writingOpens = new CallBatcher(database, OPEN_WRITING_SQL)
     this.#readOnlyOpens = new CallBatcher(database, OPEN_READ_ONLY_SQL)
     this.#inspections = new CallBatcher(database, INSPECT_SQL)
+    this.#saves = new CallBatcher(database, SAVE_SQL, {
+      maxLength: MAX_SAVE_GROUP_LENGTH,
+      encode: encodeSaves,
+    })
   }
 
   /** Resolves with the result as JSON, and rejects like a request. `query` sends a call that is not part of a group. */
@@ -96,6 +119,14 @@ export class GroupCommit {
     }
   }
 
+  /** Saves share the queue of publishes, which would otherwise overtake them and evict the events that the stored states need. */
+  async save(call: Call<'save_state'>): Promise<void> {
+    const { request, limits } = this.#database
+    const joins = limits.writes.isFull && lengthOf(call) <= MAX_MEMBER_LENGTH
+    const result = joins ? await this.#saves.join(call) : undefined
+    if (result === undefined) await limits.writes.run(() => sendAlone(call, request), joins)
+  }
+
   async #openInGroup(call: Call<OpenName>): Promise<string | undefined> {
     if (call[0] === 'inspect') return this.#inspections.join(call)
     if (call[0] === 'sync_and_hold') return this.#writingOpens.join(call)
@@ -112,6 +143,8 @@ async function sendAlone([name, ...values]: Call, query: Query, suffix = ''): Pr
   return json as string
 }
 
-function lengthOf(call: Call): number {
-  return call.reduce<number>((sum, value) => sum + (typeof value === 'string' ? value.length : 0), 0)
+/** The states go as lines, since escaping their JSON again would add about a quarter to their length. */
+function encodeSaves(calls: readonly Call[]): unknown[] {
+  const withoutStates = calls.map((call) => call.map((value, at) => (at === STATE_INDEX ? null : value)))
+  return [JSON.stringify(withoutStates), calls.map((call) => call[STATE_INDEX]).join('\n')]
 }

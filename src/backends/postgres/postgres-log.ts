@@ -216,9 +216,8 @@ export class PostgresLog implements Driver {
   }
 
   async saveState(name: string, { epoch, lastEventId, json }: LogState, seen: LogPosition): Promise<void> {
-    const sql = 'select resumable_bus.save_state($1, $2, $3, $4, $5, $6, $7)'
     const values = [checkKey('storeAs', name), epoch, lastEventId, json, seen.lastId, seen.dedupKey]
-    await this.#write(() => this.#query(sql, ...values))
+    await this.#send((database) => database.calls.save(['save_state', this.#options.key, ...values]))
   }
 
   async listStates(): Promise<ListedState[]> {
