@@ -42,8 +42,8 @@ import { type Channel, openBusStream, type TypedChannel } from './stream/stream-
  *   supported, because they send no envelopes. Non-frame blocks without an ID, such as heartbeat events, are skipped
  *   silently.
  * - `stream_ended` is not yielded.
- * - After a connection goes silent, the next request may be lost too. For two minutes, the client probes with HEAD
- *   requests and retries as soon as the server is reachable. It does not probe for a POST or with a custom `fetch`.
+ * - After a connection goes silent, the next request may be lost too. While it is pending, the client probes with HEAD
+ *   requests, every 0.7 to 10 seconds, and retries once one gets a response. It does not probe for a POST or with a custom `fetch`.
  * - When necessary, the client polls instead of streaming, and yields the same frames. See `longPolling` and
  *   `limitConnections`.
  */

@@ -10,6 +10,7 @@
  */
 
 import { now } from '../../util/timer.ts'
+import type { ProbeBackoff } from '../http/path-probe.ts'
 import { isGatewayStatus } from '../http/refusal.ts'
 import { backoff } from './backoff.ts'
 
@@ -48,6 +49,7 @@ export class RetrySchedule {
   retryMs: number
   /** Requests in a row, without a connection that worked. */
   attempt = 0
+  readonly probes: ProbeBackoff
   readonly #options: RetryOptions
   /** How many delays in a row `backoff` has decided. */
   #backoffs = 0
@@ -60,6 +62,7 @@ export class RetrySchedule {
   constructor(options: RetryOptions) {
     this.#options = options
     this.retryMs = options.retryMs
+    this.probes = { count: 0, maxRetryMs: options.maxRetryMs }
   }
 
   /** A connection went silent less than two minutes ago, and nothing has come from the server since. */
@@ -108,7 +111,7 @@ export class RetrySchedule {
 
   /** Forgets the failures so far, since the next ones will have another reason. */
   restart(): void {
-    this.attempt = this.#backoffs = 0
+    this.attempt = this.#backoffs = this.probes.count = 0
     this.#mayBeQuick = true
   }
 }

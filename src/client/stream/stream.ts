@@ -33,6 +33,8 @@ export interface StreamKind<T> {
   readonly isBus: boolean
   /** Whether `notFoundGraceMs` applies. It does not for a protocol in which 404 has a meaning of its own. */
   readonly hasNotFoundGrace?: boolean
+  /** Probes do not slow down, since the server ends the client's work after a grace period. */
+  readonly hasSteadyProbes?: boolean
   /** The blocks belong to channels, which interpret them. */
   readonly isMultiplexed?: boolean
   /** Without it, the stream never falls back to long polling. */
@@ -217,11 +219,14 @@ export class ResumingStream<T> extends BaseStream<T> {
   #probePathOf(connection: SseConnection): () => void {
     // Another server may take a HEAD for a GET, and begin to work for it.
     const mayProbe = this.#kind.isBus && this.#requests.canBeProbed && !connection.isLongPoll
-    if (!mayProbe || !this.#retries.schedule.isPathInDoubt) return () => {}
-    return onPathAlive(headProbe(this.#requests.url), () => {
-      this.#retries.schedule.isPathInDoubt = false
+    const { schedule } = this.#retries
+    if (!mayProbe || !schedule.isPathInDoubt) return () => {}
+    const onAlive = (): void => {
+      schedule.isPathInDoubt = false
       connection.replace()
-    })
+    }
+    const backoff = this.#kind.hasSteadyProbes ? undefined : schedule.probes
+    return onPathAlive(headProbe(this.#requests.url), onAlive, backoff)
   }
 
   #handlerFor(connection: SseConnection): BlockHandler {

@@ -3,7 +3,8 @@ import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.
 import { scripted, textReader } from '../../support/fetch/answers.ts'
 import { fetchWire } from '../../support/fetch/wire.ts'
 
-const DEAD_CONNECTIONS = 5
+/** More than the seven probes after which an SSE client slows down. A run must not, since it expires. */
+const DEAD_CONNECTIONS = 10
 const PROBING_MS = DEAD_CONNECTIONS * 700
 
 beforeEach(() => {

@@ -61,6 +61,7 @@ export function openEventStream(
   }
   return new ResumingStream<Message>(new StreamRequests(settings.url, options, true), options, {
     isBus: true,
+    hasSteadyProbes: true,
     createReader: (buffer, reports) => {
       reader = new MessageBlockReader(session, buffer, reports)
       return reader
