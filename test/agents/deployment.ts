@@ -62,7 +62,7 @@ export class Deployment {
 
   /** For each agent process that the current bridge has started, whether it is running. */
   get processes(): ('running' | 'exited')[] {
-    return this.#pids.map((pid) => (isGroupRunning(Number(pid)) ? 'running' : 'exited'))
+    return this.#pids.map((pid) => (sendSignal(-Number(pid), 0) ? 'running' : 'exited'))
   }
 
   /** The number of processes in the agents' groups. Claude starts one for each session. */
@@ -70,6 +70,14 @@ export class Deployment {
     const pids = this.#pids
     const groups = execFileSync('ps', ['-A', '-o', 'pgid='], { encoding: 'utf8' }).split(/\s+/)
     return groups.filter((group) => pids.includes(group)).length
+  }
+
+  /** Kills the processes that the agents have started, and waits until they are gone. */
+  async killChildren(): Promise<void> {
+    const children =
+      execFileSync('pgrep', ['-P', this.#pids.join()], { encoding: 'utf8' }).match(/\d+/g) ?? []
+    for (const pid of children) sendSignal(Number(pid), 'SIGKILL')
+    await until(() => !children.some((pid) => sendSignal(Number(pid), 0)), 'the processes to exit', WAIT_MS)
   }
 
   get #pids(): string[] {
@@ -145,9 +153,10 @@ export class Deployment {
   }
 }
 
-function isGroupRunning(pid: number): boolean {
+/** Returns whether the process exists. A negative ID names a process group. */
+function sendSignal(pid: number, name: string | 0): boolean {
   try {
-    return process.kill(-pid, 0)
+    return process.kill(pid, name)
   } catch {
     return false
   }

@@ -45,6 +45,7 @@ export class Page {
   readonly #writer: WritableStreamDefaultWriter<Message>
   /** The method of each request without a response, by ID. */
   readonly #pending = new Map<number, string>()
+  readonly #mayFail = new Set<number>()
   #nextId = 0
   #failure: unknown
 
@@ -134,6 +135,13 @@ export class Page {
     // Only version 2 sends a prompt back to its sender.
     if (this.version === 1) this.view.addPrompt(text)
     await this.#sendRequest('session/prompt', { sessionId: this.sessionId, prompt: [{ type: 'text', text }] })
+  }
+
+  /** Sends a prompt that may fail, and returns its error. */
+  async tryPrompt(text: string): Promise<Message> {
+    const params = { sessionId: this.sessionId, prompt: [{ type: 'text', text }] }
+    this.#mayFail.add(this.#nextId)
+    return (await this.#response(await this.#sendRequest('session/prompt', params))).error
   }
 
   /** Sends a prompt and waits for the end of its turn. */
@@ -232,7 +240,7 @@ export class Page {
   #onResponse({ id, result, error }: Message): void {
     const method = this.#pending.get(id)
     if (!this.#pending.delete(id)) throw new Error(`a response to request ${id}, which is not pending`)
-    if (method !== 'session/prompt') return
+    if (method !== 'session/prompt' || this.#mayFail.has(id)) return
     if (error) throw new Error(`session/prompt failed: ${JSON.stringify(error)}`)
     // Claude reports `running` only after its response.
     this.#setState(this.version === 1 ? { ...result, state: 'idle' } : { state: 'running' })

@@ -7,6 +7,8 @@ export const AGENT_GONE = 'the agent is no longer running'
 export const SESSION_IN_USE =
   'the session is in use by another agent: close it there first, or disconnect that client. If a turn is still running, try again when it has ended'
 export const SESSION_MOVED = 'the session has moved to another agent: open it again to continue here'
+export const SESSION_LOST =
+  'the session stopped in the agent, so the prompt did not run. Open the session again, and check its mode'
 export const SESSION_CLOSED = 'the session is closed'
 
 /** The user did not ask for it, so it must cost no other client or work anything. */

@@ -19,7 +19,7 @@ import { Transcript, type TranscriptBudget } from './transcript.ts'
  * - `transcript_truncated`: its replay lacks the beginning.
  * - `history_available`: the agent can now supply a history that the client may have only in part.
  * - `session_moved`: another agent of the same owner has taken the session over.
- * - `session_closed`: the session was closed, archived or deleted, and the client has no response that says so.
+ * - `session_closed`: the session was closed, archived, deleted or lost, and the client has no response that says so.
  */
 export type ResyncReason = 'transcript_truncated' | 'history_available' | 'session_moved' | 'session_closed'
 

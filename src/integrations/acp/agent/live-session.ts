@@ -114,6 +114,7 @@ export class LiveSession implements OpenedSession {
     this.#opener.becomeLive(message, result)
     // A new process may reuse a session ID.
     this.#host.agent.outcomes.set(this.id, undefined)
+    this.#host.lost.delete(client, this.id)
     if (!this.participants.has(client)) this.history.sendEarlyUpdates(client)
     // A fork starts with the history of another session.
     if (message.method !== 'session/new') this.history.dropTranscript()

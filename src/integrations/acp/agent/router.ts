@@ -31,7 +31,7 @@ import { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import { Backpressure } from './backpressure.ts'
 import type { ClientConnection } from './client-connection.ts'
-import { ClientRequest, SESSION_MOVED } from './client-request.ts'
+import { ClientRequest, SESSION_LOST, SESSION_MOVED } from './client-request.ts'
 import { ForwardedRequests } from './forwarded-requests.ts'
 import { FreezeWatch } from './freeze-watch.ts'
 import type { LiveSession } from './live-session.ts'
@@ -108,8 +108,9 @@ export class Router {
       return this.sessions.getOrCreate(sessionId).open(request)
     }
     if (sessionId !== undefined && request.isPrompt) {
-      if (!this.sessions.isElsewhere(sessionId)) return this.sessions.getOrCreate(sessionId).prompt(request)
-      request.fail('session_in_use', SESSION_MOVED)
+      if (this.sessions.isElsewhere(sessionId)) request.fail('session_in_use', SESSION_MOVED)
+      else if (this.sessions.lost.has(client, sessionId)) request.fail('reopen_failed', SESSION_LOST)
+      else return this.sessions.getOrCreate(sessionId).prompt(request)
       return true
     }
     if (message.method === 'session/close' && session?.participants.all.some((other) => other !== client)) {
@@ -184,6 +185,7 @@ export class Router {
     const { id } = response
     const request = this.#forwarded.find(id)?.message
     if (this.#forwarded.settle(response)) {
+      if (request && 'error' in response) this.sessions.failed(request, response)
       if (!request || ruleOf(request).effect) this.sessions.usageChanged()
     } else if (id === null) {
       // The agent could not parse a message.

@@ -1,12 +1,14 @@
 import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
 import type { ForwardedRequests } from './forwarded-requests.ts'
+import type { LostSessions } from './lost-sessions.ts'
 
 /** What the sessions of one agent share. */
 export interface SessionHost {
   readonly agent: AgentScope
   readonly agentRequests: AgentRequests
   readonly forwarded: ForwardedRequests
+  readonly lost: LostSessions
   /** Makes the agent the only one with the session. */
   claim(sessionId: string, isAutomatic: boolean): Claim | Promise<Claim>
   /** Closing the session elsewhere was not enough. Stops those processes, or returns undefined if they may not stop. */

@@ -313,7 +313,11 @@ export class SessionOpener {
     const { client } = request
     const session = this.#session
     const promptIds = session.takeOverPrompts(client)
-    const respond = () => (response ? request.respond(response) : request.succeed(this.#result))
+    const respond = (): void => {
+      this.#host.lost.delete(client, session.id)
+      if (response) request.respond(response)
+      else request.succeed(this.#result)
+    }
     const respondsFirst = request.precedesSessionStream
     if (respondsFirst) respond()
     session.participants.afterReplay(client, () => {

@@ -3,7 +3,7 @@
  *
  * | Ending | Cause | The bridge sends `session/close` |
  * |---|---|---|
- * | `confirmed` | The agent has closed, archived or deleted it for a client | No |
+ * | `confirmed` | The agent has closed, archived or deleted it for a client, or has lost it | No |
  * | `closed` | A client closed it and the others never returned, or it was deleted through another agent | Yes |
  * | `moved` | Another agent opens it | Yes |
  * | `forgotten` | It has no client: see `leave` and `usageChanged` | If the agent can open it again |
@@ -27,6 +27,7 @@ import { AGENT_GONE, type ClientRequest } from './client-request.ts'
 import { Displacement } from './displacement.ts'
 import type { ForwardedRequests } from './forwarded-requests.ts'
 import { LiveSession } from './live-session.ts'
+import { LostSessions, reportsLostSession } from './lost-sessions.ts'
 import type { Claim, SessionHost } from './session-host.ts'
 
 /** How many sessions stay live without clients or work. Beyond that, those that were left first are forgotten. */
@@ -48,6 +49,7 @@ export class Sessions implements SessionHost {
   readonly agentRequests: AgentRequests
   readonly forwarded: ForwardedRequests
   readonly displacement: Displacement
+  readonly lost: LostSessions = new LostSessions()
   readonly #siblings: () => Sessions[]
   readonly #sessions = new Map<string, LiveSession>()
   /** The sessions without clients or work, oldest first, each with the function that stops its timer. */
@@ -118,6 +120,15 @@ export class Sessions implements SessionHost {
         if (request.method === 'session/delete') each.#ended.delete(sessionId)
       }
     }
+  }
+
+  /** To be called after each error response. Ends a session that the agent has lost, so that the next load reaches the agent. */
+  failed(request: Message, response: Message): void {
+    const session = this.get(sessionOf(request))
+    if (!session?.isLive || session.hasWork || !this.agent.canReplay) return
+    if (!reportsLostSession(request, response)) return
+    for (const client of session.participants.all) this.lost.add(client, session.id)
+    this.end(session.id, 'confirmed')
   }
 
   // Clients
