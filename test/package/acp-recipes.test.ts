@@ -4,10 +4,14 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { createInterface } from 'node:readline'
+import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import * as acp from '../../src/integrations/acp/index.ts'
 import * as node from '../../src/server/node/index.ts'
+import type { MockAgent } from '../support/acp/agent.ts'
+import { scene } from '../support/acp/bridge.ts'
 import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { copyPrograms, link, run, usePackedProject } from './support/project.ts'
 
@@ -66,6 +70,100 @@ describe('the relay', () => {
     const port = await portOf(server)
     await once(server.close(), 'close')
     expect(`${await once(initialize(port, INITIALIZE.params).stderr, 'data')}`).toContain('ECONNREFUSED')
+  })
+
+  /** The relay's clock starts past its limit for the first connection. */
+  const LATE = {
+    NODE_OPTIONS: '--import=data:text/javascript,performance.now=()=>20000+process.uptime()*1000',
+  }
+
+  test('fails initialize with the cause at the first retry after 20 s', async () => {
+    const server = createServer().listen(0, '127.0.0.1')
+    const port = await portOf(server)
+    await once(server.close(), 'close')
+    const relay = initialize(port, INITIALIZE.params, LATE)
+    const [stdout, stderr, [code]] = await Promise.all([
+      text(relay.stdout),
+      text(relay.stderr),
+      once(relay, 'exit'),
+    ])
+    expect(stderr).toMatch(/^Could not reach the bridge: .*ECONNREFUSED/)
+    expect([JSON.parse(stdout).error.message, code]).toEqual([stderr.trim(), 1])
+  })
+
+  async function inSession(env = {}, name = 'editor') {
+    const { bridge, agents } = scene()
+    const server = createServer(node.toNodeHandler(bridge.handleRequest)).listen(0, '127.0.0.1')
+    const relay = initialize(await portOf(server), { ...INITIALIZE.params, clientInfo: { name } }, env)
+    const lines = createInterface(relay.stdout)[Symbol.asyncIterator]()
+    const next = async () => JSON.parse((await lines.next()).value)
+    await next()
+    relay.stdin.write(
+      `${JSON.stringify({ jsonrpc: '2.0', id: 2, method: 'session/new', params: { cwd: '/' } })}\n`,
+    )
+    await next()
+    const agent = agents[0] as MockAgent
+    agent.chunk('s1', 'connected')
+    await next()
+    return { server, relay, next, agent }
+  }
+
+  test('has no limit for a later outage', async () => {
+    const { server, relay, next, agent } = await inSession(LATE)
+    server.closeAllConnections()
+    expect(`${await once(relay.stderr, 'data')}`).toMatch(/^Reconnecting/)
+    agent.chunk('s1', 'back')
+    expect((await next()).params.update.content.text).toBe('back')
+  })
+
+  test.each([
+    ['the agent stops', 'The agent has stopped.\n', 1],
+    ['the editor quits', '', 0],
+    ['it gets SIGTERM', '', 0],
+  ])('when %s, prints %j and exits with %d', async (cause, printed, code) => {
+    const { relay, agent } = await inSession()
+    if (cause === 'the agent stops') agent.exit()
+    else if (cause === 'the editor quits') relay.stdin.end()
+    else relay.kill()
+    expect(await Promise.all([text(relay.stderr), once(relay, 'exit')])).toEqual([printed, [code, null]])
+  })
+
+  describe('and the output of commands', () => {
+    const contentOf = (text: string) => [{ type: 'content', content: { type: 'text', text } }]
+    const bash = { toolCallId: 'a', _meta: { claudeCode: { toolName: 'Bash' } } }
+    const described = { rawInput: { description: 'List' }, content: contentOf('List') }
+    const delta = { terminal_id: 'c', data: 'two' }
+    const start = { ...bash, sessionUpdate: 'tool_call', title: 'ls', kind: 'execute', status: 'pending' }
+    const input = { ...bash, ...described, sessionUpdate: 'tool_call_update' }
+    const result = { ...bash, sessionUpdate: 'tool_call_update', status: 'failed', content: contentOf('one') }
+    const replayed = { ...start, ...described, toolCallId: 'b', status: 'completed' }
+    const codex = {
+      sessionUpdate: 'tool_call_update',
+      toolCallId: 'c',
+      _meta: { terminal_output_delta: delta },
+    }
+    const sent = [start, input, result, replayed, codex]
+    const output = { sessionUpdate: 'tool_call', toolCallId: 'a:output', title: 'Output', content: [] }
+    const translated = [
+      start,
+      { ...output, status: 'pending' },
+      input,
+      result,
+      { ...output, status: 'failed', content: result.content },
+      replayed,
+      { ...output, toolCallId: 'b:output', status: 'completed' },
+      { ...codex, _meta: { ...codex._meta, terminal_output: delta } },
+    ]
+
+    test.each([
+      ['is translated', 'zed', '1', translated],
+      ['is unchanged', 'zed', '', sent],
+      ['is unchanged', 'other', '1', sent],
+    ])('%s for %s with ACP_SHARED=%s', async (_, name, ACP_SHARED, expected) => {
+      const { next, agent } = await inSession({ ACP_SHARED }, name)
+      for (const update of sent) agent.send({ method: 'session/update', params: { sessionId: 's1', update } })
+      for (const update of expected) expect((await next()).params.update).toEqual(update)
+    })
   })
 })
 

@@ -3,6 +3,7 @@
 // Manual: docs/guides/acp-sessions.md
 import { randomUUID } from 'node:crypto'
 import { Readable, Writable } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { ndJsonStream } from '@agentclientprotocol/sdk'
 import { createAcpHttpStream } from 'resumable-bus/acp'
 
@@ -16,6 +17,7 @@ const NOTICES = new Map([
   ['_resumable_bus/cancel_dropped', 'A newer turn has started, and was not canceled.'],
 ])
 const MOVED = 'This conversation has moved to another device. Open it again to continue here.'
+const FIRST_CONNECTION_MS = 20_000
 
 const [url, ...loginArgs] = process.argv.slice(2)
 if (!url) {
@@ -44,12 +46,27 @@ function describe(/** @type {unknown} */ error) {
 }
 
 const token = process.env.ACP_TOKEN
+const isShared = process.env.ACP_SHARED === '1'
+let editorName = ''
+let hasConnected = false
+let failure = ''
+
 const bridge = createAcpHttpStream(url, {
   headers: token ? { authorization: `Bearer ${token}` } : {},
   signal: stop.signal,
   // By default, the delay grows to 30 s, and a retry could miss the end of the bridge's grace period.
   maxRetryMs: 5000,
-  onRetry: ({ error }) => console.error(`Reconnecting: ${describe(error ?? 'the stream has ended')}`),
+  onOpen() {
+    hasConnected = true
+  },
+  onRetry({ error }) {
+    const cause = describe(error ?? 'the stream has ended')
+    // An editor may wait for `initialize` forever. A timer would also cut off an agent that is slow to start.
+    if (!hasConnected && performance.now() > FIRST_CONNECTION_MS) {
+      failure = `Could not reach the bridge: ${cause}`
+      stop.abort()
+    } else console.error(`Reconnecting: ${cause}`)
+  },
   onError: (error) => console.error(describe(error)),
 })
 const editor = ndJsonStream(
@@ -62,6 +79,7 @@ const pending = new Set()
 const trackRequests = new TransformStream({
   transform(message, output) {
     if (message.method && message.id !== undefined) pending.add(message.id)
+    if (message.method === 'initialize') editorName = message.params?.clientInfo?.name
     output.enqueue(message)
   },
 })
@@ -69,7 +87,7 @@ const trackRequests = new TransformStream({
 // A client with `fs` or `terminal` gets an agent of its own. With any other capability, the agent could ask what a page cannot show.
 const hideCapabilities = new TransformStream({
   transform(message, output) {
-    if (message.method !== 'initialize' || process.env.ACP_SHARED !== '1') return output.enqueue(message)
+    if (message.method !== 'initialize' || !isShared) return output.enqueue(message)
     const inVersion2 = message.params?.capabilities && { capabilities: {} }
     output.enqueue({ ...message, params: { ...message.params, clientCapabilities: {}, ...inVersion2 } })
   },
@@ -90,24 +108,57 @@ const showNotices = new TransformStream({
   },
 })
 
+// Only for Zed with ACP_SHARED=1. Without Zed's capabilities, agents send a command's output in forms that Zed does not show.
+const showOutputInZed = new TransformStream({
+  transform(message, output) {
+    const update = isShared && editorName === 'zed' && message.params?.update
+    if (!update?.toolCallId) return output.enqueue(message)
+    const { sessionUpdate, toolCallId, kind, status, content, rawInput, _meta } = update
+    if (_meta?.terminal_output_delta) _meta.terminal_output = _meta.terminal_output_delta // Codex
+    output.enqueue(message)
+
+    // Zed hides the text of an `execute` call. With another kind, it would render the command that the user approves as Markdown.
+    const isStart = sessionUpdate === 'tool_call' && kind === 'execute'
+    const isResult = status === 'completed' || status === 'failed'
+    if (_meta?.claudeCode?.toolName !== 'Bash' || !(isStart || isResult)) return
+    // In the history, a command without output still has its description as content.
+    const hasOutput = isResult && content?.[0]?.content?.text !== rawInput?.description
+    const call = {
+      sessionUpdate: 'tool_call',
+      toolCallId: `${toolCallId}:output`,
+      title: 'Output',
+      status,
+      content: hasOutput ? content : [],
+    }
+    output.enqueue({ ...message, params: { ...message.params, update: call } })
+  },
+})
+
 editor.readable
   .pipeThrough(trackRequests)
   .pipeThrough(hideCapabilities)
   .pipeTo(bridge.writable)
   .catch(() => {}) // a failure also ends the other direction
 try {
-  await bridge.readable.pipeThrough(showNotices).pipeTo(editor.writable, { preventAbort: true })
+  await bridge.readable
+    .pipeThrough(showNotices)
+    .pipeThrough(showOutputInZed)
+    .pipeTo(editor.writable, { preventAbort: true, preventClose: true })
+  if (!stop.signal.aborted && !process.stdin.readableEnded) failure = 'The agent has stopped.'
 } catch (error) {
   const { status } = /** @type {{ status?: number }} */ (error)
-  const message =
+  failure =
     status === 401 || status === 403
       ? `The bridge denied access (${status}). Check ACP_TOKEN.`
       : describe(error)
-  console.error(message)
+}
+if (failure) {
   process.exitCode = 1
   const writer = editor.writable.getWriter()
   for (const id of pending) {
-    await writer.write({ jsonrpc: '2.0', id, error: { code: -32603, message } }).catch(() => {}) // the editor has quit
+    await writer.write({ jsonrpc: '2.0', id, error: { code: -32603, message: failure } }).catch(() => {}) // the editor has quit
   }
+  await sleep(100) // newer versions of Zed show only the stderr that follows the last message
+  console.error(failure)
 }
 process.stdin.destroy()
