@@ -20,8 +20,9 @@ export interface EventBusOptions {
   /** Number of events retained for replay. Default: 8000. Clamped to 1,000,000, as is `Infinity`; 0 disables retention. */
   ringSize?: number | undefined
   /**
-   * Maximum total size of retained events, in UTF-8 bytes of JSON. Default: no limit. A single larger event is delivered live and
-   * clears the ring buffer. With a limit, `publish` returns undefined for data that is not JSON-serializable.
+   * Maximum total size of retained events, in UTF-8 bytes of JSON. On a backend, it also deletes stored events. Default: no limit.
+   * A single larger event is delivered live and clears the ring buffer. With a limit, `publish` returns undefined for data that is not
+   * JSON-serializable.
    */
   maxRingBytes?: number | undefined
   /**
