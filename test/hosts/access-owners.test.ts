@@ -269,7 +269,8 @@ describeOnNode24('owners', () => {
         await openSession(`${app.url}/acp`, headers)
       await expect(connectAgent({})).rejects.toThrow('user ID')
       const passed = spawnAgent.mock.calls.map((args) => args[2].env)
-      expect(passed).toEqual(Array(3).fill({ ...env, HOME: expect.stringMatching(/\/homes\/\w+$/) }))
+      const home = expect.stringMatching(/\/homes\/\w+$/)
+      expect(passed).toEqual(passed.map(({ HOME }) => ({ ...env, HOME: home, USERPROFILE: HOME })))
       expect(new Set(passed.map(({ HOME }) => HOME)).size).toBe(3)
 
       const settings = passed.map(({ HOME }) => join(HOME, '.claude/settings.json'))

@@ -68,7 +68,7 @@ async function fastify() {
   await app.register(require('@fastify/cookie'))
   await app.register(require('@fastify/session'), { secret, cookie: { secure: false }, ...options })
   const userOf = (request) => request.session.user
-  const { endStreams } = printed({ app, inboxes, serveSse, userOf })
+  const { endStreams } = printed({ app, inboxes, serveSse, userOf: async (request) => userOf(request) })
   app.post('/login', async (request) => request.session.set('user', { id: 'ann' }))
   app.get('/account', (request, reply) => reply.code(userOf(request) ? 200 : 401).send())
   app.post('/logout', (request) => request.session.destroy().then(() => endStreams('ann')))
@@ -79,7 +79,7 @@ function hono() {
   const app = new (require('hono').Hono)()
   const sessions = new Map()
   const userOf = (c) => sessions.get(c.req.header('cookie'))
-  const { endStreams } = printed({ app, inboxes, sseResponse, userOf })
+  const { endStreams } = printed({ app, inboxes, sseResponse, userOf: async (c) => userOf(c) })
   app.post('/login', (c) => {
     sessions.set('session=1', { id: 'ann' })
     return c.body(null, 204, { 'set-cookie': 'session=1' })

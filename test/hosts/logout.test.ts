@@ -28,10 +28,30 @@ const HONO = printed('logout.ts') + printed('hono.ts')
 const FLAGS = ['--noEmit', '--strict', '--skipLibCheck', '--rewriteRelativeImportExtensions']
 const KOA = routeAt('new Koa()').replace('new Koa()', 'app')
 
+const BETTER_AUTH = `import { type HttpBindings, serve } from '@hono/node-server'
+  import { betterAuth } from 'better-auth'
+  import { memoryAdapter } from 'better-auth/adapters/memory'
+  import { type Context, Hono } from 'hono'
+  import { BusRegistry } from 'resumable-bus'
+  import { sseResponse } from 'resumable-bus/web'
+  const auth = betterAuth({
+    baseURL: 'http://127.0.0.1',
+    secret: crypto.randomUUID(),
+    database: memoryAdapter({ user: [], session: [], account: [], verification: [] }),
+    emailAndPassword: { enabled: true },
+    session: { cookieCache: { enabled: true } },
+    rateLimit: { enabled: false },
+  })
+  const inboxes = new BusRegistry()
+  const app = new Hono<{ Bindings: HttpBindings }>()
+  ${HONO}${printed('better-auth.ts')}
+  serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' })`
+
 const LIBRARIES = [
   '@fastify/cookie',
   '@fastify/session',
   '@types/express-session',
+  'better-auth',
   'express-session',
   'koa-session',
   'passport',
@@ -127,7 +147,7 @@ describeOnNode24('logging out', () => {
       import { sseResponse } from 'resumable-bus/web'
       import { untilLogout } from './logout.ts'
       declare const inboxes: import('resumable-bus').BusRegistry
-      declare function userOf(request: unknown): { id: string } | undefined`
+      declare function userOf(request: unknown): Promise<{ id: string } | undefined>`
     const files = {
       'given.d.ts': `declare const app: import('express').Express
         declare const server: import('node:http').Server
@@ -143,6 +163,7 @@ describeOnNode24('logging out', () => {
       'hono.ts': `${given}
         declare const app: import('hono').Hono<{ Bindings: import('@hono/node-server').HttpBindings }>
         ${printed('hono.ts')}`,
+      'better-auth.ts': BETTER_AUTH,
       'without-passport.ts': `import 'express-session'\n${EXPRESS}`,
       'route.ts': printedWith('guides/pages.md', 'user.projects'),
       'page.ts': printedWith('guides/pages.md', "location.assign('/login')"),
@@ -167,6 +188,28 @@ describeOnNode24('logging out', () => {
     ['koa', { rolling: true }, KOA.replace('void ', 'return ')],
   ])('is undone with %s and %j without the advice', async (framework, options, routes) => {
     expect(await statusAfter('/logout', framework, routes, options)).toBe(200)
+  })
+
+  test.each([
+    ['sign-out', 401],
+    ['revoke-sessions', 401],
+    // The browser drops the previous cookie, whose session stays valid.
+    ['sign-up/email', 200],
+  ])("ends a stream at Better Auth's %s, and its cookie then gets %d", async (path, status) => {
+    await writeFile(join(project().directory, 'auth-app.mts'), BETTER_AUTH)
+    const { url } = await serve(project().directory, ['auth-app.mts'])
+    const headers = { origin: 'http://127.0.0.1', 'content-type': 'application/json', cookie: '' }
+    const post = (path: string, name: string) => {
+      const body = JSON.stringify({ name, email: `${name}@example.com`, password: 'a long password' })
+      return fetch(`${url}/api/auth/${path}`, { method: 'POST', headers, body })
+    }
+    const cookies = (await post('sign-up/email', 'ann')).headers.getSetCookie()
+    headers.cookie = cookies.map((cookie) => cookie.split(';')[0]).join('; ')
+    expect(headers.cookie).toContain('session_data')
+    const stream = await fetch(`${url}/events`, { headers })
+    expect([stream.status, (await post(path, 'bob')).status]).toEqual([200, 200])
+    await within(stream.text(), 'the end of the stream')
+    expect((await fetch(`${url}/events`, { method: 'HEAD', headers })).status).toBe(status)
   })
 
   test("does not happen when a stream ends with `unset: 'destroy'`, as it would if req.session were cleared", async () => {

@@ -1,6 +1,6 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { copyFile, cp, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
@@ -79,6 +79,7 @@ const HOST_FILES = [
   'docs-production-security-md/access-changes.ts',
   'docs-production-security-md/agents.ts',
   'docs-production-security-md/as-user.ts',
+  'docs-production-security-md/better-auth.ts',
   'docs-production-security-md/bridge.ts',
   'docs-production-security-md/chat.ts',
   'docs-production-security-md/fastify.ts',
@@ -145,6 +146,22 @@ describe('the manual', () => {
     expect(recipes.filter(({ text }) => !text.includes('Manual: docs/')).map(({ recipe }) => recipe)).toEqual(
       [],
     )
+  })
+
+  // zsh and cmd pass a comment on as arguments, and PowerShell keeps a tilde.
+  test('prints no command with a comment, or with a tilde in a variable, in any Markdown file', () => {
+    const files = execFileSync(
+      'find',
+      ['.', '-name', 'node_modules', '-prune', '-o', '-name', '*.md', '-print'],
+      { cwd: ROOT, encoding: 'utf8' },
+    )
+    const commands = files
+      .trim()
+      .split('\n')
+      .flatMap((file) => [...readFileSync(join(ROOT, file), 'utf8').matchAll(/```(?:sh|bash)\n(.*?)```/gs)])
+      .flatMap(([, block = '']) => block.split('\n'))
+    expect(commands).toContain('npm run acp')
+    expect(commands.filter((command) => /(^|\s)#|=~/.test(command))).toEqual([])
   })
 
   test('begins with a program that is run here', () => {
