@@ -28,7 +28,7 @@ const audit = handleEvents(bus, { type: 'job.(start|accepted)' }, ({ id, type, p
 
 // Prepare for the reply before publishing the request.
 const replies = new AwaitService(bus)
-const reply = replies.prepare({ type: 'job.(accepted|rejected)', path: 'a', timeoutMs: 1000 })
+const reply = replies.prepare({ type: 'job.(accepted|rejected)', path: 'a' })
 bus.publish({ type: 'job.start', path: 'a', data: { input: 21 } })
 const { accepted, error } = await reply.wait()
 const { event } = await replies.await({ type: 'job.result', path: 'a', since: 0 }) // finds past events, too

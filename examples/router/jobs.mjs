@@ -92,7 +92,6 @@ export class JobClient {
       system: 'jobs',
       type: '(accepted|rejected)',
       path,
-      timeoutMs: 1000,
     })
     this.#bus.publish({ system: 'jobs', type: `commands.${name}`, path, data })
     const { accepted, error } = await reply.wait()

@@ -67,6 +67,7 @@ server.listen(0, '127.0.0.1', async () => {
   for await (const { data } of stream) {
     const message = JSON.parse(data)
     if (message.type === 'chunk') console.log(message.data)
+    if (message.type === 'state_resync_required') console.log('some words are missing')
     if (message.data === 'two') stream.reconnect() // drops the connection, and resumes
     if (message.done) break
   }

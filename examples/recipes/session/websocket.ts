@@ -66,6 +66,7 @@ function connect() {
     session = message.session ?? session
     cursor = message.cursor ?? cursor
     if (message.word) console.log(message.word)
+    if (message.type === 'state_resync_required') console.log('some words are missing')
     if (message.word === 'two') socket.terminate()
     if (message.done) sessions.close(keyOf('demo', session), 'finished') // normally a request to the server
   })
