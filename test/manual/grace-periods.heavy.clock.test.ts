@@ -2,7 +2,7 @@
 
 import * as crypto from 'node:crypto'
 import { EventEmitter } from 'node:events'
-import type { RequestListener } from 'node:http'
+import { createServer, type RequestListener } from 'node:http'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import * as ws from 'ws'
 import { connectBus, connectSse } from '../../src/client/index.ts'
@@ -176,3 +176,22 @@ test.each([
   // An attempt that was refused before may still be on its way.
   await expect.poll(() => pass(50).then(() => lines)).toEqual(expected)
 })
+
+test.each(['http', 'websocket'])(
+  'the client of session/%s.ts says that words are missing after a gap',
+  async (name) => {
+    vi.useRealTimers()
+    const lines: string[] = []
+    const console = { log: (...parts: unknown[]) => lines.push(parts.join(' ')), warn() {} }
+    // The first word is published before the client attaches, and this ring retains nothing.
+    const code = recipeFile(`session/${name}.ts`).replace('idleMs: 0', '$&, create: newBus')
+    run(code.replace(/.*node:http.*\n|.*\/client'\n/g, ''), {
+      console,
+      connectSse,
+      createServer,
+      newBus: () => new EventBus({ ringSize: 0 }),
+    })
+    await until(() => /done|finished/.test(`${lines}`))
+    expect(lines[0]).toBe('some words are missing')
+  },
+)
