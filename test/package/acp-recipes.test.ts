@@ -10,7 +10,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { WebSocket, WebSocketServer } from 'ws'
 import * as acp from '../../src/integrations/acp/index.ts'
 import * as node from '../../src/server/node/index.ts'
-import type { MockAgent } from '../support/acp/agent.ts'
+import { MockAgent } from '../support/acp/agent.ts'
 import { scene } from '../support/acp/bridge.ts'
 import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { copyPrograms, link, run, usePackedProject } from './support/project.ts'
@@ -72,10 +72,10 @@ describe('the relay', () => {
     expect(`${await once(initialize(port, INITIALIZE.params).stderr, 'data')}`).toContain('ECONNREFUSED')
   })
 
-  /** The relay's clock starts past its limit for the first connection. */
-  const LATE = {
-    NODE_OPTIONS: '--import=data:text/javascript,performance.now=()=>20000+process.uptime()*1000',
-  }
+  /** The relay's clock jumps by 20 s at its first request. */
+  const JUMP = `const { fetch } = globalThis, now = performance.now.bind(performance)
+    globalThis.fetch = (...request) => ((performance.now = () => now() + 20_000), fetch(...request))`
+  const LATE = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(JUMP)}` }
 
   test('fails initialize with the cause at the first retry after 20 s', async () => {
     const server = createServer().listen(0, '127.0.0.1')
@@ -92,7 +92,7 @@ describe('the relay', () => {
   })
 
   async function inSession(env = {}, name = 'editor') {
-    const { bridge, agents } = scene()
+    const { bridge, agents } = scene({}, () => new MockAgent({ agentCapabilities: { loadSession: true } }))
     const server = createServer(node.toNodeHandler(bridge.handleRequest)).listen(0, '127.0.0.1')
     const relay = initialize(await portOf(server), { ...INITIALIZE.params, clientInfo: { name } }, env)
     const lines = createInterface(relay.stdout)[Symbol.asyncIterator]()
@@ -107,6 +107,17 @@ describe('the relay', () => {
     await next()
     return { server, relay, next, agent }
   }
+
+  test('says to check the mode of a session that the agent has lost', async () => {
+    const { relay, next, agent } = await inSession()
+    const data = { sessionId: 's1' }
+    relay.stdin.write(
+      `${JSON.stringify({ jsonrpc: '2.0', id: 3, method: 'session/prompt', params: data })}\n`,
+    )
+    const { id } = await agent.receives('session/prompt')
+    agent.send({ id, error: { code: -32002, message: 'Resource not found', data } })
+    expect(JSON.stringify([await next(), await next()])).toContain('check its mode')
+  })
 
   test('has no limit for a later outage', async () => {
     const { server, relay, next, agent } = await inSession(LATE)

@@ -16,7 +16,10 @@ const NOTICES = new Map([
   ['_resumable_bus/session_expired', 'The agent no longer has this conversation. Start a new one.'],
   ['_resumable_bus/cancel_dropped', 'A newer turn has started, and was not canceled.'],
 ])
-const MOVED = 'This conversation has moved to another device. Open it again to continue here.'
+const NOTICES_BY_REASON = new Map([
+  ['session_moved', 'This conversation has moved to another device. Open it again to continue here.'],
+  ['session_closed', 'This conversation has stopped. Open it again, and check its mode before you continue.'],
+])
 const FIRST_CONNECTION_MS = 20_000
 
 const [url, ...loginArgs] = process.argv.slice(2)
@@ -48,7 +51,7 @@ function describe(/** @type {unknown} */ error) {
 const token = process.env.ACP_TOKEN
 const isShared = process.env.ACP_SHARED === '1'
 let editorName = ''
-let hasConnected = false
+let giveUpAt = Infinity
 let failure = ''
 
 const bridge = createAcpHttpStream(url, {
@@ -57,12 +60,12 @@ const bridge = createAcpHttpStream(url, {
   // By default, the delay grows to 30 s, and a retry could miss the end of the bridge's grace period.
   maxRetryMs: 5000,
   onOpen() {
-    hasConnected = true
+    giveUpAt = Infinity
   },
   onRetry({ error }) {
     const cause = describe(error ?? 'the stream has ended')
     // An editor may wait for `initialize` forever. A timer would also cut off an agent that is slow to start.
-    if (!hasConnected && performance.now() > FIRST_CONNECTION_MS) {
+    if (performance.now() > giveUpAt) {
       failure = `Could not reach the bridge: ${cause}`
       stop.abort()
     } else console.error(`Reconnecting: ${cause}`)
@@ -79,7 +82,10 @@ const pending = new Set()
 const trackRequests = new TransformStream({
   transform(message, output) {
     if (message.method && message.id !== undefined) pending.add(message.id)
-    if (message.method === 'initialize') editorName = message.params?.clientInfo?.name
+    if (message.method === 'initialize') {
+      editorName = message.params?.clientInfo?.name
+      giveUpAt = performance.now() + FIRST_CONNECTION_MS
+    }
     output.enqueue(message)
   },
 })
@@ -98,7 +104,7 @@ const showNotices = new TransformStream({
     if (!message.method) pending.delete(message.id)
     const notice = NOTICES.get(message.method)
     if (!notice) return output.enqueue(message)
-    const text = message.params?.reason === 'session_moved' ? MOVED : notice
+    const text = NOTICES_BY_REASON.get(message.params?.reason) ?? notice
     const content = { type: 'text', text: `\n\n[${text}]\n\n` }
     const named = message.params?.sessionId
     for (const sessionId of named ? [named] : bridge.sessions) {
