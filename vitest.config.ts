@@ -134,6 +134,7 @@ export default defineConfig({
     },
     projects: [
       ...withClockProject('unit-quick', ['test/**/*'], {
+        globalSetup: ['test/support/sqlite/folders.ts'],
         exclude: [...NOT_UNIT_TESTS, `${HEAVY_TESTS}{,.clock}.test.ts`],
       }),
       ...withClockProject('unit-heavy', heavy, { ...LIBRARIES, exclude: NOT_UNIT_TESTS }),

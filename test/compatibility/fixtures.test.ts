@@ -1,14 +1,16 @@
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import written from './fixtures/e173b88/written.json'
 import { FIXTURES, fixturesOf, RELEASES, readFixture } from './fixtures.ts'
 
-function newFixture() {
+async function newFixture() {
   const root = mkdtempSync(join(tmpdir(), 'resumable-bus-fixtures-'))
   onTestFinished(() => rmSync(root, { recursive: true }))
-  cpSync(join(FIXTURES, 'e173b88'), join(root, 'next'), { recursive: true })
+  // On Windows, `cpSync` crashes on a non-ASCII path.
+  await cp(join(FIXTURES, 'e173b88'), join(root, 'next'), { recursive: true })
   return { root, pathOf: (file: string) => join(root, 'next', file), read: () => readFixture(root, 'next') }
 }
 
@@ -20,20 +22,20 @@ test('the release that was pinned last has its archive', () => {
   expect(RELEASES).toContain(times.sort((a, b) => b.at - a.at)[0]?.folder)
 })
 
-test('an empty folder is refused', () => {
-  const { root } = newFixture()
+test('an empty folder is refused', async () => {
+  const { root } = await newFixture()
   mkdirSync(join(root, 'empty'))
   expect(() => readFixture(root, 'empty')).toThrow('fixtures/empty lacks written.json')
 })
 
-test('a folder without the data of a backend is refused', () => {
-  const { pathOf, read } = newFixture()
+test('a folder without the data of a backend is refused', async () => {
+  const { pathOf, read } = await newFixture()
   rmSync(pathOf('bus.dump'))
   expect(read).toThrow('lacks bus.dump')
 })
 
-test('a misnamed archive is refused', () => {
-  const { pathOf, read } = newFixture()
+test('a misnamed archive is refused', async () => {
+  const { pathOf, read } = await newFixture()
   writeFileSync(pathOf('package.tgz'), '')
   expect(read).toThrow('has the unknown file package.tgz')
 })
@@ -42,8 +44,8 @@ test.each([
   ['lacks postgres.open', { postgres: undefined }],
   ['lacks redis.keyed', { redis: { ...written.redis, keyed: undefined } }],
   ['has the unknown section untested', { redis: { ...written.redis, untested: {} } }],
-])('a written.json that %s is refused', (fault, change) => {
-  const { pathOf, read } = newFixture()
+])('a written.json that %s is refused', async (fault, change) => {
+  const { pathOf, read } = await newFixture()
   writeFileSync(pathOf('written.json'), JSON.stringify({ ...written, ...change }))
   expect(read).toThrow(fault)
 })

@@ -1,8 +1,8 @@
 /** A copy that looks for a renamed key takes the feature for absent, so nothing throws. */
 
-import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { ARCHIVE, FIXTURES, RELEASES } from './fixtures.ts'
 
@@ -16,7 +16,8 @@ const currentKeys = readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
 
 test.each(RELEASES)('every global symbol of %s keeps its key', (release) => {
   const archive = join(FIXTURES, release, ARCHIVE)
-  const keys = keysIn(execFileSync('tar', ['-xzOf', archive], { encoding: 'utf8', maxBuffer: Infinity }))
+  // A tar archive holds its files verbatim.
+  const keys = keysIn(gunzipSync(readFileSync(archive)).toString())
   expect(keys).toContain('resumable-bus.hooks')
   expect(keys.filter((key) => !currentKeys.includes(key))).toEqual([])
 })

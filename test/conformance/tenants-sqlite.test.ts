@@ -1,9 +1,10 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { createSqliteBus } from '../../src/backends/sqlite/index.ts'
 import { SQLITE_LIBRARY, TestDatabase } from '../support/sqlite/database.ts'
+import { removeDatabaseFolder } from '../support/sqlite/folders.ts'
 import { lazilyBound } from '../support/wrappers.ts'
 import { expectIsolation, PROXY_STYLES } from './tenants.ts'
 
@@ -15,7 +16,7 @@ function databaseAt(path: string) {
 
 it.each(['files', 'memory'])('tenants behind a Proxy stay apart on SQLite in %s', async (place) => {
   const directory = mkdtempSync(join(tmpdir(), 'tenants-'))
-  onTestFinished(() => rmSync(directory, { recursive: true }))
+  onTestFinished(() => removeDatabaseFolder(directory))
   const create = (name: string) => databaseAt(place === 'files' ? join(directory, name) : ':memory:')
   // Native methods refuse a Proxy as `this`.
   const styles = PROXY_STYLES.filter(

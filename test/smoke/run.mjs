@@ -4,7 +4,8 @@
  *   node test/smoke/run.mjs resumable-bus-0.1.0.tgz
  */
 import { execSync, spawnSync } from 'node:child_process'
-import { copyFileSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
@@ -17,7 +18,8 @@ if (process.argv.length !== 3) {
 const project = mkdtempSync(join(tmpdir(), 'resumable-bus smoke-'))
 const options = { cwd: project, stdio: 'inherit', timeout: 100_000 }
 try {
-  cpSync(import.meta.dirname, project, { recursive: true })
+  // On Windows, `cpSync` crashes on a non-ASCII path.
+  await cp(import.meta.dirname, project, { recursive: true })
   copyFileSync(process.argv[2], join(project, 'package.tgz'))
   writeFileSync(join(project, 'package.json'), '{ "private": true }')
   // On Windows, npm is a batch file and needs a shell. `--legacy-peer-deps` keeps it from looking up the optional peers.

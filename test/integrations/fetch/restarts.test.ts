@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -7,6 +7,7 @@ import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.
 import { codeOf, scripted, textReader } from '../../support/fetch/answers.ts'
 import { fetchWire } from '../../support/fetch/wire.ts'
 import { TestDatabase } from '../../support/sqlite/database.ts'
+import { removeDatabaseFolder } from '../../support/sqlite/folders.ts'
 
 const URL = 'http://host/answer'
 const POST = { method: 'POST', body: 'question' }
@@ -58,7 +59,7 @@ test('answers in a file are there after a restart, whole or with the reason why 
   const file = new TestDatabase(join(directory, 'answers.db'))
   onTestFinished(() => {
     file.close()
-    rmSync(directory, { recursive: true })
+    removeDatabaseFolder(directory)
   })
   const { calls, handler } = scripted()
   const start = () => resumable(handler, { open: (key) => createSqliteBus({ ...file.source, key }) })

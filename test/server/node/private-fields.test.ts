@@ -24,7 +24,8 @@ test('a socket knows its response', async () => {
   expect(responseOn(socket)).toBe(res)
 })
 
-test('a socket knows how much of a large write is left', async () => {
+// Windows accepts a write whole.
+test.skipIf(process.platform === 'win32')('a socket knows how much of a large write is left', async () => {
   const { socket } = await exchange()
   socket.write(Buffer.alloc(2 ** 26))
   expect(queuedBytesOf(socket)).toBeGreaterThan(0)

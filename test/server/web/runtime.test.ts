@@ -10,7 +10,7 @@ const FORBIDDEN_AT_IMPORT = ['setTimeout', 'setInterval', 'fetch', 'AbortControl
 async function bundle(): Promise<{ code: string; imports: string[] }> {
   const result = await build({
     stdin: {
-      contents: `export * from '${SOURCE}/index.ts'; export * from '${SOURCE}/server/web/index.ts'`,
+      contents: "export * from './index.ts'; export * from './server/web/index.ts'",
       resolveDir: SOURCE,
       loader: 'ts',
     },

@@ -108,7 +108,7 @@ describe('a raw client', () => {
     const server = await serve(async (_req, res) => {
       stream(res)
       let written = 0
-      while (res.writableLength < 1_000_000) {
+      while (res.writableLength < 8_000_000) {
         res.write(frame)
         written++
         await new Promise(setImmediate)

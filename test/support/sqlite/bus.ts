@@ -1,6 +1,6 @@
 /** Buses in files of a test's own. */
 
-import { copyFileSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
@@ -11,6 +11,7 @@ import {
   type SqliteDiagnostic,
 } from '../../../src/backends/sqlite/index.ts'
 import { TestDatabase } from './database.ts'
+import { removeDatabaseFolder } from './folders.ts'
 
 export type BusOptions = Omit<SqliteBusOptions, 'file' | 'key'>
 
@@ -107,6 +108,6 @@ export class TestFile {
 
   remove(): void {
     this.close()
-    rmSync(this.#folder, { recursive: true, force: true })
+    removeDatabaseFolder(this.#folder)
   }
 }

@@ -1,6 +1,7 @@
 /* Agents as Node.js scripts, and ways to observe them. */
 
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
@@ -51,6 +52,7 @@ export function killAfterTest(pid: number): number {
 
 export function temporaryPath(): string {
   const folder = mkdtempSync(join(tmpdir(), 'spawn-agent-'))
-  onTestFinished(() => rmSync(folder, { recursive: true }))
+  // Windows locks the working directory of a process until it has exited.
+  onTestFinished(() => rm(folder, { recursive: true, maxRetries: 10 }))
   return join(folder, 'file')
 }

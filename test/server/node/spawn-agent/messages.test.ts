@@ -1,4 +1,4 @@
-import { existsSync, realpathSync } from 'node:fs'
+import { existsSync, realpathSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { client } from '@agentclientprotocol/sdk'
 import { expect, onTestFinished, test } from 'vitest'
@@ -35,12 +35,14 @@ test('the SDK takes the stream, and its request fails with the exit code', async
 test('args, env and cwd reach the agent unchanged', async () => {
   const args = ['two words', '$HOME', '"; echo *', '']
   const cwd = realpathSync(dirname(temporaryPath()))
-  const script = 'send([process.argv.slice(1), process.env.ONLY, process.env.PATH, process.cwd()])'
+  // Not PATH, which Windows always passes on.
+  expect(process.env.VITEST).toBeDefined()
+  const script = 'send([process.argv.slice(1), process.env.ONLY, process.env.VITEST, process.cwd()])'
   expect(await start(script, { cwd, env: { ONLY: 'this' } }, args).next()).toEqual([args, 'this', null, cwd])
 })
 
 test('messages pass both ways in order, and exit code 0 after closing stdin is no error', async () => {
-  const { readable, writable } = spawnAgent('cat')
+  const { readable, writable } = spawnAgent(process.execPath, ['-e', 'process.stdin.pipe(process.stdout)'])
   const writer = writable.getWriter()
   const messages = ['a\nb', '\u2028', '€😀'.repeat(100_000), 4].map(notification)
   for (const message of messages) void writer.write(message)
@@ -130,13 +132,14 @@ test('an agent cannot write faster than its messages are read', async () => {
 })
 
 test('a write waits until the agent reads', async () => {
+  const path = temporaryPath()
   const { next, writer } = start(
-    `process.on('SIGUSR2', () => process.stdin.resume()); stayBusy(); send(process.pid)`,
+    `setInterval(() => fs.existsSync(${JSON.stringify(path)}) && process.stdin.resume(), 10); send('started')`,
   )
   let isWritten = false
   void writer.write(notification('x'.repeat(4_000_000))).then(() => (isWritten = true))
-  const pid = await next()
+  await next()
   expect(isWritten).toBe(false)
-  process.kill(pid, 'SIGUSR2')
+  writeFileSync(path, '')
   await until(() => isWritten)
 })
