@@ -14,7 +14,7 @@ const GUIDE = 'guides/acp.md'
 /** For Claude, runs the guide's commands in `home`. Undefined for an agent that the guide does not list. */
 export function printedSetting(name: string, home: string): StartSetting | undefined {
   if (name === 'claude') {
-    const start = printedWith(GUIDE, 'node server.mjs').replace('<your key>', 'none')
+    const start = printedWith(GUIDE, 'node server.mjs')
     const script =
       printedWith(GUIDE, 'mkdir ~') + start.replace('node server.mjs', 'printenv CLAUDE_CONFIG_DIR')
     const env = { HOME: home, PATH: process.env.PATH }

@@ -191,26 +191,30 @@ describeOnNode24('logging out', () => {
   })
 
   test.each([
-    ['sign-out', 401],
-    ['revoke-sessions', 401],
-    // The browser drops the previous cookie, whose session stays valid.
-    ['sign-up/email', 200],
-  ])("ends a stream at Better Auth's %s, and its cookie then gets %d", async (path, status) => {
-    await writeFile(join(project().directory, 'auth-app.mts'), BETTER_AUTH)
-    const { url } = await serve(project().directory, ['auth-app.mts'])
-    const headers = { origin: 'http://127.0.0.1', 'content-type': 'application/json', cookie: '' }
-    const post = (path: string, name: string) => {
-      const body = JSON.stringify({ name, email: `${name}@example.com`, password: 'a long password' })
-      return fetch(`${url}/api/auth/${path}`, { method: 'POST', headers, body })
-    }
-    const cookies = (await post('sign-up/email', 'ann')).headers.getSetCookie()
-    headers.cookie = cookies.map((cookie) => cookie.split(';')[0]).join('; ')
-    expect(headers.cookie).toContain('session_data')
-    const stream = await fetch(`${url}/events`, { headers })
-    expect([stream.status, (await post(path, 'bob')).status]).toEqual([200, 200])
-    await within(stream.text(), 'the end of the stream')
-    expect((await fetch(`${url}/events`, { method: 'HEAD', headers })).status).toBe(status)
-  })
+    ['sign-out', 'ann', 401],
+    ['revoke-sessions', 'ann', 401],
+    ['sign-up/email', 'bob', 401],
+    ['sign-in/email', 'ann', 200],
+    ['revoke-other-sessions', 'ann', 200],
+  ])(
+    "ends Ann's stream at Better Auth's %s for %s, and her cookie then gets %d",
+    async (path, user, status) => {
+      await writeFile(join(project().directory, 'auth-app.mts'), BETTER_AUTH)
+      const { url } = await serve(project().directory, ['auth-app.mts'])
+      const headers = { origin: 'http://127.0.0.1', 'content-type': 'application/json', cookie: '' }
+      const post = (path: string, name: string) => {
+        const body = JSON.stringify({ name, email: `${name}@example.com`, password: 'a long password' })
+        return fetch(`${url}/api/auth/${path}`, { method: 'POST', headers, body })
+      }
+      const cookies = (await post('sign-up/email', 'ann')).headers.getSetCookie()
+      headers.cookie = cookies.map((cookie) => cookie.split(';')[0]).join('; ')
+      expect(headers.cookie).toContain('session_data')
+      const stream = await fetch(`${url}/events`, { headers })
+      expect([stream.status, (await post(path, user)).status]).toEqual([200, 200])
+      await within(stream.text(), 'the end of the stream')
+      expect((await fetch(`${url}/events`, { method: 'HEAD', headers })).status).toBe(status)
+    },
+  )
 
   test("does not happen when a stream ends with `unset: 'destroy'`, as it would if req.session were cleared", async () => {
     const clearing = EXPRESS.replace('sessionID: undefined', 'session: null')

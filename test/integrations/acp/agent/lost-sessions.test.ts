@@ -112,6 +112,19 @@ describe.each(SETUPS)('over $transport in version $version', (setup) => {
     expect(editor.resyncReasons).toEqual([])
   })
 
+  test('a session that the agent has only mentioned needs no load', async () => {
+    const { agent, editor, tab, fail } = await twoPages()
+    await tab.close()
+    await flush()
+    const data = { sessionId: 'other' }
+    const send = (method: string) => fail(() => editor.request(method, data), { ...NOT_FOUND, data })
+    await send('session/set_mode')
+    agent.update({ sessionUpdate: 'session_info_update', title: 'Other' }, 'other')
+    await flush()
+    await send('session/set_mode')
+    await send('session/prompt')
+  })
+
   test('a session with work continues', async () => {
     const { tab, fail } = await twoPages()
     void prompt(tab)
