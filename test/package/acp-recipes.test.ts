@@ -65,11 +65,13 @@ describe('the relay', () => {
     expect(await seenByAgent({ ACP_SHARED: '1' })).not.toHaveProperty('elicitation')
   })
 
-  test('says why it cannot reach the bridge', async () => {
+  test('says why it cannot reach the bridge, and retries however late it is initialized', async () => {
     const server = createServer().listen(0, '127.0.0.1')
     const port = await portOf(server)
     await once(server.close(), 'close')
-    expect(`${await once(initialize(port, INITIALIZE.params).stderr, 'data')}`).toContain('ECONNREFUSED')
+    const NODE_OPTIONS = '--import=data:text/javascript,performance.now=()=>60000+process.uptime()*1000'
+    const { stderr } = initialize(port, INITIALIZE.params, { NODE_OPTIONS })
+    expect(`${await once(stderr, 'data')}`).toMatch(/^Reconnecting.*ECONNREFUSED/)
   })
 
   /** The relay's clock jumps by 20 s at its first request. */

@@ -18,7 +18,10 @@ const NOTICES = new Map([
 ])
 const NOTICES_BY_REASON = new Map([
   ['session_moved', 'This conversation has moved to another device. Open it again to continue here.'],
-  ['session_closed', 'This conversation has stopped. Open it again, and check its mode before you continue.'],
+  [
+    'session_closed',
+    'This conversation has stopped or was deleted. To continue, open it again and check its mode.',
+  ],
 ])
 const FIRST_CONNECTION_MS = 20_000
 
@@ -52,6 +55,7 @@ const token = process.env.ACP_TOKEN
 const isShared = process.env.ACP_SHARED === '1'
 let editorName = ''
 let giveUpAt = Infinity
+let hasConnected = false
 let failure = ''
 
 const bridge = createAcpHttpStream(url, {
@@ -60,12 +64,12 @@ const bridge = createAcpHttpStream(url, {
   // By default, the delay grows to 30 s, and a retry could miss the end of the bridge's grace period.
   maxRetryMs: 5000,
   onOpen() {
-    giveUpAt = Infinity
+    hasConnected = true
   },
   onRetry({ error }) {
     const cause = describe(error ?? 'the stream has ended')
     // An editor may wait for `initialize` forever. A timer would also cut off an agent that is slow to start.
-    if (performance.now() > giveUpAt) {
+    if (!hasConnected && performance.now() > giveUpAt) {
       failure = `Could not reach the bridge: ${cause}`
       stop.abort()
     } else console.error(`Reconnecting: ${cause}`)
