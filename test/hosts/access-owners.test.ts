@@ -270,6 +270,7 @@ describeOnNode24('owners', () => {
       await expect(connectAgent({})).rejects.toThrow('user ID')
       const passed = spawnAgent.mock.calls.map((args) => args[2].env)
       const home = expect.stringMatching(/\/homes\/\w+$/)
+      expect(passed).toHaveLength(3)
       expect(passed).toEqual(passed.map(({ HOME }) => ({ ...env, HOME: home, USERPROFILE: HOME })))
       expect(new Set(passed.map(({ HOME }) => HOME)).size).toBe(3)
 
