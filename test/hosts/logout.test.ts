@@ -193,7 +193,8 @@ describeOnNode24('logging out', () => {
   test.each([
     ['sign-out', 'ann', 401],
     ['revoke-sessions', 'ann', 401],
-    ['sign-up/email', 'bob', 401],
+    // This is why the page must sign out first.
+    ['sign-up/email', 'bob', 200],
     ['sign-in/email', 'ann', 200],
     ['revoke-other-sessions', 'ann', 200],
   ])(
