@@ -11,8 +11,14 @@ import { AGENTS, SKIPPED } from './programs.ts'
 const TIMEOUT_MS = 240_000
 const UNASKED = 'touch say unasked 3'
 
-describe.skipIf(SKIPPED !== undefined).each(AGENTS.filter(({ name }) => name === 'claude'))(
-  'claude in version $version',
+/** The release of the other tests reports the loss with -32002 in both versions. In version 2, 0.117 says to resume the session. */
+const CLAUDES = AGENTS.filter(({ name }) => name === 'claude').flatMap((agent) => [
+  { ...agent, release: 'usual' },
+  { ...agent, release: '0.117', otherFile: 'claude-agent-acp-117/dist/index.js' },
+])
+
+describe.skipIf(SKIPPED !== undefined).each(CLAUDES)(
+  'claude ($release) in version $version',
   { timeout: TIMEOUT_MS },
   (agent) => {
     test.for(['while idle', 'during a turn'])(

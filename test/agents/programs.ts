@@ -169,6 +169,8 @@ export interface Agent extends Behavior {
   readonly offer: 1 | 2
   /** Its sessions start in a mode in which it writes without asking. */
   readonly isPermissive?: boolean
+  /** The entry point of another release, relative to `node_modules`. */
+  readonly otherFile?: string
 }
 
 /** The other agents are tested too if they are installed. */
@@ -206,7 +208,7 @@ export interface CommandLine {
 
 /** Writes an agent's configuration into its home directory, and returns its command line. */
 export function configure(
-  { name, isPermissive = false }: Agent,
+  { name, isPermissive = false, otherFile }: Agent,
   { home, modelUrl, proxyUrl }: Surroundings,
 ): CommandLine {
   const { file, args: usualArgs = [], permissive, isBinary, env, config } = PROGRAMS[name] as Program
@@ -217,7 +219,7 @@ export function configure(
   const setting = isPermissive ? permissive : printedSetting(name, home)
   const args = [...usualArgs, ...(setting?.args ?? [])]
   const proxies = { HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl, ALL_PROXY: proxyUrl, NO_PROXY: '127.0.0.1' }
-  const program = join(MODULES, file)
+  const program = join(MODULES, otherFile ?? file)
   return {
     command: isBinary ? program : NODE,
     args: isBinary ? args : [program, ...args],
