@@ -17,6 +17,8 @@ interface Runtime {
 let waiting: Set<() => void> | undefined
 let isScheduled = false
 let scheduler: Scheduler | undefined
+/** Kept, since each read of `navigator` creates an error in the extension host of VS Code. */
+let keepsTurns: boolean | undefined
 
 /** Runs a task in the next turn of the event loop, once however often it is passed until then. `task` must not throw. */
 export function afterTurn(task: () => void): void {
@@ -32,8 +34,9 @@ export function dropsTurns(): boolean {
 
 function schedule(): void {
   scheduler ??= findNodeScheduler() ?? {}
+  keepsTurns ??= !dropsTurns()
   // Otherwise each task starts its own timer, since that of an earlier one may never fire.
-  isScheduled = (scheduler.yield !== undefined || typeof MessageChannel === 'function') && !dropsTurns()
+  isScheduled = (scheduler.yield !== undefined || typeof MessageChannel === 'function') && keepsTurns
   if (!isScheduled) after(0, runWaiting, 'awaited')
   else if (scheduler.yield) void scheduler.yield().then(runWaiting)
   else {
