@@ -16,10 +16,13 @@ beforeAll(async () => {
 
 afterAll(() => server.close())
 
-async function readBy(name: string, ...args: string[]): Promise<unknown> {
+const DENO_RUN =
+  'run --node-modules-dir=manual --no-remote --no-lock --quiet --no-prompt --allow-net=127.0.0.1'
+
+async function resultOf(program: string, name: string): Promise<unknown> {
   const { stdout, stderr } = await run(project(), runtime(name), [
-    ...args,
-    'client.mjs',
+    ...(name === 'deno' ? DENO_RUN.split(' ') : []),
+    program,
     server.origin,
     name.replaceAll('/', '-'),
   ])
@@ -27,46 +30,67 @@ async function readBy(name: string, ...args: string[]): Promise<unknown> {
   return JSON.parse(stdout)
 }
 
+async function resultInWorker(path: string): Promise<unknown> {
+  const worker = await startWorker(project())
+  try {
+    const response = await fetch(`${worker.origin}${path}?origin=${server.origin}`)
+    return await response.json()
+  } finally {
+    await worker.stop()
+  }
+}
+
+/** `body` is text, since a function would be rewritten by whatever runs this file. */
+async function resultInChromium(body: string): Promise<unknown> {
+  const browser = await launchBrowser()
+  try {
+    const page = await browser.newPage()
+    await page.goto(`${server.origin}/page`)
+    return await page.evaluate(`(async () => { ${body} })()`)
+  } finally {
+    await browser.close()
+  }
+}
+
 describe.skipIf(SKIPPED !== undefined)('the client reads one Node server', () => {
-  test.each(NODES)('under %s', async (name) => {
-    expect(await readBy(name)).toEqual(READ)
-  })
-
-  test('under Bun', async () => {
-    expect(await readBy('bun')).toEqual(READ)
-  })
-
-  test('under Deno', async () => {
-    const flags = ['--node-modules-dir=manual', '--no-remote', '--no-lock', '--quiet', '--no-prompt']
-    expect(await readBy('deno', 'run', ...flags, '--allow-net=127.0.0.1')).toEqual(READ)
+  test.each([...NODES, 'bun', 'deno'])('under %s', async (name) => {
+    expect(await resultOf('client.mjs', name)).toEqual(READ)
   })
 
   test('in a Worker', async () => {
-    const worker = await startWorker(project())
-    try {
-      const response = await fetch(`${worker.origin}/client?origin=${server.origin}`)
-      expect(await response.json()).toEqual(READ)
-    } finally {
-      await worker.stop()
-    }
+    expect(await resultInWorker('/client')).toEqual(READ)
   })
 })
 
-describeInBrowser('the client reads one Node server', () => {
-  test('in Chromium', async () => {
-    const browser = await launchBrowser()
-    try {
-      const page = await browser.newPage()
-      await page.goto(`${server.origin}/page`)
-      // As text: a function would be rewritten by whatever runs this file.
-      const read = await page.evaluate(`(async () => {
-        const client = await import('/dist/client.js')
-        const { clientScenario } = await import('/client-scenario.mjs')
-        return clientScenario(client, location.origin, 'chromium')
-      })()`)
-      expect(read).toEqual(READ)
-    } finally {
-      await browser.close()
-    }
+const REJECTED = { acp: 'connection_lost', transport: 'transport_closed' }
+
+describe.skipIf(SKIPPED !== undefined)('a rejected WebSocket handshake ends without a timeout', () => {
+  // Node.js 20 has no class of its own.
+  test.each([...NODES.filter((name) => !name.startsWith('node-20')), 'bun', 'deno'])(
+    'under %s',
+    async (name) => {
+      expect(await resultOf('handshake.mjs', name)).toEqual(REJECTED)
+    },
+  )
+
+  test('in a Worker', async () => {
+    expect(await resultInWorker('/handshake')).toEqual(REJECTED)
+  })
+})
+
+describeInBrowser('in Chromium', () => {
+  test('the client reads one Node server', async () => {
+    const read = await resultInChromium(`
+      const client = await import('/dist/client.js')
+      const { clientScenario } = await import('/client-scenario.mjs')
+      return clientScenario(client, location.origin, 'chromium')`)
+    expect(read).toEqual(READ)
+  })
+
+  test('a rejected WebSocket handshake ends without a timeout', async () => {
+    const result = await resultInChromium(`
+      const { handshakeScenario } = await import('/handshake-scenario.mjs')
+      return handshakeScenario(await import('/dist/acp.js'), await import('/dist/session.js'), location.origin)`)
+    expect(result).toEqual(REJECTED)
   })
 })

@@ -4,11 +4,14 @@
  */
 
 import * as root from 'resumable-bus'
+import * as acp from 'resumable-bus/acp'
 import * as client from 'resumable-bus/client'
 import * as lastEventId from 'resumable-bus/last-event-id'
+import * as session from 'resumable-bus/session'
 import * as sse from 'resumable-bus/sse'
 import * as web from 'resumable-bus/web'
 import { clientScenario } from './client-scenario.mjs'
+import { handshakeScenario } from './handshake-scenario.mjs'
 import { busOfFive, scenario } from './scenario.mjs'
 
 export class Room {
@@ -43,6 +46,9 @@ export default {
     }
     if (pathname === '/client') {
       return Response.json(await clientScenario(client, searchParams.get('origin'), 'worker'))
+    }
+    if (pathname === '/handshake') {
+      return Response.json(await handshakeScenario(acp, session, searchParams.get('origin')))
     }
     return env.ROOM.get(env.ROOM.idFromName('room')).fetch(request)
   },

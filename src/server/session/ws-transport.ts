@@ -82,16 +82,15 @@ export class WebSocketTransport implements TransportStream {
     this.#callsBack = typeof (socket as { on?: unknown }).on === 'function'
     this.closed = new Promise((resolve) => {
       if (this.isClosed) resolve()
-      socket.addEventListener('open', () => this.#wakeSends())
-      socket.addEventListener('close', () => {
+      const onClosed = () => {
         this.#isClosed = true
         this.#wakeSends()
         resolve()
-      })
-      // `close` follows. Without a listener for errors, `ws` would throw.
-      socket.addEventListener('error', () => {
-        this.#isClosed = true
-      })
+      }
+      socket.addEventListener('open', () => this.#wakeSends())
+      socket.addEventListener('close', onClosed)
+      // Node.js 22 fires no `close` after a failed handshake.
+      socket.addEventListener('error', onClosed)
     })
   }
 

@@ -169,6 +169,16 @@ describe('over the platform’s WebSocket', () => {
     expect(socket.sent).toEqual(['1'])
   })
 
+  it('a handshake that fails without a `close` event, as on Node 22, ends the transport and its sends', async () => {
+    const socket = new PlatformSocket()
+    socket.readyState = 0
+    const transport = wsTransport(socket)
+    const sent = Promise.resolve(transport.send(1))
+    socket.become(0, 'error')
+    await expect(within(sent, 'the send')).rejects.toMatchObject({ code: 'transport_closed' })
+    await within(transport.closed, '`closed`')
+  })
+
   it('a socket that is over already is a transport that is', async () => {
     const socket = new PlatformSocket()
     socket.readyState = 3

@@ -109,6 +109,9 @@ export class ClientSocket {
     let cause: unknown
     socket.addEventListener('error', ({ error, message }) => {
       cause = error ?? message
+      // Node.js 22 fires no `close` after a failed handshake. An open socket waits for it, since it has the code.
+      if (!wasOpen)
+        this.#end({ isClean: false, error: createError('connection_lost', OPEN_FAILED, { cause }) })
     })
     socket.addEventListener('close', ({ code, reason }) => {
       const message = wasOpen ? `the WebSocket was closed: ${code} ${reason}` : OPEN_FAILED
@@ -120,6 +123,8 @@ export class ClientSocket {
       this.retryAfterMs = retryAfterMsOf(new Headers({ 'retry-after': headers['retry-after'] ?? '' }))
       const error = new SseHttpError(`the server responded with ${status}`, status, url, body)
       this.#end({ isClean: false, error })
+      // `ws` leaves the connection to the listener of this event, and a proxy may keep it open.
+      this.terminate(error.message)
     })
   }
 
