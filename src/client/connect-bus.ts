@@ -36,8 +36,9 @@ import { type Channel, openBusStream, type TypedChannel } from './stream/stream-
  *   report the gap twice. With the reason `invalid_cursor`, the cursor moves only with the cursor block that follows.
  * - If the server uses the `snapshot` option, a `snapshot` frame delivers the state on connecting without a cursor and
  *   after each resync. `createStore` from `./state` applies both snapshots and events.
- * - The client generates a resync frame if the server sent none: `epoch_reset` before the first ID of a new epoch, and
- *   `too_large` in place of an event larger than `maxBufferSize`.
+ * - The client generates a resync frame if the server sent none: `epoch_reset` before the first ID of a new epoch,
+ *   `too_large` in place of an event larger than `maxBufferSize`, and `invalid_cursor` if events were missed because its
+ *   cursor did not reach `serveSse` or `sseResponse`, as behind a proxy that drops it.
  * - An invalid frame is skipped, the cursor advances, and `onError` is called. Servers with `data: 'payload'` are not
  *   supported, because they send no envelopes. Non-frame blocks without an ID, such as heartbeat events, are skipped
  *   silently.

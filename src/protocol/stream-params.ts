@@ -45,6 +45,9 @@ export const HANDOVER_END = /^handover (done|more)$/
 /** Takes the place of `replay_complete` after a snapshot, where a `format` leaves that out or a transport has none. */
 export const REPLAY_END = 'replay_complete'
 
+/** Precedes a cursor block that a client could otherwise take for the start of a new client's response. */
+export const RESUMED = 'resumed'
+
 /** How long a channel that is loading may delay a poll in which other channels have events, unless its client asks for more. */
 export const MIN_PATIENCE_MS = 5000
 

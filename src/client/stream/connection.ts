@@ -127,9 +127,14 @@ export class SseConnection {
     return this.#firstByteAt - this.#requestedAt < (this.#seen.poll ? this.#pollOpenMs : Infinity)
   }
 
+  /** Only this package's servers confirm polls and state their heartbeats. */
+  get isOwnServer(): boolean {
+    return this.#seen.poll || this.heartbeat.isStated
+  }
+
   /**
-   * See `BlockReports`. Only this package's servers confirm polls and state their heartbeats. The exception among them is the
-   * `sseTransport` of earlier versions, which is recognized by its unnamed blocks in a response without `no-store`.
+   * See `BlockReports`. The exception among this package's servers is the `sseTransport` of earlier versions, which is recognized
+   * by its unnamed blocks in a response without `no-store`.
    */
   get announcesReplayEnd(): boolean {
     return this.#seen.poll || (this.heartbeat.isStated && (this.#isLastBlockNamed || this.#isNoStore))

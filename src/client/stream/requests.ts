@@ -23,6 +23,8 @@ export class StreamRequests {
   readonly startCursor: string | undefined
   /** The body of the last request. */
   lastBody: unknown
+  /** The cursor goes into the query because of the origin, and not because the caller asked for that. */
+  readonly usesQueryByDefault: boolean
   readonly #fetch: SseOptions['fetch']
   readonly #headers: Headers | (() => Promise<Headers>)
   readonly #cursorParam: string | undefined
@@ -39,7 +41,8 @@ export class StreamRequests {
     this.url = checkUrl(url, fetch)
     this.#headers = checkRequestHeaders({ headers, onRetry: options.onRetry })
     if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
-    this.#cursorParam = cursorParam ?? (isBus && isCrossOrigin(this.url) ? CURSOR_PARAM.query : undefined)
+    this.usesQueryByDefault = cursorParam === undefined && isBus && isCrossOrigin(this.url)
+    this.#cursorParam = this.usesQueryByDefault ? CURSOR_PARAM.query : cursorParam
     this.startCursor = checkLastEventId(lastEventId)
     if (typeof this.#headers !== 'function') {
       if (lastEventId === undefined) this.startCursor = this.#headers.get(CURSOR_HEADER) || undefined

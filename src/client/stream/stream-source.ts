@@ -3,6 +3,7 @@
 import type { EventTypes } from '../../core/typed-bus.ts'
 import { joinBudget } from '../browser/connection-budget.ts'
 import type { BaseStream, ReaderFactory } from './base-stream.ts'
+import { checkForLostCursor } from './lost-cursor.ts'
 import { type ConnectBusOptions, checkBusStreamOptions, checkStreamOptions } from './options.ts'
 import { Polling } from './polling.ts'
 import { StreamRequests } from './requests.ts'
@@ -48,7 +49,8 @@ export function openBusStream<T>(
   const opener = openerOf(source)
   if (opener) return opener.open(options, createReader)
   const requests = new StreamRequests(source as string | URL, options, true)
-  return new ResumingStream(requests, options, { ...busStreamKind(options, requests.isSafe), createReader })
+  const kind = { ...busStreamKind(options, requests.isSafe), checkForLostCursor, createReader }
+  return new ResumingStream(requests, options, kind)
 }
 
 /**

@@ -24,6 +24,7 @@ import { extraUploadMs } from '../http/upload-timeout.ts'
 import { RetryPolicy } from '../retry/retry-policy.ts'
 import { BaseStream, type ReaderFactory } from './base-stream.ts'
 import { SseConnection } from './connection.ts'
+import type { checkForLostCursor } from './lost-cursor.ts'
 import { type ConnectBusOptions, checkStreamOptions, type SseOptions } from './options.ts'
 import type { Polling } from './polling.ts'
 import type { StreamRequests } from './requests.ts'
@@ -41,6 +42,8 @@ export interface StreamKind<T> {
   readonly polling?: Polling | undefined
   /** Without it, the stream always has a connection to itself. */
   readonly joinBudget?: typeof joinBudget | undefined
+  /** Only for the stream of one bus. The cursor blocks of ACP and of channels mean other things. */
+  readonly checkForLostCursor?: typeof checkForLostCursor
   /** For a stream that continues the retries of an earlier one. Default: a new policy. */
   readonly retries?: RetryPolicy
   readonly onEphemeral?: ConnectBusOptions['onEphemeral']
@@ -197,8 +200,9 @@ export class ResumingStream<T> extends BaseStream<T> {
     const head = { url: connection.url, headers: response.headers }
     this.reader.onResponse?.(head)
     this.onOpened({ ...head, cursor })
+    const handler = this.#handlerFor(connection)
     const parser = new BlockParser(
-      this.#handlerFor(connection),
+      this.#kind.checkForLostCursor?.(handler, cursor, connection, this.#requests) ?? handler,
       this.reader.maxBufferSize ?? this.options.maxBufferSize,
     )
     while (connection.phase !== 'ended' && !this.isOver) {

@@ -96,7 +96,8 @@ export function answerSse(
   if (isComplete) return withoutStream(204, 'ended')
   if (signal?.aborted) return withoutStream(200, 'aborted', retryBlock(options.retryMs), signal.reason)
   try {
-    const plan = { bus, subscribeOptions, client, settings, bytes, onError: settings.onError }
+    const confirmsResume = client.cursor !== undefined
+    const plan = { bus, subscribeOptions, client, settings, bytes, onError: settings.onError, confirmsResume }
     const { pump } = new EventStream(plan, (stream) => createPump(stream, settings, pollMs, bytes))
     return {
       ...streamAnswer(request, headers, pump, pollMs),

@@ -6,6 +6,7 @@ import { printUnhandled } from '../../util/print-unhandled.ts'
 /** Not with the flag `m`, for which U+2028 ends a line too. */
 const ID_LINE = /(?:^|[\r\n])id: ?([^\r\n]*)/
 const DATA_LINE = /(?:^|[\r\n])data[:\r\n]/
+const FILLED_DATA_LINE = /(?:^|[\r\n])data:(?! ?(?:[\r\n]|$))/
 /** The position after each blank line. */
 const BLOCK_START = /(?<=\n\n|[\r\n]\r\n?)(?![\r\n])/
 
@@ -14,6 +15,11 @@ const warned = /* @__PURE__ */ new WeakSet<object>()
 
 export function hasIdLine(text: string): boolean {
   return ID_LINE.test(text)
+}
+
+/** Whether the text has a block with an ID and without data, which clients read as a cursor block. */
+export function hasCursorBlock(text: string): boolean {
+  return text.split(BLOCK_START).some((block) => hasIdLine(block) && !FILLED_DATA_LINE.test(block))
 }
 
 /** Prints a warning if clients could not resume correctly from a formatted event. */

@@ -22,9 +22,10 @@ import type { EndReason } from '../stream/byte-pump.ts'
 import { CHUNK_BYTES, type Chunk } from '../stream/chunk.ts'
 import { type Bytes, type EncodedFrame, FrameEncoder } from './encoder.ts'
 import { EphemeralBuffer } from './ephemeral-buffer.ts'
+import { hasCursorBlock } from './format-ids.ts'
 import { joined } from './join.ts'
 import type { Load, LoadKind } from './load-budget.ts'
-import { commentBlock, type StreamSettings } from './options.ts'
+import { commentBlock, RESUME_NOTICE, type StreamSettings } from './options.ts'
 import type { StreamClient } from './request.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
 
@@ -41,6 +42,8 @@ export interface StreamPlan {
   /** For a channel with snapshots or a durable bus, which shares a budget with the others of its response. */
   readonly load?: Load | undefined
   readonly onError: StreamSettings['onError']
+  /** The client sent a cursor, and would take a cursor block at the start for a sign that it was lost. Not so on a channel. */
+  readonly confirmsResume?: boolean
 }
 
 /** Its methods may be called within a publish, or within `next`. */
@@ -74,12 +77,16 @@ export class FrameFeed {
   #replay: ReplayTally | undefined
   /** The next frame, if it did not fit into the last chunk. */
   #upcoming: EncodedFrame | null = null
+  /** The client has sent a cursor, and nothing has shown it yet that the stream resumes from there. */
+  #isResumeUnconfirmed: boolean
+  readonly #hasFormat: boolean
   readonly #bus: BusLike
   readonly #bytes: Bytes
   readonly #listener: FeedListener
 
   /** Subscribes, and throws what `subscribe` throws. */
-  constructor({ bus, subscribeOptions, client, settings, bytes, load }: StreamPlan, listener: FeedListener) {
+  constructor(plan: StreamPlan, listener: FeedListener) {
+    const { bus, subscribeOptions, client, settings, bytes, load } = plan
     const options: SubscribeOptions = { ...subscribeOptions, onEvicted: 'end-at-gap' }
     const onReady = listener.onFrame.bind(listener)
     // A format may redact events, and knows nothing of these.
@@ -106,6 +113,8 @@ export class FrameFeed {
     this.reader = this.#snapshotReader ?? new SubscriptionReader(bus.subscribe(options), onReady)
     this.#bus = bus
     this.load = load
+    this.#isResumeUnconfirmed = plan.confirmsResume === true
+    this.#hasFormat = settings.format !== undefined
     this.#bytes = bytes
     this.#listener = listener
     this.#encoder = new FrameEncoder(hooksOf(bus, this.subscription), settings, bytes)
@@ -177,7 +186,11 @@ export class FrameFeed {
   cursorUpdate(): string {
     const { position, epoch } = this.subscription
     const mayMove = !this.needsSnapshot && !this.load?.isQueued
-    return mayMove && position > (this.lastId ?? this.#startId) ? this.#cursorBlock(position, epoch) : ''
+    const block =
+      mayMove && position > (this.lastId ?? this.#startId) ? this.#cursorBlock(position, epoch) : ''
+    if (!block || !this.#isResumeUnconfirmed) return block
+    this.#isResumeUnconfirmed = false
+    return RESUME_NOTICE + block
   }
 
   countedText(frame: Frame): string {
@@ -192,7 +205,8 @@ export class FrameFeed {
       const frame = this.load ? this.#readWithin(this.load) : this.#read()
       if (!frame) break
       this.hasNews ||= frame.type !== 'replay_complete'
-      this.#upcoming = frame.id === undefined ? this.#encodeControl(frame) : this.#encodeEvent(frame)
+      const encoded = frame.id === undefined ? this.#encodeControl(frame) : this.#encodeEvent(frame)
+      this.#upcoming = encoded && this.#isResumeUnconfirmed ? this.#confirmResume(encoded) : encoded
     }
     return this.#upcoming
   }
@@ -200,6 +214,15 @@ export class FrameFeed {
   #peekBefore(id: number): EncodedFrame | null {
     const upcoming = this.peek()
     return id === Infinity || this.subscription.lastDeliveredId < id ? upcoming : null
+  }
+
+  /** The built-in formats put a control frame before a frame's cursor block. A `format` may omit or disguise it, or write such blocks itself. */
+  #confirmResume(frame: EncodedFrame): EncodedFrame {
+    const needsNotice = this.#hasFormat && hasCursorBlock(new TextDecoder().decode(frame.bytes))
+    this.#isResumeUnconfirmed = !needsNotice && frame.lastId === undefined
+    if (!needsNotice) return frame
+    const notice = this.#bytes.encode(RESUME_NOTICE)
+    return { ...frame, bytes: this.#bytes.join([notice, frame.bytes], notice.length + frame.bytes.length) }
   }
 
   /** A cursor block, if the stream has such blocks. */

@@ -3,7 +3,7 @@
 import type { SubscribeOptions } from '../../core/bus-like.ts'
 import type { AnyEvents, EventOf, Frame } from '../../core/event.ts'
 import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
-import { TEXT_MESSAGES } from '../../protocol/stream-params.ts'
+import { RESUMED, TEXT_MESSAGES } from '../../protocol/stream-params.ts'
 import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
@@ -260,6 +260,8 @@ interface Defaults extends DurationLimits {
 
 /** A comment: no client shows it, and no cursor moves. */
 export const HEARTBEAT = ': heartbeat\n\n'
+
+export const RESUME_NOTICE = /* @__PURE__ */ commentBlock(RESUMED)
 
 export function commentBlock(text: string): string {
   return `: ${text}\n\n`

@@ -9,7 +9,13 @@ import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
 import type { Bytes } from './encoder.ts'
 import { type LargeText, shareIfLarge } from './large-texts.ts'
-import { checkServerOptions, commentBlock, HEARTBEAT, type SseStreamOptions } from './options.ts'
+import {
+  checkServerOptions,
+  commentBlock,
+  HEARTBEAT,
+  RESUME_NOTICE,
+  type SseStreamOptions,
+} from './options.ts'
 
 /** Options for `sseTransport`. With `maxDurationMs`, the session's `graceMs` must allow for a reconnect. */
 export interface SseTransportOptions
@@ -89,16 +95,25 @@ export function openTransport(
     pump.wake()
     return sent
   }
+  // Only the application knows whether its client has resumed, so no first cursor block may count as a new client's.
+  let hasWrittenId = false
+  const cursorBlockOf = (id: number): string => {
+    const text = (hasWrittenId ? '' : RESUME_NOTICE) + cursorBlock(checkId(id), epoch)
+    hasWrittenId = true
+    return text
+  }
   const transport: TransportStream = {
     send(message, id) {
       return write(() => {
         const idLine = id === undefined || !cursor ? '' : `id: ${cursorText(checkId(id), epoch)}\n`
         // A store waits for the end of the replay after a snapshot, and the application may never send one.
         const replayEnd = isSnapshot(message) ? commentBlock(REPLAY_END) : ''
-        return `${idLine}data: ${JSON.stringify(message) ?? 'null'}\n\n${replayEnd}`
+        const text = `${idLine}data: ${JSON.stringify(message) ?? 'null'}\n\n${replayEnd}`
+        hasWrittenId ||= idLine !== ''
+        return text
       })
     },
-    ...(cursor && cursorBlocks && { cursor: (id: number) => write(() => cursorBlock(checkId(id), epoch)) }),
+    ...(cursor && cursorBlocks && { cursor: (id: number) => write(() => cursorBlockOf(id)) }),
     close(reason) {
       if (source.endReason) return
       if (reason !== undefined) {
