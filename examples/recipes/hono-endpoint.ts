@@ -14,7 +14,8 @@ const noTransform: MiddlewareHandler = async (context, next) => {
 export const createApp = (bus: BusLike) =>
   new Hono().get('/events', noTransform, (context) =>
     streamSSE(context, async (stream) => {
-      const items = followBus(bus, { cursor: context.req.header('last-event-id') })
+      const sent = context.req.header('last-event-id') || context.req.query('lastEventId')
+      const items = followBus(bus, { cursor: sent })
       stream.onAbort(() => void items.return())
       for await (const { cursor, frame } of items) {
         const position = parseCursor(cursor) as Cursor

@@ -9,26 +9,30 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { finished } from 'node:stream/promises'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { createProjection } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { serveSse } from '../../src/server/node/index.ts'
+import { describeInBrowser } from '../demo/browser.ts'
+import { usePackedProject } from '../package/support/project.ts'
 import { bodyOf, describeWrites, listen } from '../support/http/write-rules.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
 import { until } from '../support/until.ts'
+import { openPage, serveClientFiles } from './client-page.ts'
 
 const { NGINX = '/usr/sbin/nginx' } = process.env
 const CERTIFICATE =
   'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=localhost'
 const TEMPORARY_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
 
-/** Runs until the end of the test. Returns its port. */
-async function startNginx(upstreamPort: number): Promise<number> {
+/** Runs until the end of the test. Returns its port. `directives` are added to each location that proxies. */
+async function startNginx(upstreamPort: number, directives = ''): Promise<number> {
   const port = await freePort()
   const cwd = mkdtempSync(join(tmpdir(), 'resumable-bus-nginx-'))
   execFileSync('openssl', CERTIFICATE.split(' '), { cwd, stdio: 'ignore' })
   const server = printedWith('production/deploying.md', 'proxy_pass')
     .replace('listen 443', `listen 127.0.0.1:${port}`)
-    .replaceAll('127.0.0.1:3000', `127.0.0.1:${upstreamPort}`)
+    .replaceAll('127.0.0.1:3000;', `127.0.0.1:${upstreamPort}; ${directives}`)
   const paths = TEMPORARY_PATHS.map((name) => `${name}_temp_path ${name};`).join(' ')
   writeFileSync(
     join(cwd, 'nginx.conf'),
@@ -71,3 +75,55 @@ describe.skipIf(!hasNginx)('nginx', () => {
     },
   )
 })
+
+if (hasNginx) {
+  describeInBrowser('a page behind an nginx that drops the cursor', () => {
+    const project = usePackedProject()
+
+    it.each([
+      { carrier: 'header', cursorParam: undefined, longPolling: false },
+      { carrier: 'header', cursorParam: undefined, longPolling: true },
+      { carrier: 'query', cursorParam: 'lastEventId', longPolling: false },
+      { carrier: 'query', cursorParam: 'lastEventId', longPolling: true },
+    ])(
+      'is told of the gap, with the cursor in the $carrier and longPolling: $longPolling',
+      async ({ carrier, ...options }) => {
+        const bus = new EventBus()
+        const snapshot = createProjection(bus, { initial: 0, reduce: (count) => count + 1 })
+        const server = createServer((req, res) => {
+          if (req.url?.startsWith('/events')) serveSse(bus, req, res, { retryMs: 50 })
+          else if (req.url?.startsWith('/count')) serveSse(bus, req, res, { retryMs: 50, snapshot })
+          else void serveClientFiles(project(), req, res)
+        })
+        const dropsCursor = 'proxy_set_header Last-Event-ID ""; set $args ssePoll=$arg_ssePoll;'
+        const port = await startNginx((await listen(server)).port, dropsCursor)
+        const page = await openPage(`https://127.0.0.1:${port}/`)
+        await page.evaluate(`(async () => {
+        const { connectBus, watchBus } = await import('/dist/client.js')
+        const { createStore } = await import('/dist/state.js')
+        const options = ${JSON.stringify(options)}
+        const frames = [], calls = []
+        let status
+        const store = createStore('/count', { ...options, initial: 0, reduce: (count) => count + 1 })
+        watchBus('/events', { ...options, onEvent: ({ id }) => calls.push(id), onReset: () => calls.push('reset'), onStatus: (next) => (status = next) })
+        globalThis.stream = connectBus('/events', options)
+        void (async () => {
+          for await (const { id, data } of stream) frames.push(id ?? data.reason)
+        })()
+        globalThis.seen = () => ({ frames, calls, status, store: [store.getSnapshot(), store.status] })
+      })()`)
+        const seen = expect.poll(() => page.evaluate('seen()'))
+        await seen.toEqual({ frames: [], calls: ['reset'], status: 'live', store: [0, 'live'] })
+        await expect.poll(() => page.evaluate('stream.cursor')).toBe(`${bus.epoch}:0`)
+        server.closeAllConnections()
+        bus.publish({ type: 'tick' })
+        await seen.toEqual({
+          frames: ['invalid_cursor'],
+          calls: ['reset', 'reset'],
+          status: 'live',
+          store: [1, 'live'],
+        })
+      },
+    )
+  })
+}

@@ -33,7 +33,7 @@ const COMMANDS = {
   stop(watcher) {
     // Node's fetch can miss an abort once its Request has been collected.
     globalThis.gc()
-    controllers.get(watcher).abort()
+    controllers.get(watcher)?.abort()
   },
 }
 

@@ -1,12 +1,14 @@
 /** Every recipe of docs/integrations/subscriptions.md, with its framework's real client, in the same scenarios. */
 
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { describeInBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { drawFrom, type Fate, type Way } from '../support/network/chaos-plan.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { cutsOf, SEED } from '../support/network/chaos-scene.ts'
 import { describeOnRedis, sharedRedis } from '../support/redis/server.ts'
 import { until, untilAsync } from '../support/until.ts'
+import { watchFromAnotherOrigin } from './client-page.ts'
 import { buildApp, type Framework, Remote, Server } from './subscriptions-app.ts'
 import { startGateway } from './subscriptions-gateway.ts'
 import { describeOnNode24 } from './support.ts'
@@ -135,6 +137,17 @@ describeOnNode24('the subscription recipes', () => {
     const isEmpty = async () => (await a.call('subscribers')) === 0 && (await b.call('subscribers')) === 0
     return untilAsync(isEmpty, 'every subscriber to be released', 10_000)
   }
+
+  describeInBrowser('NestJS', () => {
+    test('resumes a page on another origin', async () => {
+      const scene = await setUp(NEST)
+      scene.gateway.rewrite = (text) => text.replace(/^HTTP.*\r\n/, '$&access-control-allow-origin: *\r\n')
+      const seen = await watchFromAnotherOrigin(project(), `http://127.0.0.1:${scene.network.port}/events`)
+      await expect.poll(seen).toEqual(['reset'])
+      await scene.outage(() => scene.publish(2))
+      await expect.poll(seen).toEqual(['reset', 1, 2])
+    })
+  })
 
   describe.each(RECIPES)('$title', (recipe) => {
     test('is exact through disconnects in the middle of events', async () => {

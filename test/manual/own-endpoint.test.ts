@@ -1,11 +1,15 @@
 /** The endpoint of docs/integrations/own-endpoint.md, as printed. test/package/readme.test.ts runs its `checkEndpoint`. */
 
+import { createServer, get, type RequestListener } from 'node:http'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { connectBus } from '../../src/client/index.ts'
 import * as root from '../../src/index.ts'
+import { serveSse } from '../../src/server/node/index.ts'
 import { range } from '../support/bus/frames.ts'
+import { bodyOf, listen } from '../support/http/write-rules.ts'
+import { printedWith } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
-import { createApp } from './own-endpoint.ts'
+import { createApp, PRINTED_ROUTES } from './own-endpoint.ts'
 
 /** Collects event IDs and resync reasons until the stream ends. */
 function read(bus: root.BusLike, headers: Record<string, string> = {}) {
@@ -66,4 +70,39 @@ describe('the hand-written endpoint', () => {
     await response.body?.cancel()
     await until(() => bus.subscriberCount === 0)
   })
+})
+
+/** The first ID of a response. */
+async function firstIdOf(route: RequestListener, query: string, headers = {}): Promise<string | undefined> {
+  const address = await listen(createServer(route))
+  let text = ''
+  for await (const chunk of await bodyOf(get({ ...address, path: `/events?${query}`, headers }))) {
+    text += chunk
+    if (/^id: .*\n/m.test(text)) break
+  }
+  return /^id: (.*)/m.exec(text)?.[1]
+}
+
+describe.each(Object.entries(PRINTED_ROUTES))('the printed route for %s', (_, createRoute) => {
+  test.each([
+    ['the query', {}, 'e1:2'],
+    ['the header before the query', { 'last-event-id': 'e1:2' }, 'e1:3'],
+  ])('takes the cursor from %s', async (_, headers, id) => {
+    const bus = new root.EventBus({ epoch: 'e1' })
+    publish(bus, 4)
+    onTestFinished(() => bus.close())
+    expect(await firstIdOf(createRoute(bus), 'lastEventId=e1%3A1', headers)).toBe(id)
+  })
+})
+
+test.each([
+  ['lastEventId=2', {}],
+  ['', { 'last-event-id': '2' }],
+])("Switching replays everything for an old route's ID in %j %j", async (query, headers) => {
+  const bus = new root.EventBus({ epoch: 'e1' })
+  publish(bus, 4)
+  const code = printedWith('guides/switching.md', '`old:').replace(/^import.*/, '')
+  const route: RequestListener = (req, res) =>
+    new Function('serveSse', 'bus', 'req', 'res', code)(serveSse, bus, req, res)
+  expect(await firstIdOf(route, query, headers)).toBe('e1:1')
 })

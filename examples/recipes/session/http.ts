@@ -24,9 +24,9 @@ const server = createServer((req, res) => {
   const session = sessions.get(key)
   const opened = open.get(key)
   if (!session || !opened) return void res.writeHead(404).end()
-  const header = req.headers['last-event-id']
-  const cursor = parseCursor(header)
-  if (header && !cursor) return void res.writeHead(400).end() // ignoring it would replay everything
+  const sent = req.headers['last-event-id'] || new URLSearchParams(req.url?.split('?')[1]).get('lastEventId')
+  const cursor = parseCursor(sent)
+  if (sent && !cursor) return void res.writeHead(400).end() // ignoring it would replay everything
   const transport = sseTransport(req, res, { epoch: opened.bus.epoch, retryMs: 1000, maxDurationMs: 60_000 })
   // A new page starts from 0.
   const attached = session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })

@@ -216,7 +216,8 @@ const transportSockets = /* @__PURE__ */ new WeakSet<NodeRequest['socket']>()
  *
  * declare const session: ResumableSession
  *
- * const cursor = parseCursor(req.headers['last-event-id'])
+ * const query = new URLSearchParams(req.url?.split('?')[1])
+ * const cursor = parseCursor(req.headers['last-event-id'] || query.get('lastEventId'))
  * const transport = sseTransport(req, res, { epoch: bus.epoch })
  * session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  * ```

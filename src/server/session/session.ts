@@ -100,7 +100,8 @@ const TOO_MANY_REPLIES = 'reply_limit_exceeded'
  * const session = new ResumableSession({ id: 'ada:1', bus, graceMs: 60_000 })
  *
  * // For each connection of the client:
- * const cursor = parseCursor(req.headers['last-event-id'])
+ * const query = new URLSearchParams(req.url?.split('?')[1])
+ * const cursor = parseCursor(req.headers['last-event-id'] || query.get('lastEventId'))
  * session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  *
  * bus.publish({ type: 'chunk', data: 'Hello' })

@@ -99,7 +99,8 @@ export async function channelsResponse(
  * import { sseTransport } from 'resumable-bus/web'
  *
  * function stream(session: ResumableSession, request: Request): Response {
- *   const cursor = parseCursor(request.headers.get('last-event-id'))
+ *   const query = new URL(request.url).searchParams
+ *   const cursor = parseCursor(request.headers.get('last-event-id') || query.get('lastEventId'))
  *   const { transport, response } = sseTransport(request, { epoch: bus.epoch })
  *   session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  *   return response

@@ -42,15 +42,18 @@ export function parseLastEventId(value: unknown, onInvalid?: OnInvalidCursor): n
  * Returns `undefined` for a missing header (`undefined`, `null` or the empty string). For any other value it cannot
  * parse, calls `onInvalid` and returns `undefined`. Never throws.
  *
+ * **If the header is missing, pass the query parameter `lastEventId`.** This package's clients send their cursor only
+ * there from a page on another origin, and would lose events at each reconnect.
+ *
  * @example
  * ```ts
  * import { parseCursor } from 'resumable-bus/last-event-id'
  *
  * function subscribe(request: Request) {
- *   const header = request.headers.get('last-event-id')
- *   const cursor = parseCursor(header)
+ *   const sent = request.headers.get('last-event-id') || new URL(request.url).searchParams.get('lastEventId')
+ *   const cursor = parseCursor(sent)
  *   // Without a cursor, the client would get only live events, and not learn what it missed.
- *   if (header && !cursor) return new Response('invalid Last-Event-ID', { status: 400 })
+ *   if (sent && !cursor) return new Response('invalid Last-Event-ID', { status: 400 })
  *   return bus.subscribe({ ...cursor, onEvicted: 'resume' })
  * }
  * ```
