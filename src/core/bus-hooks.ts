@@ -31,6 +31,11 @@ export interface StateLog {
   readonly isPublishing: boolean
   /** Like `bus.saveState`. Resolves with the length of the JSON. */
   save(name: string, snapshot: { data: unknown; lastEventId: number; epoch: string }): Promise<number>
+  /**
+   * For a save that can wait. Returns undefined if the server has room for it now. Otherwise calls it when there is room, in the
+   * caller's async context, and returns a function that cancels that. Missing on a bus of an earlier version.
+   */
+  deferSave?(save: () => void): (() => void) | undefined
   /** Like `bus.catchUp`, but waits for as long as an outage lasts, or until the signal aborts. */
   catchUp(signal: AbortSignal): Promise<void>
   /** For a state that ends with `lastEventId`. Each read waits like `catchUp`. */

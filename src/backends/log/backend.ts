@@ -9,6 +9,7 @@ import type { CheckQueue } from './check-queue.ts'
 import { BackendUnavailableError } from './errors.ts'
 import { type Ability, Health, type Probe } from './health.ts'
 import { lineOf, type RequestLine } from './request-line.ts'
+import { type SaveLimit, saveLimitOf } from './save-limit.ts'
 import type { LogErrorKind, SharedLog } from './shared-log.ts'
 import { afterStall, type Extension } from './timeout.ts'
 
@@ -70,6 +71,12 @@ export class Backend {
   get line(): RequestLine | undefined {
     const { failureDomain } = this.log
     return failureDomain && lineOf(failureDomain)
+  }
+
+  /** Undefined for a custom driver, like `line`. */
+  get saveLimit(): SaveLimit | undefined {
+    const { failureDomain } = this.log
+    return failureDomain && saveLimitOf(failureDomain)
   }
 
   /** Lets the requests behind this one count its success as progress. */

@@ -62,6 +62,10 @@ export class StateStore implements StateLog {
     return saving
   }
 
+  deferSave(save: () => void): (() => void) | undefined {
+    return this.#tail.backend.saveLimit?.defer(save)
+  }
+
   catchUp(signal: AbortSignal): Promise<void> {
     return this.#track(retryRead(this.#tail, () => this.#tail.catchUp(signal), signal))
   }
@@ -133,7 +137,18 @@ export class StateStore implements StateLog {
     const log = this.#log()
     const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
     const { position } = this.#tail.window
-    await this.#confirm('saveState', () => log.saveState(name, state, position))
+    const counted = this.#tail.backend.saveLimit?.add(state.json.length)
+    try {
+      await this.#confirm('saveState', () => {
+        const response = log.saveState(name, state, position)
+        counted?.onSent(response)
+        return response
+      })
+    } catch (error) {
+      // During an outage, it may time out without a try.
+      counted?.onFailure()
+      throw error
+    }
     return state.json.length
   }
 

@@ -1,4 +1,7 @@
-/* When a stored state must be saved before its timer, because a burst is about to push the events that it lacks out of the log. */
+/*
+ * When a stored state must be saved before its timer, because a burst is about to push the events that it lacks out of the log. Until
+ * then, its save can wait for a busy server.
+ */
 
 import type { StateLog } from '../../core/bus-hooks.ts'
 import { sizeOf } from '../../core/encoding-cache.ts'
@@ -22,9 +25,18 @@ export class EarlySaves {
 
   /** Milliseconds until the next early save. `Infinity` while the unsaved events fill less than half of the log. */
   get delayMs(): number {
+    return this.isAtRisk && !this.hasFailed ? this.#allowedAt - now() : Infinity
+  }
+
+  /** The unsaved events fill half of the log. */
+  get isAtRisk(): boolean {
     const { maxEntries, maxBytes } = this.#log
-    const isDue = 2 * this.#unsavedEvents >= maxEntries || 2 * this.#unsavedBytes >= maxBytes
-    return isDue && !this.hasFailed ? this.#allowedAt - now() : Infinity
+    return 2 * this.#unsavedEvents >= maxEntries || 2 * this.#unsavedBytes >= maxBytes
+  }
+
+  /** See `StateLog.deferSave`. After a failure, it is unknown how much the stored state lacks, so that save does not wait either. */
+  defer(save: () => void): (() => void) | undefined {
+    return this.isAtRisk || this.hasFailed ? undefined : this.#log.deferSave?.(save)
   }
 
   add(event: BusEvent): void {

@@ -1,6 +1,7 @@
 /*
  * Saves the state of a projection: a second after it has changed, with all that came meanwhile, and when the projection ends. One
- * call of `save` follows the other, and one that fails is repeated. With `storeAs` on a shared log, a burst makes it save sooner.
+ * call of `save` follows the other, and one that fails is repeated. With `storeAs` on a shared log, a burst makes it save sooner,
+ * and a server that is busy with other saves later.
  */
 
 import { reportOnce } from '../../bus-internals/hooks.ts'
@@ -42,6 +43,8 @@ export class StateSaver<State> {
   #pauseMs = SAVE_EVERY_MS
   #cancelNext: (() => void) | undefined
   #cancelEarly: (() => void) | undefined
+  /** Set while the timer has fired, and the save waits for the server. */
+  #cancelDeferred: (() => void) | undefined
   /** What is to be saved for the last time. Set when the projection has ended, which then has no present state any more. */
   #last: { readonly snapshot: PlacedSnapshot<State> | undefined } | undefined
 
@@ -54,10 +57,10 @@ export class StateSaver<State> {
   noteChange(): void {
     this.#isChanged = true
     if (this.#isSaving || this.#cancelEarly) return
-    this.#cancelNext ??= after(this.#pauseMs, () => this.#saveNow())
+    this.#cancelNext ??= after(this.#pauseMs, () => this.#onTimer())
     const delayMs = this.#early?.delayMs ?? Infinity
     // Not after a timer, which would let the next batch go first.
-    if (delayMs <= 0) this.#saveNow()
+    if (delayMs <= 0 || (this.#cancelDeferred && this.#early?.isAtRisk)) this.#saveNow()
     else if (delayMs < Infinity) this.#cancelEarly = after(delayMs, () => this.#saveNow())
   }
 
@@ -87,7 +90,13 @@ export class StateSaver<State> {
   #cancelTimers(): void {
     this.#cancelNext?.()
     this.#cancelEarly?.()
-    this.#cancelNext = this.#cancelEarly = undefined
+    this.#cancelDeferred?.()
+    this.#cancelNext = this.#cancelEarly = this.#cancelDeferred = undefined
+  }
+
+  #onTimer(): void {
+    this.#cancelDeferred = this.#early?.defer(() => this.#saveNow())
+    if (!this.#cancelDeferred) this.#saveNow()
   }
 
   #saveNow(): void {
