@@ -32,10 +32,12 @@ export function checkForLostCursor(
 ): BlockHandler {
   /** Undefined once the response has shown whether it resumes. */
   let sent = readCursor(cursor ?? '')
+  /** Decided at the first block: a later heartbeat of another server may have a number too, such as the time. */
+  let isOwnServer: boolean | undefined
 
   function checkBlock(from: Cursor, id: string | undefined, event: string | undefined, data: string): void {
     const type = controlTypeOf(event, data)
-    const { isOwnServer } = connection
+    isOwnServer ??= connection.isOwnServer
     // `followBus` also greets a new reader with `replay_complete`.
     const showsResume =
       type === 'state_resync_required' || type === 'snapshot' || (type === 'replay_complete' && isOwnServer)

@@ -203,9 +203,12 @@ describe('a resume that begins with a cursor block is no gap', () => {
     expect([shown(reader), printed]).toEqual([expected, []])
   })
 
-  test('on a route that states no heartbeat', async () => {
+  test.each([
+    ['states no heartbeat', ''],
+    ['puts the time into its later heartbeats', `${REPLAYED}: heartbeat 1800000000000\n\n`],
+  ])('on a route that %s', async (_, text) => {
     const { server, reader } = scripted({ lastEventId: 'e1:1' })
-    await server.send(cursorText('e1:5'))
+    await server.send(text, cursorText('e1:5'))
     expect([shown(reader), printed]).toEqual([[], []])
   })
 })

@@ -96,6 +96,7 @@ describe.each(surfaces)('a replay that wrote no id ends with a cursor block ($na
     await hearMarker(bus, stream)
     expect(stream.transcript.said.filter((line) => line !== 'no id: message')).toEqual([
       'retry 3000',
+      ': resumed',
       'cursor e1:5',
       'e1:6 message',
     ])
