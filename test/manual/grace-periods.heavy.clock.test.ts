@@ -143,7 +143,7 @@ describe.each(['refused', 502] as const)('in an outage (%s)', (failure) => {
 
 test('the first session example repeats no event after a reconnect', async () => {
   const code = printedWith('reference/session.md', 'job-7').replace(
-    /^(const cursor.*\n)?session\.attach.*/m,
+    /^const query.*\n.*\nsession\.attach.*/m,
     'export function route(req, res) { $& }',
   )
   const fail = network(run<{ route: RequestListener }>(code).route, 'refused', 1)

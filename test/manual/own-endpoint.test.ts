@@ -91,7 +91,7 @@ describe.each(Object.entries(PRINTED_ROUTES))('the printed route for %s', (_, cr
     const bus = new root.EventBus({ epoch: 'e1' })
     publish(bus, 4)
     onTestFinished(() => bus.close())
-    expect(await firstIdOf(createRoute(bus), 'lastEventId=e1%3A1', headers)).toBe(id)
+    expect(await firstIdOf(createRoute(bus), 'q=why?&lastEventId=e1%3A1', headers)).toBe(id)
   })
 })
 

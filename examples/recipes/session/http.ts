@@ -24,7 +24,8 @@ const server = createServer((req, res) => {
   const session = sessions.get(key)
   const opened = open.get(key)
   if (!session || !opened) return void res.writeHead(404).end()
-  const sent = req.headers['last-event-id'] || new URLSearchParams(req.url?.split('?')[1]).get('lastEventId')
+  const query = new URL(`http://host/${req.url}`).searchParams
+  const sent = req.headers['last-event-id'] || query.get('lastEventId')
   const cursor = parseCursor(sent)
   if (sent && !cursor) return void res.writeHead(400).end() // ignoring it would replay everything
   const transport = sseTransport(req, res, { epoch: opened.bus.epoch, retryMs: 1000, maxDurationMs: 60_000 })

@@ -17,7 +17,7 @@ server.on('connection', (socket, req) => {
   socket.on('error', console.warn)
   const user = userOf(req)
   if (!user) return socket.close(4000, 'unauthorized')
-  const query = new URLSearchParams(`${req.url}`.split('?')[1])
+  const query = new URL(`http://host/${req.url}`).searchParams
   const id = query.get('session')
   if (!id && sessions.size >= 1000) return socket.close(1013)
   const session = id ? sessions.get(keyOf(user, id)) : begin(user, socket)

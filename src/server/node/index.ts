@@ -216,7 +216,7 @@ const transportSockets = /* @__PURE__ */ new WeakSet<NodeRequest['socket']>()
  *
  * declare const session: ResumableSession
  *
- * const query = new URLSearchParams(req.url?.split('?')[1])
+ * const query = new URL(`http://host/${req.url}`).searchParams
  * const cursor = parseCursor(req.headers['last-event-id'] || query.get('lastEventId'))
  * const transport = sseTransport(req, res, { epoch: bus.epoch })
  * session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })

@@ -100,7 +100,7 @@ const TOO_MANY_REPLIES = 'reply_limit_exceeded'
  * const session = new ResumableSession({ id: 'ada:1', bus, graceMs: 60_000 })
  *
  * // For each connection of the client:
- * const query = new URLSearchParams(req.url?.split('?')[1])
+ * const query = new URL(`http://host/${req.url}`).searchParams
  * const cursor = parseCursor(req.headers['last-event-id'] || query.get('lastEventId'))
  * session.attach(sseTransport(req, res, { epoch: bus.epoch }), { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
  *
