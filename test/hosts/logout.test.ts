@@ -5,7 +5,7 @@ import { cp, mkdir, symlink, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { WebSocket } from 'ws'
 import { link, usePackedProject } from '../package/support/project.ts'
 import { ACP_PARAMS } from '../support/manual/access-app.ts'
@@ -28,30 +28,10 @@ const HONO = printed('logout.ts') + printed('hono.ts')
 const FLAGS = ['--noEmit', '--strict', '--skipLibCheck', '--rewriteRelativeImportExtensions']
 const KOA = routeAt('new Koa()').replace('new Koa()', 'app')
 
-const BETTER_AUTH = `import { type HttpBindings, serve } from '@hono/node-server'
-  import { betterAuth } from 'better-auth'
-  import { memoryAdapter } from 'better-auth/adapters/memory'
-  import { type Context, Hono } from 'hono'
-  import { BusRegistry } from 'resumable-bus'
-  import { sseResponse } from 'resumable-bus/web'
-  const auth = betterAuth({
-    baseURL: 'http://127.0.0.1',
-    secret: crypto.randomUUID(),
-    database: memoryAdapter({ user: [], session: [], account: [], verification: [] }),
-    emailAndPassword: { enabled: true },
-    session: { cookieCache: { enabled: true } },
-    rateLimit: { enabled: false },
-  })
-  const inboxes = new BusRegistry()
-  const app = new Hono<{ Bindings: HttpBindings }>()
-  ${HONO}${printed('better-auth.ts')}
-  serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' })`
-
 const LIBRARIES = [
   '@fastify/cookie',
   '@fastify/session',
   '@types/express-session',
-  'better-auth',
   'express-session',
   'koa-session',
   'passport',
@@ -62,11 +42,11 @@ async function logIn(folder: string, framework: string, routes: string, options 
   const { code } = await transform(routes, { loader: 'ts', format: 'cjs' })
   await writeFile(join(folder, 'printed.cjs'), code)
   await cp(join(import.meta.dirname, 'logout-apps.cjs'), join(folder, 'app.cjs'))
-  const { url } = await serve(folder, ['app.cjs', framework, JSON.stringify(options)])
+  const { url, terminate } = await serve(folder, ['app.cjs', framework, JSON.stringify(options)])
   const cookies = (await fetch(`${url}/login`, { method: 'POST' })).headers.getSetCookie()
   const headers = { cookie: cookies.map((cookie) => cookie.split(';')[0]).join('; ') }
   const send = async (method: string, path: string) => (await fetch(url + path, { method, headers })).status
-  return { events: `${url}/events`, headers, send }
+  return { events: `${url}/events`, headers, send, terminate }
 }
 
 describeOnNode24('logging out', () => {
@@ -163,7 +143,7 @@ describeOnNode24('logging out', () => {
       'hono.ts': `${given}
         declare const app: import('hono').Hono<{ Bindings: import('@hono/node-server').HttpBindings }>
         ${printed('hono.ts')}`,
-      'better-auth.ts': BETTER_AUTH,
+      'better-auth.ts': '', // better-auth.test.ts compiles it
       'without-passport.ts': `import 'express-session'\n${EXPRESS}`,
       'route.ts': printedWith('guides/pages.md', 'user.projects'),
       'page.ts': printedWith('guides/pages.md', "location.assign('/login')"),
@@ -190,32 +170,26 @@ describeOnNode24('logging out', () => {
     expect(await statusAfter('/logout', framework, routes, options)).toBe(200)
   })
 
-  test.each([
-    ['sign-out', 'ann', 401],
-    ['revoke-sessions', 'ann', 401],
-    // This is why the page must sign out first.
-    ['sign-up/email', 'bob', 200],
-    ['sign-in/email', 'ann', 200],
-    ['revoke-other-sessions', 'ann', 200],
-  ])(
-    "ends Ann's stream at Better Auth's %s for %s, and her cookie then gets %d",
-    async (path, user, status) => {
-      await writeFile(join(project().directory, 'auth-app.mts'), BETTER_AUTH)
-      const { url } = await serve(project().directory, ['auth-app.mts'])
-      const headers = { origin: 'http://127.0.0.1', 'content-type': 'application/json', cookie: '' }
-      const post = (path: string, name: string) => {
-        const body = JSON.stringify({ name, email: `${name}@example.com`, password: 'a long password' })
-        return fetch(`${url}/api/auth/${path}`, { method: 'POST', headers, body })
-      }
-      const cookies = (await post('sign-up/email', 'ann')).headers.getSetCookie()
-      headers.cookie = cookies.map((cookie) => cookie.split(';')[0]).join('; ')
-      expect(headers.cookie).toContain('session_data')
-      const stream = await fetch(`${url}/events`, { headers })
-      expect([stream.status, (await post(path, user)).status]).toEqual([200, 200])
-      await within(stream.text(), 'the end of the stream')
-      expect((await fetch(`${url}/events`, { method: 'HEAD', headers })).status).toBe(status)
-    },
-  )
+  describe.each([
+    ['fastify', FASTIFY],
+    ['hono', HONO],
+  ])('the route for %s', (framework, routes) => {
+    test("refuses the URL of another user's page", async () => {
+      const { send } = await logIn(project().directory, framework, routes)
+      const statuses = ['', '?user=ann', '?user=bob', '?user=', '?user=bob&user=ann'].map((query) =>
+        send('HEAD', `/events${query}`),
+      )
+      expect(await Promise.all(statuses)).toEqual([200, 200, 401, 401, 401])
+    })
+
+    test('ends its streams at shutdown', async () => {
+      const aborting = `${routes}process.on('SIGTERM', () => stop.abort())`
+      const { events, headers, terminate } = await logIn(project().directory, framework, aborting)
+      const stream = await fetch(events, { headers })
+      terminate()
+      expect(await within(stream.text(), 'the end of the stream')).toContain('retry:')
+    })
+  })
 
   test("does not happen when a stream ends with `unset: 'destroy'`, as it would if req.session were cleared", async () => {
     const clearing = EXPRESS.replace('sessionID: undefined', 'session: null')
