@@ -135,9 +135,9 @@ export interface SseStreamOptions<Events = AnyEvents>
   /**
    * The maximum duration of a response, in milliseconds. Set it on every private stream, so that your route checks
    * access again when the client reconnects. Each response ends at a random point between 75% and 90% of the limit.
-   * This package's clients continue with a new request without interrupting your code, and other clients reconnect as
-   * usual. A client that is not reading is disconnected at the limit. 0 disables the limit. Default: none, or twice
-   * `stallTimeoutMs` on a host that may not report disconnects, such as h3 1.
+   * This package's clients continue with a new request without interrupting your code, and an `EventSource` reconnects.
+   * Some clients, such as Datastar, stop instead. A client that is not reading is disconnected at the limit. 0 disables
+   * the limit. Default: none, or twice `stallTimeoutMs` on a host that may not report disconnects, such as h3 1.
    */
   maxDurationMs?: number | undefined
   /**
