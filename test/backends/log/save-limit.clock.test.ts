@@ -22,12 +22,13 @@ class Site {
     })
     const initial = { count: 0, text: 'x'.repeat(length), probe: { toJSON } }
     const reduce = (state: typeof initial) => ({ ...state, count: state.count + 1 })
-    await createProjection(room.bus, { initial, reduce, storeAs: 'board' }).ready
+    const projection = createProjection(room.bus, { initial, reduce, storeAs: 'board' })
+    await projection.ready
     const reply = holdReply(room.log.saveState)
     await room.bus.publish(TICK)
     /** The last event of each state that was sent. */
     const saved = () => room.log.saveState.mock.calls.map(([, state]) => state.lastEventId)
-    return { ...room, reply, saved }
+    return { ...room, projection, reply, saved }
   }
 
   async rooms(count: number, length?: number, options?: LogBusOptions) {
@@ -136,12 +137,17 @@ describe('a timed save', () => {
 })
 
 describe('a save does not wait', () => {
-  test('for `close`, after which the timed one is not sent', async () => {
-    const { bus, saved, reply, ahead } = await waiting()
+  test('for `close`', async () => {
+    const { bus, saved, reply } = await waiting()
     const closed = outcomeOf(bus.close())
     await reply()
     await passWithTurns(0)
     expect([saved(), closed]).toEqual([[1], { value: undefined }])
+  })
+
+  test("for a projection's own `close`, after which the timed one is not sent", async () => {
+    const { projection, saved, ahead } = await waiting()
+    projection.close()
     await ahead[0].reply()
     expect(saved()).toEqual([1])
   })
