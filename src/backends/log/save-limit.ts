@@ -11,6 +11,8 @@ import { now } from '../../util/timer.ts'
 const MIN_LIMIT = 256_000
 /** So that one or two saves that hang do not hold up the others. */
 const MAX_COUNTED_LENGTH = MIN_LIMIT / 2
+/** Saves that have waited may always have this much pending. Those that never wait could otherwise keep the limit exceeded forever. */
+const RESERVED_LENGTH = MIN_LIMIT / 2
 /** About how long a publish waits for the saves above `MIN_LIMIT`. */
 const WINDOW_MS = 250
 
@@ -23,6 +25,9 @@ interface CountedSave {
 /** The pending saves of all buses on one database or server. */
 export class SaveLimit {
   #pendingLength = 0
+  /** The part of `#pendingLength` that has waited. */
+  #releasedLength = 0
+  #isReleasing = false
   #answeredLength = 0
   /** The saves that make up `#answeredLength`, oldest first. */
   readonly #answered: { readonly length: number; readonly at: number }[] = []
@@ -43,29 +48,35 @@ export class SaveLimit {
    */
   add(jsonLength: number): CountedSave {
     const length = Math.min(jsonLength, MAX_COUNTED_LENGTH)
+    const releasedLength = this.#isReleasing ? length : 0
     this.#pendingLength += length
+    this.#releasedLength += releasedLength
+    const remove = (): void => {
+      this.#pendingLength -= length
+      this.#releasedLength -= releasedLength
+      this.#release()
+    }
     let counted!: CountedSave
     new Promise((onSent, onFailure) => {
       counted = { onSent, onFailure }
-    }).then(
-      () => {
-        this.#answered.push({ length, at: now() })
-        this.#answeredLength += length
-        this.#remove(length)
-      },
-      () => this.#remove(length),
-    )
+    }).then(() => {
+      this.#answered.push({ length, at: now() })
+      this.#answeredLength += length
+      remove()
+    }, remove)
     return counted
   }
 
-  #remove(length: number): void {
-    this.#pendingLength -= length
+  /** Each save calls `add` before it returns, unless it has nothing to store. */
+  #release(): void {
     this.#forgetOldAnswers()
+    this.#isReleasing = true
     for (const save of this.#waiting) {
-      if (this.#isExceeded()) break
+      if (this.#isExceeded() && this.#releasedLength >= RESERVED_LENGTH) break
       this.#waiting.delete(save)
       save()
     }
+    this.#isReleasing = false
   }
 
   #isExceeded(): boolean {

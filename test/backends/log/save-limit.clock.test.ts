@@ -105,10 +105,25 @@ describe('a timed save', () => {
   })
 
   test('gets no more room from a save that has failed', async () => {
-    const rooms = await new Site().rooms(6)
+    const rooms = await new Site().rooms(10)
     await passWithTurns(1000)
-    await rooms[0].reply(failure('rejected'))
-    expect(sentBy(rooms)).toBe(4)
+    await rooms[0].reply()
+    await rooms[1].reply(failure('rejected'))
+    expect(sentBy(rooms)).toBe(6)
+  })
+
+  test('has a share of 128 kB while saves that never wait keep the limit exceeded', async () => {
+    const site = new Site()
+    const closing = await site.rooms(8)
+    const quiet = await site.rooms(6, 40_000)
+    for (const { projection } of closing) projection.close()
+    await passWithTurns(1000)
+    expect([sentBy(closing), sentBy(quiet)]).toEqual([8, 0])
+    await closing[0].reply()
+    await closing[1].reply()
+    expect(sentBy(quiet)).toBe(4)
+    await quiet[0].reply()
+    expect(sentBy(quiet)).toBe(5)
   })
 
   test('that has waited reads the state in its own async context', async () => {
