@@ -10,11 +10,14 @@
  * In the page, await `authClient.signOut()` before another user signs in. Better Auth keeps a replaced session valid, so on a slow
  * link, an old tab would reconnect with it.
  *
- * With `secondaryStorage`, set `session.storeSessionInDatabase`, or a banned user keeps an open stream until `maxDurationMs`. That
- * needs a migration, and signs existing users out at their next renewal.
+ * With `secondaryStorage`, set `session.storeSessionInDatabase`, or a banned user keeps an open stream until `maxDurationMs`. Run
+ * `npx auth migrate` for it, which adds the session table. The option covers only later sign-ins, and signs existing users out
+ * at their next renewal. Until then, call `endStreams` yourself after a ban.
  *
  * With neither `database` nor `secondaryStorage`, the cookie is the session, and cannot be revoked. A tab that reconnects before a
  * sign-out has removed the cookie keeps that stream until `maxDurationMs`.
+ *
+ * If another plugin changes who is signed in, add its paths to `CHANGES_SESSION`.
  *
  * With several processes, call the manual's `revokeAccess` in place of `endStreams`.
  */
@@ -27,8 +30,8 @@ export const databaseHooks = {
   session: { delete: { after: async ({ userId }) => endStreams(userId) } },
 } satisfies BetterAuthOptions['databaseHooks']
 
-/** The hook alone misses an account switch, which deletes no session. Add the paths of your plugins. */
-const CHANGES_SESSION = /sign-|callback|verify|revoke|change-password|delete-user/
+/** The hook alone misses an account switch, which deletes no session. */
+const CHANGES_SESSION = /sign-|callback|verify|revoke|change-password|delete-user|impersonate/
 
 interface Auth<User> {
   options: BetterAuthOptions

@@ -40,7 +40,7 @@ const APP = `import { type HttpBindings, serve } from '@hono/node-server'
     session: { cookieCache: { enabled: true }, storeSessionInDatabase: has('storeSessionInDatabase'), updateAge: 0 },
     emailAndPassword: { enabled: true },
     rateLimit: { enabled: false },
-    plugins: [admin({ defaultRole: 'admin' })],
+    plugins: [admin({ defaultRole: 'admin', allowImpersonatingAdmins: true })],
   }
   const inboxes = new BusRegistry()
   const app = new Hono<{ Bindings: HttpBindings }>()
@@ -130,6 +130,14 @@ describeOnNode24('the Better Auth recipe', () => {
       expect(await ann.reconnect()).toBe(401)
       expect(output()).not.toContain('storeSessionInDatabase')
     })
+  })
+
+  test('ends the stream of an administrator who impersonates a user', async () => {
+    const { url } = await start('database')
+    const [ann, boss] = [await signUp(url, 'ann'), await signUp(url, 'boss')]
+    const stream = await boss.watch()
+    expect((await boss.post('admin/impersonate-user', { userId: ann.id })).status).toBe(200)
+    await within(stream.text(), 'the end of the stream')
   })
 
   test('with `secondaryStorage` alone, warns at startup, and still ends a stream at sign-out', async () => {
