@@ -7,7 +7,7 @@ import { unsupported } from './errors.ts'
 import type { LogBounds } from './shared-log.ts'
 import type { LogTail } from './tail.ts'
 
-/** Projections of other processes save a second after an event, unless their connection is full. */
+/** Projections of other processes save a second after an event, unless they wait for other saves. */
 const STATE_WAIT_MS = 3000
 const STATE_POLL_MS = 100
 
