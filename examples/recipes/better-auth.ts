@@ -31,7 +31,7 @@ export const databaseHooks = {
 } satisfies BetterAuthOptions['databaseHooks']
 
 /** The hook alone misses an account switch, which deletes no session. */
-const CHANGES_SESSION = /sign-|callback|verify|revoke|change-password|delete-user|impersonate/
+const CHANGES_SESSION = /sign-|callback|verify|revoke|change-password|delete-user|impersonat(e|ing)/
 
 interface Auth<User> {
   options: BetterAuthOptions
