@@ -6,7 +6,7 @@
  * with anything else. On other routes, a skipped ID may as well be a filter's work, so there is only a hint.
  */
 
-import { controlFrame } from '../../core/event.ts'
+import type { StateResyncRequired } from '../../core/event.ts'
 import { type Cursor, readCursor } from '../../protocol/cursor.ts'
 import { REPLAY_END, RESUMED } from '../../protocol/stream-params.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
@@ -80,11 +80,12 @@ function idsBetween(from: Cursor, to: Cursor): number {
 
 function announceGap(handler: BlockHandler, from: Cursor, to: Cursor): void {
   printUnhandled(NOT_FORWARDED)
-  const frame = controlFrame('state_resync_required', {
+  const data: StateResyncRequired['data'] = {
     reason: 'invalid_cursor',
     lastDeliveredId: from.id,
     earliestAvailableId: to.id + 1,
     epoch: to.epoch ?? '',
-  })
-  handler.onBlock(undefined, frame.type, JSON.stringify(frame))
+  }
+  const type = 'state_resync_required'
+  handler.onBlock(undefined, type, JSON.stringify({ v: 1, type, data }))
 }
