@@ -322,9 +322,9 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * The default is the backend's last ID, even if this bus has yet to read that far. Events that this bus publishes during the call
    * are kept.
    *
-   * Projections with `storeAs` survive. The projections of this bus store their states first, and other processes get three seconds to
-   * store theirs. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and deletes nothing; see
-   * `force`.
+   * Projections with `storeAs` survive. The projections of this bus store their states first, and other processes get 10 s, or a
+   * shorter `timeoutMs`, to store theirs. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and
+   * deletes nothing; see `force`.
    *
    * Also rejects with the codes `invalid_argument`, `bus_closed`, `read_only` and `backend_unsupported`, with a fatal error of the
    * driver, and with `BackendUnavailableError` if a step takes longer than `timeoutMs`. After a timeout, the events may or may not

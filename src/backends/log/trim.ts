@@ -8,7 +8,7 @@ import type { LogBounds } from './shared-log.ts'
 import type { LogTail } from './tail.ts'
 
 /** Projections of other processes save a second after an event, unless they wait for other saves. */
-const STATE_WAIT_MS = 3000
+const STATE_WAIT_MS = 10_000
 const STATE_POLL_MS = 100
 
 /** The last event that a trim deletes. Once read, it can only move back. */

@@ -151,6 +151,26 @@ describe('a timed save', () => {
   })
 })
 
+test.each([
+  { timeoutMs: 0, waitMs: 10_000 },
+  { timeoutMs: 60_000, waitMs: 10_000 },
+  { timeoutMs: 1000, waitMs: 1000 },
+])(
+  'a trim waits $waitMs ms for the save of another process, with timeoutMs: $timeoutMs',
+  async ({ timeoutMs, waitMs }) => {
+    const { bus } = await open({ timeoutMs }, undefined, {
+      trim: async () => 'trimmed',
+      listStates: async () => [{ name: 'board', epoch: bus.epoch, lastEventId: 0 }],
+    })
+    await bus.publish(TICK)
+    const trimmed = outcomeOf(bus.trim())
+    await passWithTurns(waitMs - 200)
+    expect(trimmed).toEqual({})
+    await passWithTurns(400)
+    expect(trimmed).toMatchObject({ error: { code: 'projection_behind' } })
+  },
+)
+
 describe('a save does not wait', () => {
   test('for `close`', async () => {
     const { bus, saved, reply } = await waiting()
